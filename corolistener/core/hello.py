@@ -69,4 +69,5 @@ def _hello(s: State, told: Inventory) -> Hello:
         fences=s.config.vms.fences,
         agents_by_name=s.config.vms.agents_by_name,
         protocol=s.config.protocol,
+        leaving=s.replica.resigns_until is not None,
     )

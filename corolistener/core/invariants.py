@@ -6,7 +6,7 @@ data from all nodes.
 
 from collections.abc import Callable
 
-from corolistener.core.fencing import eviction
+from corolistener.core.fencing import alone, eviction
 from corolistener.core.ledger import member_reports, replica, replication
 from corolistener.core.machine import Core
 from corolistener.core.mastership import possible_holders
@@ -156,7 +156,7 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
 
 def _fences_only_the_lost(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
-        barred = not s.role.acting or s.replica.ledger.panic is not None
+        barred = not (s.role.acting or alone.leads(s, now)) or s.replica.ledger.panic is not None
         if isinstance(action, Fence) and (barred or presence.here(s, action.node)):
             return f"fences node {action.node}"
     return None

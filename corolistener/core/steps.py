@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable
 
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
-from corolistener.core.fencing import agents, eviction, proofs
-from corolistener.core.ledger import replication
+from corolistener.core.fencing import agents, alone, eviction, proofs
+from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -101,7 +101,7 @@ def _announcements(s: State, now: Instant) -> Deadlines:
 def _ledger(s: State, now: Instant) -> Deadlines:
     """Replicate the ledger. This step runs before the VM step, so that new placements are written to disk early."""
     replication.keep(s, now)
-    return replication.deadline(s), *s.definitions.deadline()
+    return *replication.deadline(s), *s.definitions.deadline()
 
 
 def _vms(s: State, now: Instant) -> Deadlines:
@@ -127,12 +127,13 @@ def _fencing(s: State, now: Instant) -> Deadlines:
     """Fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
     node is off and the new placements of its VMs."""
     agents.proceed(s, now)
-    return *agents.deadline(s), *proofs.deadline(s, now)
+    alone.proceed(s, now)
+    return *agents.deadline(s), *proofs.deadline(s, now), *alone.deadline(s)
 
 
 def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
-    relocation.decide(s, now, lambda: vm_requests.next_rows(s) or database.next_rows(s))
+    relocation.decide(s, now, lambda: sync.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s))
     return migration.due(s) if s.role.acting else ()
 
 

@@ -415,10 +415,17 @@ CATALOGUE: dict[str, Entry] = {
         fields=("tries", "why"),
     ),
     "ledger-open": Entry(INFO, "The ledger of the cluster is ready for use, at the version shown.", fields=("version", "vms")),
+    "ledger-alone": Entry(
+        WARNING,
+        "The members go on without these nodes, which are proven to run nothing. Changes of the ledger no longer reach them.",
+        "Bring the nodes back, or replace them. Until then, they cannot take over.",
+        fields=("without",),
+    ),
+    "node-in-sync": Entry(INFO, "A node that the members had gone on without has the whole ledger again.", fields=("node",)),
     "ledger-waits": Entry(
         ERROR,
-        "The ledger cannot be opened, because the members with a valid replica do not form a majority.",
-        "Start the nodes listed in the log entry. If they are permanently lost, run `corolistener recover --ledger`.",
+        "The ledger cannot be opened, because another node may have a newer replica than the members.",
+        "Start the missing nodes. If they are lost, run the command in the log entry, or `corolistener recover --ledger`.",
         fields=("why",),
     ),
     "ledger-went-back": Entry(

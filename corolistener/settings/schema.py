@@ -160,6 +160,7 @@ class Fencing:
     disallowed: Annotated[Literal["kill", "hold"], kinds.one_of("kill", "hold")] = "kill"
     weak_watchdogs: Annotated[bool, kinds.FLAG] = False
     start_grace_s: Annotated[float, kinds.seconds(0, 3600)] = 60.0
+    slave_delay_s: Annotated[float, kinds.seconds(0, 600)] = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -350,6 +351,7 @@ class Settings:
             reconcile_ms=given.reconcile_ms,
             margin_ms=given.margin_ms,
             start_grace_ms=int(given.start_grace_s * 1000),
+            slave_delay_ms=int(given.slave_delay_s * 1000),
         )
 
 

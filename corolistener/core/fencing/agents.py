@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import proofs, start_grace
+from corolistener.core.fencing import alone, proofs, start_grace
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
@@ -19,7 +19,7 @@ WHY_MOST = 300
 def proceed(s: FencingScope, now: Instant) -> None:
     """Cancel the fencing of nodes that have returned. On the master, fence lost nodes unless the cluster is in a panic."""
     cancel_for_returned(s)
-    if not s.role.acting:
+    if not s.role.acting and not alone.leads(s, now):
         s.fencing.stop_waiting()
     elif s.replica.ledger.panic is None:
         fence_lost(s, now)
@@ -48,15 +48,14 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
 
 
 def _waited(s: FencingScope, node: NodeId, now: Instant) -> bool:
-    """Return whether the delays after a cluster startup and after a manual reload of corosync are over for this node."""
-    return start_grace.over(s, node, now) and now >= s.fencing.spared_until.get(node, now)
+    """Return whether the delays are over: after a cluster startup, after a manual reload of corosync, and of a slave."""
+    return start_grace.over(s, node, now) and now >= max(s.fencing.spared_until.get(node, now), alone.fences_at(s, node))
 
 
 def _to_fence(s: FencingScope) -> list[NodeId]:
     """Return the lost nodes that need a proof and have a fence agent, sorted by id."""
     vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
-    unattended = (node for node in s.holders.unattended if not presence.here(s, node))
-    gone = sorted({*proofs.awaiting_recovery(s), *fencing.requested, *unattended})
+    gone = sorted({*proofs.waited_for(s), *fencing.requested})
     return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proven(n) is None]
 
 

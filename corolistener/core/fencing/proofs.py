@@ -2,7 +2,7 @@
 
 from corolistener.core.fencing import evidence, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
-from corolistener.core.ledger import adopted, member_reports
+from corolistener.core.ledger import adopted, member_reports, replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, ViewFormed
 from corolistener.core.model.config import ProofKind
@@ -35,12 +35,16 @@ def count_absence(s: FencingScope, now: Instant) -> None:
         for node in s.group.peers:
             s.fencing.returned(node)
     if s.quorate and s.group.settled and s.me in s.group.peers and not s.standing.lease_expired:
-        for node in (*out_of_sight(s), *s.fencing.requested, *_outside(s)):
+        for node in (*out_of_sight(s), *s.fencing.requested, *_outside(s), *waited_for(s)):
             s.fencing.gone.setdefault(node, now)
         if s.lease.valid(now):
-            start_grace.wait(
-                s, sorted({*awaiting_recovery(s), *(n for n in s.holders.unattended if not presence.here(s, n))}), now
-            )
+            start_grace.wait(s, sorted(waited_for(s)), now)
+
+
+def waited_for(s: FencingScope) -> set[NodeId]:
+    """Return the absent nodes about which a VM, the service or a half of the cluster needs a proof."""
+    nodes = (*s.holders.unattended, *(sync.missing(s) if replication.stranded(s) else ()))
+    return {*awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
 
 
 def _outside(s: FencingScope) -> list[NodeId]:
@@ -57,14 +61,23 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
         if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
             continue
-        seen = evidence.proof(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing, now)
-        if seen is not None:
+        if (seen := valid(s, node, now)) is not None:
             found.append(seen)
-            s.out.note(NoteCode.PROVEN, node=node, proof=seen.kind.value, by=seen.by or s.me)
-            s.out.told.pop(f"owed-{node}", None)
+            log(s, seen)
         elif node in wanted:
-            _remind(s, node, now)
+            remind(s, node, now)
     return tuple(found)
+
+
+def valid(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
+    """Return the proof about a lost node that this node's evidence and timeouts give now, or None."""
+    return evidence.proof(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing, now)
+
+
+def log(s: FencingScope, proof: Proven) -> None:
+    """Log a proof that this node is about to record."""
+    s.out.note(NoteCode.PROVEN, node=proof.node, proof=proof.kind.value, by=proof.by or s.me)
+    s.out.told.pop(f"owed-{proof.node}", None)
 
 
 def announced(s: FencingScope, node: NodeId) -> Known:
@@ -81,7 +94,7 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     return kinds.accepted(s.config.vms, weak, member_reports.incoming(s, node), bool(adopted.unstored(s, node)))
 
 
-def _remind(s: FencingScope, node: NodeId, now: Instant) -> None:
+def remind(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once a minute that a lost node's VMs cannot be restarted until there is a proof that the node runs nothing."""
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
@@ -121,7 +134,9 @@ def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:
     """Record a graceful leave as evidence that the node runs nothing. The evidence is valid only if the node has reported all
     of its instances, all of them are suspended, and no VM may be on its way to the node."""
     sender, peer = fact.node, s.group.peers.get(fact.node)
-    if peer is not None and not member_reports.incoming(s, sender) and _at_rest(s, sender, peer.inventory):
+    if peer is None or not sync.farewell_counts(s, sender):
+        return
+    if not member_reports.incoming(s, sender) and _at_rest(s, sender, peer.inventory):
         s.fencing.observed(Proven(sender, peer.boot, ProofKind.FAREWELL, f"node {sender}"))
 
 

@@ -43,6 +43,12 @@ class Replica:
     """Why this replica does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
     trusted: bool = False
     """True if an operator has forced the ledger open, even though an absent node may have a newer replica."""
+    unproven: bool = False
+    """True if this process was in a committed term, and no timeout about this node can have been a proof since."""
+    lapsed_at: Instant | None = None
+    """When the lease expired, if this node had no lease in the last pass."""
+    resigns_until: Instant | None = None
+    """How long this leaving node waits for the term that removes its row (`sync.resign`); None if it has not asked for it."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
     """The VM definitions that unwritten ledger rows refer to."""

@@ -4,13 +4,13 @@
 - Only the master changes the ledger. Each change names the version that it applies to, so a stale change has no effect.
 - A change is committed when members with a majority of all votes (core/model/quorum) have it on disk, as reported by their
   heartbeats in this ring. A committed change cannot be lost: every later majority includes one of these members, and the newest
-  version wins.
+  version wins. If nodes are out of sync, the others are enough (core/ledger/sync).
 """
 
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import witnesses
+from corolistener.core.ledger import sync, witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
@@ -48,17 +48,35 @@ def majority(s: LedgerScope) -> int:
 
 
 def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
-    """Return True if these nodes have a majority of all votes, and so overlap with every current or future majority."""
+    """Return True if these nodes can commit, and so overlap with all other nodes that can: they have a majority of all votes,
+    or include all nodes that are in sync."""
+    sets = sync.voters(s)
+    return (
+        all(each and (each.issubset(nodes) or _most(s, each.intersection(nodes))) for each in sets) if sets else _most(s, nodes)
+    )
+
+
+def _most(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     votes = sum(s.quorum.votes.get(node, 0) for node in nodes)
     return 0 < majority(s) <= votes and all(whole.kept(nodes) for whole in s.quorum.wholes)
 
 
 def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
-    """Return True if every majority includes at least one node in `nodes`. Every committed change is then on the disk of at
-    least one node in `nodes`. If the total number of votes is even, exactly half of the votes is enough."""
+    """Return True if no commit is possible without one of `nodes`. Every committed change is then on the disk of at least one
+    of them. If the total number of votes is even, exactly half of the votes is enough."""
+    if sets := sync.voters(s):
+        return all(not each.isdisjoint(nodes) and not _most(s, each.difference(nodes)) for each in sets)
     device = max(s.quorum.device, s.quorum.offered)
     others = s.quorum.expected - device - sum(s.quorum.votes.get(node, 0) for node in nodes)
     return others < majority(s) and all(whole.met(nodes) for whole in s.quorum.wholes)
+
+
+def stranded(s: LedgerScope) -> bool:
+    """Return True if the members have a quorum and every committed change, but are too few to commit (core/fencing/alone)."""
+    if s.replica.open or not s.quorate or not s.group.settled or s.me not in s.group.peers or not sync.halves(s):
+        return False
+    intact = [node for node, version in witnesses.versions(s).items() if version != NOTHING]
+    return told(s, intact) and not enough(s, s.group.present)
 
 
 def committed(s: LedgerScope) -> int:
@@ -135,7 +153,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     """Open a new term: all members of this view continue from the version that the message names.
 
     Proofs that a node runs nothing are removed for all present members. The boot ids and timeouts in their Hellos become rows
-    of the ledger.
+    of the ledger. The nodes about which the message has a proof are taken out of sync.
     """
     replica = s.replica
     if sender == s.me:
@@ -153,7 +171,11 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     present = tuple(node for node in s.group.present if node in replica.ledger.proofs)
     for node in present:
         _log_if_refuted(s, replica.ledger.proofs[node])
-    replica.take(_owned(s, Rows(known=_announced(s), voided=present), message.opener))
+    without = [each.node for each in message.proven]
+    rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=sync.at_term(s, without))
+    replica.take(_owned(s, rows, message.opener))
+    if without:
+        s.out.note(NoteCode.ALONE, without=",".join(map(str, without)))
     if replica.doubt:
         replica.doubt, replica.whole = "", True
         replica.nothing_unwritten()
@@ -254,6 +276,7 @@ def may_propose(s: LedgerScope) -> bool:
 
 def keep(s: LedgerScope, now: Instant) -> None:
     """Maintain the replica: open a term if necessary, exchange VM definitions, and write pending changes to disk."""
+    sync.watch(s, now)
     _open(s, now)
     _exchange_definitions(s, now)
     _write(s, now)
@@ -279,7 +302,7 @@ def _open(s: LedgerScope, now: Instant) -> None:
     replica, group = s.replica, s.group
     if replica.open or replica.opening == group.epoch or not group.settled or s.me not in group.peers:
         return
-    if not s.quorate or not s.lease.valid(now):
+    if not s.quorate or not s.lease.valid(now) or stranded(s):
         return
     if why := witnesses.obstacle(s, enough, told):
         if s.me == min(group.present):
@@ -287,13 +310,16 @@ def _open(s: LedgerScope, now: Instant) -> None:
         return
     versions = witnesses.versions(s)
     newest = max(versions.values())
-    if s.me != min(node for node, version in versions.items() if version == newest):
-        return
-    whole = _differ(s, versions)
-    replica.opening = group.epoch
+    if s.me == min(node for node, version in versions.items() if version == newest):
+        open_term(s)
+
+
+def open_term(s: LedgerScope, proven: tuple[Proven, ...] = ()) -> None:
+    """Send the `Term`. This node must have the newest ledger. `proven`: the proofs about nodes that it takes out of sync."""
+    replica, whole = s.replica, _differ(s, witnesses.versions(s))
+    replica.opening = s.group.epoch
     rows = _owned(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
-    term = Term(group.epoch, replica.version, s.config.incarnation, rows, whole)
-    s.out.do(Multicast(term))
+    s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven)))
 
 
 def _differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:
@@ -355,6 +381,6 @@ def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> b
     return True
 
 
-def deadline(s: LedgerScope) -> Instant | None:
+def deadline(s: LedgerScope) -> list[Instant | None]:
     replica = s.replica
-    return (replica.texts_until or replica.retry_at) if replica.behind else None
+    return [(replica.texts_until or replica.retry_at) if replica.behind else None, replica.resigns_until]

@@ -19,7 +19,8 @@ an empty disk after its first view, while every other member of that view is awa
 
 Witnesses with half of an even number of votes are enough: the other half is not a majority, so every committed change is on a
 witness's disk. So a cluster of two nodes can open the ledger even if one node has lost its disk, or failed before storing the
-first term. The present members must still be a majority, but only the witnesses among them need a ledger.
+first term. The present members must still be a majority, but only the witnesses among them need a ledger. If the other half can
+go on alone, the witnesses must also know that it has not (core/ledger/sync).
 
 A doubted node counts as a node without a ledger, until it has received the whole ledger. If the other members are not a
 majority, the ledger stays closed, and the reason is logged. If no newer ledger exists, an operator can open it with the present
@@ -29,6 +30,7 @@ data (`corolistener recover --ledger`).
 from collections import defaultdict
 from collections.abc import Callable, Collection
 
+from corolistener.core.ledger import sync
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import stale_replicas
 from corolistener.core.membership.facts import ViewFormed
@@ -77,6 +79,12 @@ def versions(s: LedgerScope) -> dict[NodeId, Version]:
     return {node: peers[node].ledger if node in believed else NOTHING for node in s.group.present}
 
 
+def has_newest(s: LedgerScope) -> bool:
+    """Return whether no member has a newer ledger than this node."""
+    found = versions(s)
+    return found[s.me] == max(found.values())
+
+
 def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
     """Return why these members must not open the ledger; '' if they may.
 
@@ -97,7 +105,8 @@ def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId
     """Return an error text if too few members have a trusted ledger, else ''. `found`: the result of `versions`."""
     fresh = not doubtful and max(found.values()) == NOTHING  # a new cluster: no member has a ledger or is doubted
     witnesses = [node for node, version in found.items() if version != NOTHING or fresh or _new(s, node)]
-    if enough(s, witnesses) or (not fresh and told(s, witnesses) and enough(s, s.group.present)):
+    half = not fresh and told(s, witnesses) and not sync.may_be_stale(s)
+    if enough(s, witnesses) or (half and enough(s, s.group.present)):
         return ""
     others = f"; {_names(doubtful)} do not count" if doubtful else ""
     return f"the nodes that remember the ledger ({_names(witnesses) or 'none'}) are no majority{others}"

@@ -1,7 +1,7 @@
 """Decides which node is master and whether this node may act as master. Acquires and releases the master's duties."""
 
 from corolistener.core.fencing import agents, eviction, proofs
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import (
     address,
     database,
@@ -130,9 +130,9 @@ def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
 def here(s: MastershipScope) -> bool:
     """Return whether another reachable node may be serving clients.
 
-    If two partitions can both have quorum, unreachable nodes count too."""
+    If two partitions can both have quorum, unreachable nodes count too, until this node has gone on without them."""
     others = (node for node in s.holders.possible if node != s.me and not address.cut_off(s, node))
-    return any(s.group.includes(node) or not s.quorum.exclusive for node in others)
+    return any(s.group.includes(node) or not (s.quorum.exclusive or sync.left_out(s, node)) for node in others)
 
 
 def no_other_holder(s: MastershipScope, now: Instant) -> bool:
@@ -301,7 +301,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     if _blind(s):
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.do(Leave())
-    elif s.role.farewell_at is not None or (still and watchdog.disarm(s)):
+    elif s.role.farewell_at is not None or (still and all([sync.resign(s, now), watchdog.disarm(s)])):
         _leave(s, now)
 
 

@@ -50,6 +50,7 @@ class Peer:
     fences: tuple[NodeId, ...] | None = None
     agents_by_name: tuple[NodeId, ...] = ()
     health: Health = Health()
+    leaving: bool = False
 
 
 NOWHERE = Epoch()
@@ -77,6 +78,7 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behin
         hypervisor=hello.hypervisor,
         unable=hello.unable,
         health=hello.health,
+        leaving=hello.leaving,
         fences=hello.fences,
         agents_by_name=hello.agents_by_name,
         inventory=hello.inventory,

@@ -247,7 +247,7 @@ def _belong(s: MembershipScope) -> Facts:
     """Record that this node is a member of a quorate view.
 
     If two partitions can both be quorate (two_node), the view does not count as primary while an unreachable node could still
-    run the service.
+    run the service, unless the ledger is committed without that node.
     """
     if s.lease.duration_ms < s.config.timing.lease_ms and admission.admitted(s, s.replica.committed):
         s.lease.duration_ms = s.config.timing.lease_ms
@@ -258,7 +258,7 @@ def _belong(s: MembershipScope) -> Facts:
     if not s.standing.primary_joined:
         s.standing.primary_joined = True
         yield PrimaryViewJoined()
-    if s.quorum.exclusive or all(map(s.group.includes, s.holders.possible)):
+    if s.quorum.exclusive or s.replica.committed >= 0 or all(map(s.group.includes, s.holders.possible)):
         s.standing.epoch = s.group.epoch
         s.standing.held_resources = s.standing.held_resources and s.group.peers[s.me].disallowed
 

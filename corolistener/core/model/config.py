@@ -137,6 +137,8 @@ class Timing:
     """Time limit for a quarantined member to destroy outdated instances. One destroy action may take up to 60 s."""
     start_grace_ms: int = 60_000
     """How long fencing is delayed after cluster startup, for a node that no member has seen yet."""
+    slave_delay_ms: int = 5000
+    """With two_node: how long a node waits before it fences a lost master, so that the nodes do not switch each other off."""
 
     @property
     def orderly_ms(self) -> int:

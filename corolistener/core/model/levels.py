@@ -26,3 +26,5 @@ KEEPER_SINCE = 3
 """The first level at which a keeper ends the service of a dead or hung daemon (core/mastership/keeper)."""
 REPORTS_SINCE = 3
 """The first level that knows `DatabaseReport` and `AcceptLossRequest` (core/mastership/database)."""
+ALONE_SINCE = 4
+"""The first level at which the ledger records which nodes are in sync, and a half goes on alone (core/ledger/sync)."""

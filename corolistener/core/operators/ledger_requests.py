@@ -7,7 +7,7 @@ operator gets the answer when the ledger change is committed.
 from collections.abc import Iterable
 from typing import assert_never
 
-from corolistener.core.fencing import agents, proofs
+from corolistener.core.fencing import agents, alone, proofs
 from corolistener.core.fencing.kinds import ByOperator
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.membership import presence
@@ -61,6 +61,8 @@ def _against_opening(s: OperatorsScope) -> str:
         return "this node is not part of a quorum"
     if s.replica.open:
         return "the ledger is open"
+    if why := alone.obstacle(s):
+        return why
     return "" if witnesses.obstacle(s, replication.enough, replication.told) else "the ledger is about to open"
 
 

@@ -112,6 +112,8 @@ class NoteCode(Enum):
     LEDGER = "ledger-open"
     LEDGER_WENT_BACK = "ledger-went-back"
     LEDGER_WAITS = "ledger-waits"
+    ALONE = "ledger-alone"
+    IN_SYNC = "node-in-sync"
     LEDGER_FORCED = "ledger-forced-open"
     NOT_RECORDED = "ledger-not-stored"
     VM_STARTED = "vm-started"

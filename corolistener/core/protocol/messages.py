@@ -11,7 +11,7 @@ from corolistener.core.model.health import DutyHealth, Health
 from corolistener.core.model.later import Later
 from corolistener.core.model.levels import FIRST
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
-from corolistener.core.model.rows import Rows, Version
+from corolistener.core.model.rows import Proven, Rows, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.requests import OperatorRequest
@@ -57,6 +57,7 @@ class Hello:
     - `heard`: ledger versions, each with the nodes that announced it as stored (core/ledger/witnesses).
     - `owner`: the cluster that owns the sender's ledger (core/membership/stale_replicas).
     - `owned`: True if the ledger has had a change. Every majority then includes a node that has stored the owner.
+    - `leaving`: True if the sender is about to say farewell, and gives up its right to go on alone (core/ledger/sync).
     - `later`: data that a future release adds to the sender's row in `Ledger.known`.
     """
 
@@ -110,6 +111,7 @@ class Hello:
     agents_by_name: tuple[NodeId, ...] = ()
     """The nodes whose fence agents on the sender depend on the node's name."""
     health: Health = Health()
+    leaving: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,6 +185,7 @@ class Term:
     """Opens a new term of the ledger in the view whose epoch is `line`. All members continue from ledger version `base`.
 
     If `whole` is True, `rows` contains the complete ledger at version `base`, for members that do not have that version.
+    `proven` has the proofs about the absent nodes that the term takes out of sync (core/ledger/sync).
     """
 
     line: Epoch
@@ -190,6 +193,7 @@ class Term:
     opener: str
     rows: Rows
     whole: bool
+    proven: tuple[Proven, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from corolistener.core.fencing import proofs
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import EMPTY, Panic, Placed, Proven, Rows
@@ -43,7 +43,7 @@ def _dismissed(s: RecoveryScope) -> Rows:
     for node in sorted(s.replica.ledger.known.keys() - listed):
         if not presence.here(s, node) and node not in s.group.ring_nodes and not s.replica.ledger.at.get(node):
             s.out.note(NoteCode.DISMISSED, node=node)
-            return Rows(dismissed=(node,))
+            return Rows(dismissed=(node,), extras=sync.removed(s, node))
     return EMPTY
 
 

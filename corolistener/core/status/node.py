@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from corolistener.core.fencing import agents, proofs, start_grace
+from corolistener.core.fencing import agents, alone, proofs, start_grace
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.mastership.differences import Difference
@@ -234,7 +234,7 @@ def _ledger(s: StatusScope) -> LedgerStatus:
         placements=len(replica.ledger.placements),
         doubt=replica.doubt,
         owner=replica.ledger.cluster,
-        waits=witnesses.obstacle(s, replication.enough, replication.told)
+        waits=alone.obstacle(s) or witnesses.obstacle(s, replication.enough, replication.told)
         if s.quorate and s.group.settled and s.group.present and not replica.open
         else "",
     )

@@ -16,6 +16,7 @@ from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.commits import CommitChecker
 from corolistener.sim.checkers.duties import DutyChecker
+from corolistener.sim.checkers.halves import HalfChecker
 from corolistener.sim.checkers.install import InstallChecker
 from corolistener.sim.checkers.lease import LeaseChecker
 from corolistener.sim.checkers.manager import ManagerChecker
@@ -64,6 +65,7 @@ RULES: tuple[type[Rule], ...] = (
     VmChecker,
     ManagerChecker,
     ProgressChecker,
+    HalfChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 

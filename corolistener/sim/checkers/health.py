@@ -121,6 +121,10 @@ class Health:
 
     def _majority(self, there: dict[NodeId, Daemon]) -> bool:
         """Return whether these daemons of one ring are a working majority."""
+        return self._undisturbed(there) and accounts.durable(self.world, there, next(iter(there)))
+
+    def _undisturbed(self, there: dict[NodeId, Daemon]) -> bool:
+        """Return whether these daemons of one ring have a quorum, and no fault hinders one of them."""
         world, first = self.world, next(iter(there), None)
         if first is None or world.totem.deaf or first in world.totem.strangers or not world.totem.quorate(first):
             return False
@@ -128,8 +132,7 @@ class Health:
             return False
         ring, every = world.totem.nodes[first].ring, accounts.voters(world)
         counted = len(there) == len(ring.nodes) or every.votes(there) >= votequorum.needed(ring.votes, first)
-        most = accounts.most(tuple(there), world.totem.arbiter.holder is ring, every)
-        return counted and most and accounts.durable(world, there, first)
+        return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.arbiter.holder is ring, every))
 
     def ledger(self) -> Ledger:
         """Return the newest ledger on the disks of the working majority."""
@@ -161,7 +164,7 @@ class Health:
             return None
         options, lost = vm_world.options, self.ready_at() + self.silent_ms(node)
         found = [lost] if accounts.proof(ledger, node) is not None else []
-        if known.watchdog_ms and _watchdog_counts(options, ledger, node):
+        if known.watchdog_ms and _watchdog_counts(options, ledger, node) and not self.world.options.two_node:
             found.append(lost + known.watchdog_ms + timing.margin_ms)
         if ProofKind.AGENT in options.proofs and options.agents:
             repaired = self.agent_failed[node] + AGENT_RECOVERY_MS if node in self.agent_failed else 0

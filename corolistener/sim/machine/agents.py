@@ -14,6 +14,8 @@ from corolistener.sim.heap import Chance, Heap
 
 AGENT_MS = (1500, 200, 9000)
 TIMES_OUT_MS = 20_000
+SENT_MS = 300
+"""A command that an agent has sent this long before its end is carried out, even if the agent's machine goes off meanwhile."""
 LATE_MS = 4000
 """If a fence agent reports success too early, the machine is really switched off this many ms later."""
 
@@ -43,12 +45,18 @@ class Agent:
         The callback `alive` returns whether the machine that runs the agent is still up. A cancelled agent may still switch its
         target off.
         """
-        over = False
+        over = sent = False
         manner = self.manner
+
+        def send() -> None:
+            nonlocal sent
+            sent = alive()
 
         def end() -> None:
             nonlocal over
             if over or not alive():
+                if sent and not over and manner is Manner.WORKS:
+                    self.switch_off()
                 return
             over = True
             match manner:
@@ -74,5 +82,6 @@ class Agent:
 
         if manner is not Manner.HANGS:
             wait = self.latency_ms if self.latency_ms is not None else self.chance.vary(*AGENT_MS)
+            self.heap.after(max(0, wait - SENT_MS), send)
             self.heap.after(wait, end)
         return cancel

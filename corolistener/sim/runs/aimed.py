@@ -10,8 +10,10 @@ from random import Random
 
 from corolistener.core.model.config import Serving
 from corolistener.ids import NodeId
+from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
+from corolistener.sim.runs import aimed_halves
 from corolistener.sim.runs.seeds import Plan
 from corolistener.sim.world.options import Options, read_options
 
@@ -20,6 +22,8 @@ CREATED_MS, BEGIN_MS = 3000, 7000
 FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
 """How long the faults may last. The longest time exceeds the deadlines of sim/checkers/progress."""
 FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
+HALVES = ((2, 0), (2, 0), (2, 1), (2, 1), (4, 1))
+"""The clusters in which a half can go on: their nodes, and the votes of their quorum device."""
 LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
 LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
 """The durations of a link fault: around the token timeout, the lease and the watchdog's deadline, or until all faults end."""
@@ -39,6 +43,7 @@ class Aim:
     dice: Random
     nodes: Sequence[NodeId]
     victim: NodeId
+    device: bool = False
 
     def delay(self) -> int:
         return self.dice.randint(0, self.dice.choice(DELAYS_MS))
@@ -168,6 +173,12 @@ def _database(aim: Aim) -> Iterator[Entry]:
         yield replace(aim.fault(now, name), target=dice.choice((node, f"master|{node}")))
 
 
+def _halves(aim: Aim) -> Iterator[Entry]:
+    """Each half has a VM. The halves are lost in turn, by faults of sim/runs/aimed_halves."""
+    yield from (_created("v1", aim.nodes[0]), _created("v2", aim.nodes[-1]))
+    yield from aimed_halves.losses(aim.dice, aim.nodes, aim.device, BEGIN_MS, BEGIN_MS + max(FAULTS_MS))
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
@@ -175,6 +186,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "service": _service,
     "duties": _duties,
     "database": _database,
+    "halves": _halves,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -182,14 +194,16 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
 def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
-    nodes = [NodeId(number) for number in range(1, dice.choice((3, 3, 3, 3, 3, 4, 5)) + 1)]
+    count, device = dice.choice(HALVES) if name == "halves" else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
+    nodes = [NodeId(number) for number in range(1, count + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     words = (*dice.choice(FENCING), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
-    database = name in ("service", "duties") and dice.random() < 0.4
+    database = name in ("service", "duties", "halves") and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
     options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
-    entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim))]
+    options.two_node, options.quorum = count == 2 and not device, QuorumOptions(device=device)
+    entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim, bool(device)))]
     ends = BEGIN_MS + dice.choice(FAULTS_MS)
     return Plan(
         seed=seed,

@@ -5,6 +5,7 @@ from functools import lru_cache
 from statistics import mode
 from typing import NamedTuple
 
+from corolistener.core.ledger import sync
 from corolistener.core.model.rows import Ledger, Proven
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.votequorum import QuorumOptions
@@ -87,11 +88,15 @@ def durable(world: Nodes, disks: Collection[NodeId], asked: NodeId) -> bool:
 
     The vote counts come from that corosync.conf, unless they differ from the newest corosync.conf by more than one vote. In
     that case, the newest counts are used. A stricter rule would report false violations while the nodelist or the votes change.
+
+    If that ledger has taken nodes out of sync, all the other nodes are enough too.
     """
     if not disks:
         return False
-    known = set(max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger.known)
-    every = voters(world)
+    ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
+    known, every, behind = set(ledger.known), voters(world), sync.marked(ledger, sync.OUT, sync.RETURNING)
+    if behind and known - behind <= set(disks):
+        return True
     files = (_valid(every, _listed(world.machines[node].disk.text, world.options.quorum)) for node in (asked, *disks))
     return any(file.majority(disks, known) and file.majority(disks, known | file.nodes) for file in files)
 

@@ -1,0 +1,77 @@
+"""Decides when half of a cluster, such as one node of two, goes on alone (core/ledger/sync; safety rule 25).
+
+The half has a quorum by two_node or a quorum device, but cannot commit. Its master collects the proofs about the missing
+nodes, and opens a term that holds them. It does so only if it knows that the other half has not done the same.
+"""
+
+from corolistener.core.fencing import kinds, proofs
+from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication, sync, witnesses
+from corolistener.core.membership import presence
+from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.rows import Proven
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import Instant, NodeId
+
+
+def leads(s: FencingScope, now: Instant) -> bool:
+    """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
+    if not replication.stranded(s) or s.elected.master != s.me or s.group.level < ALONE_SINCE or not sync.current(s):
+        return False
+    return s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
+
+
+def proceed(s: FencingScope, now: Instant) -> None:
+    """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
+    if not replication.stranded(s) or any(presence.here(s, node) for node in sync.missing(s)):
+        return
+    if not leads(s, now):
+        if s.elected.master == s.me and s.lease.valid(now):
+            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=obstacle(s))
+        return
+    found = {node: _proof(s, node, now) for node in sync.missing(s)}
+    for node in [node for node, proof in found.items() if proof is None and node in s.fencing.gone]:
+        proofs.remind(s, node, now)
+    proven = tuple(proof for proof in found.values() if proof is not None)
+    if len(proven) == len(found) and s.replica.opening != s.group.epoch and witnesses.has_newest(s):
+        for proof in proven:
+            if s.replica.ledger.proven(proof.node) is None:
+                proofs.log(s, proof)
+        replication.open_term(s, proven)
+
+
+def obstacle(s: FencingScope) -> str:
+    """Return what a half that has a quorum waits for, before it can commit changes; '' if it is no such half."""
+    if not replication.stranded(s):
+        return ""
+    names = [presence.called(s, node) for node in sync.missing(s)]
+    if s.group.level >= ALONE_SINCE and (sync.current(s) or s.elected.master != s.me):
+        return f"a proof that {', '.join(names)} runs nothing is missing"
+    remedy = f"corolistener recover --without {','.join(str(node) for node in sync.missing(s))}"
+    return f"{', '.join(names)} may have gone on alone; start it, or if it is off and stays off, run `{remedy}`"
+
+
+def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
+    """Return the proof about a missing node, or None. No timeout counts while the node may still believe that it is current."""
+    found = s.replica.ledger.proven(node) or proofs.valid(s, node, now)
+    early = found is not None and kinds.KINDS[found.kind].needs_clock and now < (_given_up_at(s, node) or now + 1)
+    return None if early else found
+
+
+def _given_up_at(s: FencingScope, node: NodeId) -> Instant | None:
+    """Return the time by which a lost node has stopped counting itself as current (`sync.watch`), whatever its settings."""
+    known, since = proofs.announced(s, node), s.fencing.gone.get(node)
+    waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
+    return Instant(since + waits_ms) if since is not None else None
+
+
+def fences_at(s: FencingScope, node: NodeId) -> Instant:
+    """Return when a lost node may be fenced. With two_node, it may be fencing this node too, so the former master is first."""
+    races = not s.quorum.exclusive and node in s.holders.possible and node in s.fencing.gone
+    return Instant(s.fencing.gone[node] + s.config.timing.slave_delay_ms if races else 0)
+
+
+def deadline(s: FencingScope) -> list[Instant | None]:
+    """Return when a missing node may be fenced, and when a timeout about it counts."""
+    return [at for node in s.fencing.gone if not s.replica.open for at in (fences_at(s, node), _given_up_at(s, node))]

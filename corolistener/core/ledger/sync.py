@@ -1,0 +1,167 @@
+"""Which nodes are in sync with the ledger, so that half of a cluster can go on alone (safety rule 25).
+
+While all nodes are in sync, a commit needs a majority. Half of the votes then has every committed change, and may go on alone
+if the other half cannot have done the same. Its first term takes the others *out of sync*, and holds the proofs about them
+(core/fencing/alone). From then on, a commit needs a majority without those nodes, or all nodes that are in sync.
+
+A node that is back is first *returning*: a commit then needs a quorum both with and without it. After that commit, no disk
+says any more that the others are alone, and the master records the node as in sync.
+
+A node cannot see that the others have gone on without it. But they need a proof about it, so it knows that they have not while
+no proof can have existed (`current`):
+
+| proof | the node notices it, because |
+|---|---|
+| agent, operator | its boot id differs from the one in its row |
+| a timeout | its lease has lapsed for too long, or this process cannot know for how long (`watch`) |
+| farewell | the same; with two_node, where timeouts prove nothing, it has removed its row before (`resign`) |
+"""
+
+import json
+from collections.abc import Iterable
+
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.membership import admission
+from corolistener.core.model.later import Extra
+from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.rows import Ledger, Rows, Version, same_term
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import Instant, NodeId
+
+KIND = "sync"
+OUT, RETURNING = '"out"', '"returning"'
+"""The texts of a node's row. A node that is in sync has the row `_in_sync`, or no row."""
+
+
+def row(node: NodeId, text: str = "") -> Extra:
+    """Return the change of a node's row. Without a text, the row is removed."""
+    return Extra(KIND, str(node), text)
+
+
+def _in_sync(boot: str) -> str:
+    return json.dumps({"boot": boot})
+
+
+def _text(ledger: Ledger, node: NodeId) -> str:
+    found = ledger.extras.get((KIND, str(node)))
+    return found.text if found is not None else ""
+
+
+def marked(ledger: Ledger, *texts: str) -> frozenset[NodeId]:
+    """Return the nodes whose row is one of OUT and RETURNING, as given."""
+    return frozenset(NodeId(int(each.key)) for each in ledger.extras.values() if each.kind == KIND and each.text in texts)
+
+
+def voters(s: LedgerScope) -> list[frozenset[NodeId]]:
+    """Return the nodes that are in sync, and also these with the returning nodes; [] if all nodes are in sync."""
+    behind = marked(s.replica.ledger, OUT, RETURNING)
+    if not behind:
+        return []
+    every = frozenset(node for whole in s.quorum.wholes for node, votes in whole.votes if votes)
+    return [every - behind, every - marked(s.replica.ledger, OUT)]
+
+
+def missing(s: LedgerScope) -> list[NodeId]:
+    """Return the absent nodes that are not out of sync. The members need a proof about each to go on alone."""
+    every = {node for whole in s.quorum.wholes for node in whole.nodes}
+    return sorted(every - marked(s.replica.ledger, OUT) - set(s.group.present))
+
+
+def halves(s: LedgerScope) -> bool:
+    """Return whether half of the nodes' votes can be quorate: with two_node, or with a quorum device."""
+    return not s.quorum.exclusive or any(whole.device and whole.all % 2 == 0 for whole in s.quorum.wholes)
+
+
+# -- whether the others can have gone on without this node
+
+
+def current(s: LedgerScope) -> bool:
+    """Return whether this node knows that no other part of the cluster has gone on without it."""
+    listed = _text(s.replica.ledger, s.me) == _in_sync(s.config.boot) and not s.replica.doubt
+    return listed and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
+
+
+def may_be_stale(s: LedgerScope) -> bool:
+    """Return whether another node may have committed changes alone that this node's ledger lacks."""
+    used = any(kind == KIND for kind, _ in s.replica.ledger.extras)
+    return used and halves(s) and not current(s)
+
+
+def watch(s: LedgerScope, now: Instant) -> None:
+    """Keep `Replica.unproven`. Another half waits a grace period and a margin longer than this node (core/fencing/alone)."""
+    replica = s.replica
+    if replica.lapsed_at is not None:
+        announced, known = admission.announced(s), replica.ledger.known.get(s.me)
+        if now >= replica.lapsed_at + min(announced.watchdog_ms, known.watchdog_ms if known is not None else 0):
+            replica.unproven = False
+    replica.lapsed_at = s.lease.ended_at if s.lease.ends is None else None
+    replica.unproven = replica.unproven or (replica.committed >= 0 and s.lease.valid(now))
+
+
+def resign(s: LedgerScope, now: Instant) -> bool:
+    """Make the next term remove this node's row before it says farewell. Return True if the farewell need not wait.
+
+    The next daemon of this boot would otherwise fence a node that has gone on alone, and continue with an old ledger.
+    """
+    replica = s.replica
+    if s.quorum.exclusive or (replica.resigns_until is None and not (current(s) and len(s.group.present) > 1)):
+        return True
+    if replica.resigns_until is None:
+        replica.resigns_until, s.out.hello = Instant(now + s.config.timing.lease_ms), True
+    return resigned(s, s.me) or len(s.group.present) < 2 or now >= replica.resigns_until
+
+
+def resigned(s: LedgerScope, node: NodeId) -> bool:
+    """Return whether this member has stored a ledger by which it will not go on alone."""
+    replica = s.replica
+    leaves = node in s.group.peers and s.group.peers[node].leaving
+    return leaves and replica.open and same_term(replica.acks.get(node, Version()), replica.version)
+
+
+def farewell_counts(s: LedgerScope, node: NodeId) -> bool:
+    """Return whether the others may go on alone because of this member's farewell."""
+    return s.quorum.exclusive or s.group.level < ALONE_SINCE or resigned(s, node)
+
+
+# -- changes of the rows
+
+
+def at_term(s: LedgerScope, without: Iterable[NodeId]) -> tuple[Extra, ...]:
+    """Return the changes with which a term begins. `without`: the nodes that the term takes out of sync."""
+    if s.group.level < ALONE_SINCE:
+        return ()
+    changes = dict.fromkeys(without, OUT)
+    for node in s.group.present:
+        text = _text(s.replica.ledger, node)
+        if text == OUT:
+            changes[node] = RETURNING
+        elif s.group.peers[node].leaving and text not in ("", RETURNING):
+            changes[node] = ""
+    return tuple(row(node, text) for node, text in sorted(changes.items()))
+
+
+def next_rows(s: LedgerScope) -> Rows:
+    """Return the master's change that records returning nodes as in sync, and the boot ids of the members.
+
+    The master proposes only after the start of the term is committed, so a node that has its row knows of that commit.
+    """
+    ledger, wanted = s.replica.ledger, dict.fromkeys(marked(s.replica.ledger, RETURNING), "")
+    if s.group.level < ALONE_SINCE:
+        return Rows()
+    for node in sorted(wanted):
+        s.out.note(NoteCode.IN_SYNC, node=node)
+    for node in s.group.present if halves(s) or ledger.extras else ():
+        peer = s.group.peers[node]
+        wanted[node] = _in_sync(peer.boot) if halves(s) and not peer.leaving else ""
+    return Rows(extras=tuple(row(node, text) for node, text in sorted(wanted.items()) if text != _text(ledger, node)))
+
+
+def removed(s: LedgerScope, node: NodeId) -> tuple[Extra, ...]:
+    """Return the change for a node that leaves the cluster for good."""
+    return (row(node),) if _text(s.replica.ledger, node) else ()
+
+
+def left_out(s: LedgerScope, node: NodeId) -> bool:
+    """Return whether a committed term has taken this node out of sync, and has the proof about it."""
+    ledger = s.replica.ledger
+    return s.replica.committed >= 0 and _text(ledger, node) == OUT and ledger.proven(node) is not None

@@ -1,0 +1,59 @@
+"""Checks that the surviving half of a cluster goes on alone if it can know that the other half has not (safety rule 25).
+
+From then on it is a working majority, and sim/checkers/progress checks its work. sim/checkers/vms checks that the ledger's
+history never splits.
+"""
+
+from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.checkers.health import MET_MS, Health
+from corolistener.sim.checkers.progress import LOOK_MS, TASK_MS
+from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.world import accounts
+from corolistener.sim.world.nodes import Daemon
+from corolistener.sim.world.world import World
+
+
+class Half(Health):
+    """Tracks a quorate half whose daemons are all `current`: they were in a working majority, and have kept their lease."""
+
+    def __init__(self, world: World) -> None:
+        super().__init__(world)
+        self.current: set[Daemon] = set()
+
+    def _majority(self, there: dict[NodeId, Daemon]) -> bool:
+        every = accounts.voters(self.world)
+        half = 2 * every.votes(there) == every.votes(every.nodes) and self.current.issuperset(there.values())
+        return half and self._undisturbed(there) and not accounts.durable(self.world, there, next(iter(there)))
+
+    def can_commit(self) -> bool:
+        return True
+
+
+class HalfChecker(VmRule):
+    """Checks the deadline of a half's first commit: the last proof about the other half, and the slave's delay."""
+
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.half, self.next_at = Half(self.world), 0
+        self.half.met = records.health.met
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        world, half, now = self.world, self.half, self.world.heap.now
+        if not world.options.two_node and not world.options.quorum.device:
+            return None
+        half.current = {each for each in half.current if each.alive and each.pump.core.state.lease.ends is not None}
+        if now < self.next_at:
+            return None
+        self.next_at, whole = now + LOOK_MS, self.records.health
+        new = all(machine.protocol >= ALONE_SINCE for machine in world.machines.values())
+        if new and whole.steady_ms() > MET_MS and whole.can_commit():
+            half.current |= set(whole.members.values())
+        half.look()
+        times = [half.proven_at(node) for node in world.machines if half.members and not half.works(node)]
+        if not times or None in times:
+            return None
+        if now > max(filter(None, times)) + world.options.timing.slave_delay_ms + TASK_MS:
+            return f"nodes {sorted(half.members)} do not go on alone, although they have worked since {half.since} ms"
+        return None
