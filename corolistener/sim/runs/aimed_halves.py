@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from random import Random
 
 from corolistener.ids import NodeId
-from corolistener.sim.faults.registry import Entry
+from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 
 LOSSES = ("power-off", "power-off", "cut", "cut", "daemon-stopped", "daemon-stays-away", "corosync-hangs", "daemon-paused")
 LOST_MS = (1500, 4500, 8000, 12_000, 17_000, 22_000, 26_000, 35_000)
@@ -30,6 +30,6 @@ def losses(dice: Random, nodes: Sequence[NodeId], device: bool, now: int, ends: 
 def _meanwhile(dice: Random, nodes: Sequence[NodeId], device: bool, at: int) -> Entry:
     """Return a fault that hits either side while the halves are apart. The quorum device may change sides."""
     name = dice.choice(MEANWHILE + ("device-moves", "device-moves", "device-moves", "device-lost") * device)
-    words = (str(dice.randint(0, 12)),) if name == "daemon-crashes" else ()
-    lasts = None if name in ("device-moves", "operator-confirms", "daemon-restarted") else dice.choice((300, 3000, 9000))
-    return Entry(at, name, f"n{dice.choice(nodes)}", words, lasts, dice.choice(MOMENTS))
+    fault = ALL_FAULTS[name]
+    lasts = dice.choice(fault.lasts) if fault.lasts else None
+    return Entry(at, name, f"n{dice.choice(nodes)}", fault.words(dice, nodes), lasts, dice.choice(MOMENTS))
