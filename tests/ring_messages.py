@@ -138,6 +138,8 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Term: st.builds(messages.Term, _epochs, VERSIONS, _text, ROWS, st.booleans()),
     messages.Append: st.builds(messages.Append, VERSIONS, ROWS),
     messages.Confirm: st.builds(messages.Confirm, _ids, _text, _text),
+    messages.PingRequest: st.builds(messages.PingRequest, _ids, _counts),
+    messages.PingResult: st.builds(messages.PingResult, _ids, _unique(_names, None), _unique(_names, None), _text),
     messages.Alarm: st.builds(messages.Alarm, st.booleans(), _text, _text),
     messages.OpenLedger: st.builds(messages.OpenLedger, _rings, _text),
     messages.Verdict: st.builds(messages.Verdict, _ids, _text),

@@ -17,7 +17,7 @@ CORE = Path(__file__).resolve().parent.parent / "corolistener" / "core"
 OWNERS = {
     "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "bad"},
     "ledger": {"replica", "definitions"},
-    "fencing": {"fencing"},
+    "fencing": {"fencing", "hearings"},
     "configuration": {"in_force", "changes", "transaction", "local_file"},
     "vms": {"instances", "watchdog", "departure"},
     "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},

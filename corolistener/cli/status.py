@@ -209,6 +209,8 @@ def _owed(debt: Debt, quorate: bool) -> str:
         proof = f"not seen since the cluster started; its fence agent will run in {render.duration(debt['agent_waits_ms'])}"
     if debt.get("agent_said"):
         proof += f"; its fence agent failed: {debt['agent_said']}"
+    if debt.get("witness"):
+        proof += f"; its fence agent waits for at most {render.duration(debt['witness_ms'])}: {debt['witness']}"
     away = "is gone" if quorate else "this node does not reach"
     return f"{vm_text.count(debt['vms'])} of node {debt['node']}, which {away}; {proof}"
 

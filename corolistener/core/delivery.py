@@ -4,7 +4,7 @@ from typing import assert_never
 
 from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import proofs, vm_witness
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
@@ -31,6 +31,8 @@ from corolistener.core.protocol.messages import (
     Message,
     Offer,
     OpenLedger,
+    PingRequest,
+    PingResult,
     Proposed,
     Refused,
     Released,
@@ -46,6 +48,8 @@ from corolistener.core.state import State
 from corolistener.core.vms import reconciler
 from corolistener.ids import Instant, NodeId
 
+OfVms = Inventory | Definition | DefinitionRequest | RequestForwarded | Granted | PingRequest | PingResult
+
 
 def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     """Handle a message from a member of the group."""
@@ -59,7 +63,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
                     s.lease.came_back(count)
                 else:
                     s.lease.heard(sender)
-        case Inventory() | Definition() | DefinitionRequest() | RequestForwarded() | Granted():
+        case Inventory() | Definition() | DefinitionRequest() | RequestForwarded() | Granted() | PingRequest() | PingResult():
             _of_vms(s, sender, message, now)
         case DatabaseReport():
             database.delivered(s, sender, message, now)
@@ -85,9 +89,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     reactions.take(s, view_changes.form_if_complete(s, now), now)
 
 
-def _of_vms(
-    s: State, sender: NodeId, message: Inventory | Definition | DefinitionRequest | RequestForwarded | Granted, now: Instant
-) -> None:
+def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
     """Handle members' reports about VMs and definitions, and operator requests about VMs."""
     match message:
         case Inventory():
@@ -103,6 +105,8 @@ def _of_vms(
             vm_requests.delivered(s, sender, message, now)
         case Granted():
             vm_requests.answered(s, message)
+        case PingRequest() | PingResult():
+            vm_witness.delivered(s, sender, message, now)
         case _:
             assert_never(message)
 

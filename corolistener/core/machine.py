@@ -19,6 +19,7 @@ from corolistener.core.protocol.actions import Action, DropAddress, KillService,
 from corolistener.core.protocol.events import (
     AddressAppeared,
     AddressConflict,
+    AddressesSeen,
     AddressGone,
     AlarmAsked,
     BadMessage,
@@ -169,7 +170,7 @@ class Core(Questions):
                 replication.recalled(s, event)
                 view_changes.recalled(s)
                 service_limits.recalled(s)
-            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen():
+            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen():
                 reconciler.seen(s, event, now)
             case Defined():
                 s.definitions.defined(event, s.out)

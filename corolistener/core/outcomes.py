@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from corolistener.core.configuration import coordinator, reloads
-from corolistener.core.fencing import agents
+from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, locations, mastership, standby
 from corolistener.core.membership import connectivity
@@ -29,6 +29,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.REPLICA: replication.written,
     Owner.DEFINITIONS: _definitions,
     Owner.AGENTS: agents.fenced,
+    Owner.VM_WITNESS: vm_witness.finished,
     Owner.TRANSACTION: coordinator.finished,
     Owner.LOCAL_FILE: _local_file,
     Owner.RELOADS: reloads.finished,

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
-from corolistener.core.fencing import agents, alone, eviction, proofs
+from corolistener.core.fencing import agents, alone, eviction, proofs, vm_witness
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import (
     ability,
@@ -126,9 +126,10 @@ def _reminders(s: State, now: Instant) -> Deadlines:
 def _fencing(s: State, now: Instant) -> Deadlines:
     """Fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
     node is off and the new placements of its VMs."""
+    vm_witness.forget(s)
     agents.proceed(s, now)
     alone.proceed(s, now)
-    return *agents.deadline(s), *proofs.deadline(s, now), *alone.deadline(s)
+    return *agents.deadline(s), *proofs.deadline(s, now), *alone.deadline(s), *vm_witness.deadline(s)
 
 
 def _recovery(s: State, now: Instant) -> Deadlines:

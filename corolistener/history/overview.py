@@ -23,6 +23,7 @@ class Owed(TypedDict):
 
     vms: int
     agent_said: str
+    witness: str
 
 
 class NodeFacts(Node):
@@ -51,7 +52,10 @@ def overview(status: Status, carriers: list[Carrier]) -> tuple[ClusterFacts, lis
     )
     carrying = {each["id"]: each for each in carriers}
     proofs = {each["node"]: each["proof"] for each in status["proven"]}
-    owed = {each["node"]: Owed(vms=each["vms"], agent_said=each.get("agent_said", "")) for each in status["owed"]}
+    owed = {
+        each["node"]: Owed(vms=each["vms"], agent_said=each.get("agent_said", ""), witness=each.get("witness", ""))
+        for each in status["owed"]
+    }
     return cluster, [
         {**node, "carrier": carrying.get(node["id"]), "proof": proofs.get(node["id"]), "owed": owed.get(node["id"])}
         for node in status["nodes"]

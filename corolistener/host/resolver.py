@@ -42,9 +42,15 @@ def resolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str,
 
 def unresolved(addresses: Iterable[str], within_s: float = LOOK_UP_S) -> list[str]:
     """Return the names that do not resolve in time. corosync would hang on such a name when it reloads its configuration."""
+    names = (name for name in addresses if name and address_of(name) is None)
+    return [name for name, found in looked_up(names, within_s).items() if not found]
+
+
+def looked_up(names: Iterable[str], within_s: float = LOOK_UP_S) -> dict[str, Found]:
+    """Map each name to the addresses that the system resolver returns in time. No cached result is used."""
     end = time.monotonic() + within_s
-    asked = {name: started(partial(_asked, name)) for name in addresses if name and address_of(name) is None}
-    return [name for name, answer in asked.items() if not _until(end, answer)]
+    asked = {name: started(partial(_asked, name)) for name in names}
+    return {name: _until(end, answer) or Found() for name, answer in asked.items()}
 
 
 def names_of_corosync() -> dict[str, Found]:

@@ -893,6 +893,23 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "watching-paused": Entry(INFO, "An operator has paused the repairs of service and database.", fields=("by",)),
     "watching-resumed": Entry(INFO, "Service and database are repaired again if they fail."),
+    "witness-holds": Entry(
+        WARNING,
+        "VMs of a lost node answer a ping, so its fence agent waits. The node may only be cut off from the ring.",
+        "Repair the node or its network. `corolistener fence NODE` fences it at once.",
+        fields=("node", "alive", "vm"),
+    ),
+    "witness-overruled": Entry(
+        WARNING,
+        "The VM witness has held back a fence for `witness_hold_ms`. The fence agent runs now.",
+        "Find out why the node has left the cluster although its VMs ran.",
+        fields=("node", "alive", "hold_ms"),
+    ),
+    "witness-silent": Entry(
+        INFO,
+        "No VM of a lost node answers a ping, so its fence agent runs. `unknown` counts the VMs that no member could ping.",
+        fields=("node", "vms", "unknown", "why"),
+    ),
 }
 
 

@@ -161,6 +161,8 @@ class Fencing:
     weak_watchdogs: Annotated[bool, kinds.FLAG] = False
     start_grace_s: Annotated[float, kinds.seconds(0, 3600)] = 60.0
     slave_delay_s: Annotated[float, kinds.seconds(0, 600)] = 5.0
+    witness: Annotated[Literal["off", "ping"], kinds.one_of("off", "ping")] = "off"
+    witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000)] = 30_000
 
 
 @dataclass(frozen=True, slots=True)

@@ -59,6 +59,8 @@ NAMES: dict[type, str] = {
     messages.Term: "line base opener rows whole proven",
     messages.Append: "at rows",
     messages.Confirm: "node boot by",
+    messages.PingRequest: "node left_ms",
+    messages.PingResult: "node alive unknown why",
     messages.Alarm: "calm reason at",
     messages.Granted: "node request where",
     messages.Definition: "name definition text",

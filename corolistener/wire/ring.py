@@ -48,6 +48,8 @@ TYPES: dict[int, type[messages.Message]] = {
     23: messages.Definition,
     24: messages.DefinitionRequest,
     31: messages.OpenLedger,
+    36: messages.PingRequest,
+    37: messages.PingResult,
     40: messages.DutiesReleased,
     41: messages.Able,
     50: messages.DatabaseReport,

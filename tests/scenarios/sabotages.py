@@ -50,6 +50,7 @@ from .sabotages_pauses import PAUSES
 from .sabotages_processes import PROCESSES
 from .sabotages_service import SERVICE
 from .sabotages_votes import VOTES
+from .sabotages_witness import WITNESS
 
 HERE = Path(__file__).parent
 TABLE = HERE / "sabotages.md"
@@ -271,6 +272,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (replication, "enough", _half_is_enough),
     ],
     **PAUSES,
+    **WITNESS,
     **IDENTITY,
     **VOTES,
     **sabotages_care.SABOTAGES,

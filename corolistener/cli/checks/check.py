@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import database, fencing, first_step, host, permissions, ports, vmmanager, vms
+from corolistener.cli.checks import database, fencing, first_step, host, managed, permissions, ports, vmmanager, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.common import health_text, outputs, render, vm_text
@@ -94,7 +94,7 @@ def findings(config: str | None) -> Iterator[Finding]:
     document, facts, told = _corosync_conf(settings.cluster.corosync_conf, start + FILES_S)
     yield from told
     found = Found(settings, document, facts)
-    apart = run_all([*HERE, *_places(found), *vms.checks(found)], found, start + ALL_S)
+    apart = run_all([*HERE, *_places(found), *vms.checks(found), *managed.checks(found)], found, start + ALL_S)
     ring, told = _corosync(asked, start + RING_S)
     yield from told
     yield from run_all(WITH_RING, dataclasses.replace(found, ring=ring), start + ALL_S)()

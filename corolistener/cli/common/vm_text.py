@@ -114,6 +114,8 @@ def owed(vm: Vm) -> str:
     words = render.word(render.OWED, vm["why"])
     if vm["agent_said"]:
         words += f"; its fence agent failed: {vm['agent_said']}"
+    if vm["witness"]:
+        words += f"; its fence agent waits: {vm['witness']}"
     return f"{words}: {refusals(vm['refusals'])}" if vm["why"] == "no-room" else words
 
 

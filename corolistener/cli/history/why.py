@@ -209,4 +209,7 @@ def _proof(node: NodeFacts, name: str) -> Iterator[str]:
     elif owed := node["owed"]:
         agent = f"; its fence agent failed: {owed['agent_said']}" if owed["agent_said"] else ""
         yield f"it has {vm_text.count(owed['vms'])}, and there is no proof yet that it is down{agent}"
+        if owed["witness"]:
+            yield f"its fence agent waits: {owed['witness']}"
+            yield f"`corolistener fence {node['id']}` fences it at once"
         yield _confirm(name, node["id"])

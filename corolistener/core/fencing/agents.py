@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, proofs, start_grace
+from corolistener.core.fencing import alone, proofs, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
@@ -66,6 +66,8 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     if attempt.done_at is not None:
         _judge(s, node, attempt, now)
     elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
+        if vm_witness.holds(s, node, now):
+            return
         attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
         s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
         s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))

@@ -204,6 +204,7 @@ class VmConfig:
     - `parallel_starts`: how many VMs may start on a node at once.
     - `weak`: why this node's watchdog may stop counting when the node hangs or is paused; '' if the watchdog is reliable.
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
+    - `witness_hold_ms`: how long VMs that answer a ping hold back the fence agents of their node; 0 if no VM is pinged.
     """
 
     hypervisor: bool = False
@@ -216,6 +217,7 @@ class VmConfig:
     weak: str = ""
     weak_watchdogs: bool = False
     agents_by_name: tuple[NodeId, ...] = ()
+    witness_hold_ms: int = 0
 
     @property
     def fences(self) -> tuple[NodeId, ...]:

@@ -28,3 +28,5 @@ REPORTS_SINCE = 3
 """The first level that knows `DatabaseReport` and `AcceptLossRequest` (core/mastership/database)."""
 ALONE_SINCE = 4
 """The first level at which the ledger records which nodes are in sync, and a half goes on alone (core/ledger/sync)."""
+VM_WITNESS_SINCE = 4
+"""The first level that knows `PingRequest` and `PingResult` (core/fencing/vm_witness)."""

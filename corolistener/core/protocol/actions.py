@@ -326,6 +326,15 @@ class CancelFence:
 
 
 @dataclass(frozen=True, slots=True)
+class PingVms:
+    """Ping the VMs of a lost node. The outcome has a fact for each VM (core/model/addresses). Lane `ping:NODE`."""
+
+    ticket: Ticket
+    node: NodeId
+    vms: tuple[Vm, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class KillNode:
     """Ask corosync to shut down on another member. That member leaves the ring but is not fenced. Lane `corosync`."""
 
@@ -498,6 +507,7 @@ TicketedAction = (
     | ReadDefinition
     | Fence
     | CancelFence
+    | PingVms
     | KillNode
     | TellExpected
     | StopCorosync

@@ -365,6 +365,13 @@ class DefinitionSeen:
 
 
 @dataclass(frozen=True, slots=True)
+class AddressesSeen:
+    """The IP addresses of this node's managed instances, as their metadata or guest agents tell them. For the VM witness."""
+
+    addresses: tuple[tuple[VmName, tuple[str, ...]], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class DefinitionsListed:
     """The VM definitions on this node's disk, by VM name and SHA-256. Sent once, together with `LedgerRecalled`."""
 
@@ -485,6 +492,7 @@ Event = (
     | InstanceChanged
     | Defined
     | DefinitionSeen
+    | AddressesSeen
     | DefinitionsListed
     | HypervisorLost
     | WatchdogArmed

@@ -20,6 +20,7 @@ from corolistener.core.protocol.actions import (
     MarkVm,
     MendConfig,
     MigrateVm,
+    PingVms,
     PrepareConfig,
     ReadConfig,
     ReadDefinition,
@@ -66,7 +67,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "store"
         case StartVm() | ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
             return "vm"
-        case Fence() | CancelFence():
+        case Fence() | CancelFence() | PingVms():
             return "fence"
         case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
             return "watchdog"
@@ -87,5 +88,7 @@ def lane_of(action: TicketedAction) -> str:
             return f"vm:{action.name}"
         case Fence() | CancelFence():
             return f"fence:{action.node}"
+        case PingVms():
+            return f"ping:{action.node}"
         case _:
             return lane_kind(action)

@@ -214,6 +214,24 @@ class Confirm:
 
 
 @dataclass(frozen=True, slots=True)
+class PingRequest:
+    """The master asks all members to ping the VMs of the lost `node`. `left_ms`: how long answers may still delay its fence."""
+
+    node: NodeId
+    left_ms: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class PingResult:
+    """The VMs of the lost `node` that have answered the sender, and those that it could not ping. `why`: an error of fping."""
+
+    node: NodeId
+    alive: tuple[VmName, ...] = ()
+    unknown: tuple[VmName, ...] = ()
+    why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Alarm:
     """An operator asks to start a panic, or to end the panic if `calm` is True."""
 
@@ -374,6 +392,8 @@ Message = (
     | Term
     | Append
     | Confirm
+    | PingRequest
+    | PingResult
     | Alarm
     | OpenLedger
     | Verdict

@@ -15,6 +15,7 @@ class Owner(Enum):
     REPLICA = "replica"
     DEFINITIONS = "definitions"
     AGENTS = "agents"
+    VM_WITNESS = "vm-witness"
     TRANSACTION = "transaction"
     LOCAL_FILE = "local-file"
     RELOADS = "reloads"

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from corolistener.core.fencing import agents, alone, proofs, start_grace
+from corolistener.core.fencing import agents, alone, proofs, start_grace, vm_witness
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.mastership.differences import Difference
@@ -73,6 +73,7 @@ class Debt:
     - `agent_waits_ms`: the remaining delay before fencing. The delay applies if no member has seen the node since the cluster
       started.
     - `agent_said`: why a fence agent could not switch the node off, or ''.
+    - `witness`, `witness_ms`: why the VM witness holds back the fence agents, and for how long at most; else '' and 0.
     """
 
     node: NodeId
@@ -80,6 +81,8 @@ class Debt:
     proof: str
     agent_waits_ms: int = 0
     agent_said: str = ""
+    witness: str = ""
+    witness_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -245,4 +248,5 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     vms = sum(row.on for row in s.replica.ledger.on(node))
     waits = ProofKind.AGENT in s.config.vms.proofs and proof is None and node not in s.fencing.requested
     left_ms = start_grace.left_ms(s, node, now) if waits else 0
-    return Debt(node, vms, proof.kind.value if proof is not None else "", left_ms, agents.last_words(s, node))
+    held = vm_witness.finding(s, node), vm_witness.left_ms(s, node, now)
+    return Debt(node, vms, proof.kind.value if proof is not None else "", left_ms, agents.last_words(s, node), *held)

@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from corolistener.core.fencing import agents
+from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.membership import presence
 from corolistener.core.model.needs import LAST_DISKS, SAVED, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
@@ -50,6 +50,7 @@ class VmStatus:
     - `others`: the node and UUID of each different VM that has the same name.
     - `unkept`: why the VM's definition cannot be stored. Without a stored definition, the VM cannot start on another node.
     - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
+    - `witness`: why the VM witness holds back the fence agents of the VM's node.
     - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
     - `bound`: the first requirement in `lacks`; set only if no other member could start the VM.
     - `advice`: which data keeps the VM from starting, and what an operator can type (core/placement/holds).
@@ -70,6 +71,7 @@ class VmStatus:
     lacks: tuple[tuple[NodeId, str], ...] = ()
     bound: str = ""
     advice: str = ""
+    witness: str = ""
 
     @property
     def owed(self) -> bool:
@@ -194,6 +196,7 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
         lacks=lacks,
         bound=_bound(row, members, lacks),
         advice=_advice(s, row, why),
+        witness=vm_witness.finding(s, row.node),
     )
 
 

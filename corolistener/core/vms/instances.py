@@ -46,6 +46,8 @@ class Instances:
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
     """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
+    addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
+    """The IP addresses of the instances; empty without the VM witness."""
     told: Inventory | None = None
     turn: int = 0
     """A counter that increases whenever an instance changes."""
@@ -208,6 +210,11 @@ class Instances:
             _attribute_stop(instance, by_user, now, timing)
         instance.ended_at, instance.assumed = None, False
         instance.gone()
+
+    def addressed(self, addresses: tuple[tuple[VmName, tuple[str, ...]], ...]) -> None:
+        """Record the IP addresses of the instances."""
+        self.addresses = dict(addresses)
+        self.turn += 1
 
     def replicated(self, key: Key) -> None:
         """Record that every member has received this definition."""

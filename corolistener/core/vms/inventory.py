@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from corolistener.core.ledger.definitions import DefinitionStore
+from corolistener.core.model import addresses
 from corolistener.core.model.reports import Inventory, Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.vms import written
@@ -30,7 +31,7 @@ def inventory(
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
     reports = (written.described(_report(each, store.refused), ledger.row_of(each.vm), me) for each in said)
     return Inventory(
-        instances=tuple(reports),
+        instances=tuple(_addressed(each, instances) for each in reports),
         ended=tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended))),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,
@@ -42,6 +43,11 @@ def inventory(
         edited=tuple(written.edited(instances, ledger, me, store)),
         unmanaged_kib=_unmanaged_kib(instances, ledger),
     )
+
+
+def _addressed(report: Report, instances: Instances) -> Report:
+    found = instances.addresses.get(report.vm.name)
+    return report if found is None else replace(report, vm=addresses.stamped(report.vm, found))
 
 
 def _unmanaged_kib(instances: Instances, ledger: Ledger) -> int:

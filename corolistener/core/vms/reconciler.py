@@ -25,7 +25,15 @@ from corolistener.core.protocol.actions import (
     SuspendVm,
     Until,
 )
-from corolistener.core.protocol.events import DefinitionSeen, HypervisorLost, InstanceChanged, Listed, Outcome, Result
+from corolistener.core.protocol.events import (
+    AddressesSeen,
+    DefinitionSeen,
+    HypervisorLost,
+    InstanceChanged,
+    Listed,
+    Outcome,
+    Result,
+)
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
@@ -64,7 +72,7 @@ def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     s.instances.compared.clear()
 
 
-def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen, now: Instant) -> None:
+def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen, now: Instant) -> None:
     """Process a report of the hypervisor."""
     rows = s.replica.ledger.placements
     coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
@@ -82,6 +90,8 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
             s.instances.lost()
         case DefinitionSeen():
             rogues.seen(s, event)
+        case AddressesSeen(addresses):
+            s.instances.addressed(addresses)
     rogues.judge(s, sure=False)
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
         s.standing.hold(unlisted.responsible(s))

@@ -13,7 +13,7 @@ KEYS = {
     "cluster": ("pull_port", "on_takeover"),
     "fencing": (
         *("proofs", "heartbeat_ms", "lease_ms", "grace_ms", "margin_ms", "restart_ms", "hello_ms", "start_grace_s"),
-        *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed"),
+        *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed", "witness", "witness_hold_ms"),
     ),
     "service": ("unit", "timeout_s", "max_restarts"),
     "database": ("directory", "port", "user", "max_lag"),

@@ -13,10 +13,13 @@ from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import (
+    CancelFence,
     DisarmWatchdog,
     EditVm,
     FeedWatchdog,
+    Fence,
     KeepDefinitions,
+    PingVms,
     ReadDefinition,
     Record,
     SwitchWatchdog,
@@ -30,6 +33,7 @@ from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
 from corolistener.effects.fencing.agents import FenceAgents
+from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.peer.links import linked
@@ -39,6 +43,7 @@ from corolistener.ids import NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
+    from corolistener.effects.vm.guest_addresses import GuestAddresses
     from corolistener.effects.vm.hypervisor import Hypervisor
 
 WATCHDOG = "watchdog"
@@ -84,11 +89,13 @@ class VmEffects:
             keep=lambda descriptor: notifier.keep(WATCHDOG, descriptor),
             forget=lambda: self._let_go(notifier),
         )
+        self._addresses: GuestAddresses | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         self.guarded = Guarded(self._state, self.definitions.text, log)
 
     def _hypervisor(self) -> "Hypervisor":
         try:
+            from corolistener.effects.vm.guest_addresses import GuestAddresses
             from corolistener.effects.vm.hypervisor import Hypervisor
             from corolistener.effects.vm.settings import Manage, VmSettings
         except ImportError as error:
@@ -104,6 +111,7 @@ class VmEffects:
             migrate_uri=vms.migrate_uri,
             migrate_tls=vms.migrate_tls,
         )
+        self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
         hypervisor.on_capacity = self._measured
         return hypervisor
@@ -123,8 +131,11 @@ class VmEffects:
 
     def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
-        found: dict[LaneKind, Perform] = {"fence": self.agents.perform, "watchdog": self._watch}
+        found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch}
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
+
+    async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
+        return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
 
     async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
         """Carry out an action of the watchdog. If a required watchdog cannot be armed again, the node gets no more VMs."""
@@ -172,6 +183,7 @@ class VmEffects:
             disallowed=EvictionPolicy(self.settings.fencing.disallowed),
             weak=self.weak,
             weak_watchdogs=self.settings.fencing.weak_watchdogs,
+            witness_hold_ms=self.settings.fencing.witness_hold_ms if self.settings.fencing.witness == "ping" else 0,
         )
 
     async def open(self) -> list[Event]:
@@ -197,6 +209,8 @@ class VmEffects:
         """Close all effects. The VMs keep their state, and an armed watchdog stays armed."""
         if self.hypervisor is not None:
             await self.hypervisor.close()
+        if self._addresses is not None:
+            self._addresses.close()
         await self.agents.close()
         await self.watchdog.close()
         await self.definitions.close()
@@ -204,7 +218,7 @@ class VmEffects:
 
     def configure(self, settings: Settings, cluster: Cluster) -> None:
         """Apply new settings. Fence agents and limits change at once; the rest needs a restart of the daemon."""
-        self.settings = settings
+        self.settings, self._told = settings, None
         self.agents.configure(settings.agents, _names(cluster))
 
     def unmanaged(self) -> Iterable[tuple[str, str]]:
@@ -228,6 +242,12 @@ class VmEffects:
                 needs = {each(row.vm) for row in rows.values() for each in (needs_of, live_needs)}
                 self.hypervisor.need(frozenset[str]().union(*needs))
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
+                self._follow_addresses(rows)
+
+    def _follow_addresses(self, rows: Mapping[VmName, Placed]) -> None:
+        if self._addresses is not None:
+            needed = rows.items() if self.settings.fencing.witness == "ping" else ()
+            self._addresses.follow([name for name, row in needed if row.node == self.me and row.on])
 
 
 def _names(cluster: Cluster) -> dict[NodeId, str]:

@@ -170,5 +170,5 @@ class Health:
             repaired = self.agent_failed[node] + AGENT_RECOVERY_MS if node in self.agent_failed else 0
             awaited = 0 if self.seen(node) else START_GRACES * timing.start_grace_ms
             takes_ms = vm_world.nodes[node].agent.latency_ms or AGENT_MS[2]
-            found.append(max(lost + awaited, repaired) + takes_ms + timing.agent_ms)
+            found.append(max(lost + awaited, repaired) + options.witness_hold_ms + takes_ms + timing.agent_ms)
         return min(found, default=None)

@@ -10,6 +10,7 @@ from corolistener.core.protocol.actions import (
     KillNode,
     MarkVm,
     MigrateVm,
+    PingVms,
     ReadDefinition,
     ResumeVm,
     ShutDownVm,
@@ -33,7 +34,7 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
-from corolistener.ids import NodeId, VmName
+from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.faults.cold_start import cold_start
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
@@ -69,7 +70,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"ShutDownVm({action.name}, {action.reason.value})"
         case EditVm():
             return f"EditVm({action.name})"
-        case MarkVm() | KeepDefinitions() | ReadDefinition():
+        case MarkVm() | KeepDefinitions() | ReadDefinition() | PingVms():
             return None
         case Fence():
             return f"Fence(n{action.node})"
@@ -157,6 +158,17 @@ class VmVerbs:
         agent = self.vm_world.nodes[_node(name)].agent
         agent.manner = Manner(words[0])
         agent.latency_ms = span_ms(words[1]) if len(words) > 1 else None
+
+    def do_echo(self, *names: str) -> None:
+        """Let another machine answer the pings of these VMs: `echo a b`. `echo` alone ends that."""
+        self.vm_world.pings.echoes = set(map(VmName, names))
+
+    def do_witness(self, name: str) -> None:
+        """Show what a node's status reports about the VM witness: `witness n2`."""
+        world, node = self.vm_world.world, _node(name)
+        owed = world.daemons[node].pump.core.status(Instant(world.clock(node))).owed
+        held = [f"{each.witness} ({each.witness_ms // 1000} s left)" for each in owed if each.witness]
+        self.extra.append(f"{name}: {'; '.join(held) or 'no fence is held back'}")
 
     def do_watchdog(self, name: str, state: str) -> None:
         """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the

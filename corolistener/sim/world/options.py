@@ -34,6 +34,7 @@ class VmOptions:
     - `memory_kib`: the memory of each node, unless `memories` overrides the value for that node.
     - `weak`: the reason why a pause of a node also pauses its watchdog, or '' if the watchdogs keep running.
     - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
+    - `witness_hold_ms`: the longest hold of the VM witness; 0 without a witness.
     """
 
     watchdog_ms: int = 10_000
@@ -51,6 +52,7 @@ class VmOptions:
     """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
     weak: str = ""
     weak_watchdogs: bool = False
+    witness_hold_ms: int = 0
 
     def memory_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
@@ -76,10 +78,11 @@ def read_options(words: Sequence[str]) -> VmOptions:
     """Parse the options of the command `vms`. Raises ValueError.
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
-    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]]`
+    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s]`
     """
     named = dict(word.partition("=")[::2] for word in words)
     known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
+    known |= {"witness"}
     if unknown := sorted(named.keys() - known):
         raise ValueError(f"no option named {unknown[0]!r}")
     usual = VmOptions()
@@ -98,6 +101,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         locks="locks" in named,
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
+        witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
     )
 
 

@@ -20,6 +20,7 @@ from corolistener.core.protocol.actions import (
     Fence,
     MarkVm,
     MigrateVm,
+    PingVms,
     ResumeVm,
     ShutDownVm,
     StartVm,
@@ -49,6 +50,7 @@ from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.identity import put_right
 from corolistener.sim.machine.instances import Instance, known_as
 from corolistener.sim.machine.machines import Port
+from corolistener.sim.machine.pings import Pings
 from corolistener.sim.machine.watchdog import Watchdog
 from corolistener.sim.world import accounts, settings
 from corolistener.sim.world.nodes import Daemon, Nodes
@@ -80,6 +82,7 @@ class VmWorld:
         self.world, self.options = world, options
         self.executions = Executions()
         self.users = Users()
+        self.pings = Pings(world.heap, self.executions)
         self.nodes = {node: self._node(node) for node in world.machines}
         self.off_since: dict[NodeId, int] = {}
         self.said_off: dict[NodeId, int] = {}
@@ -139,7 +142,7 @@ class VmWorld:
         capacity = None if node in self.unmeasured | self.blind else measured
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
         vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
-        vms = replace(vms, weak=o.weak, weak_watchdogs=o.weak_watchdogs)
+        vms = replace(vms, weak=o.weak, weak_watchdogs=o.weak_watchdogs, witness_hold_ms=o.witness_hold_ms)
         return replace(vms, **settings.vm_config_of(self.other_settings.get(node, ())))
 
     def configured(self, config: Config) -> Config:
@@ -198,6 +201,8 @@ class VmWorld:
             case Fence(node=target):
                 boot = machine.boot
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
+            case PingVms():
+                self.pings.start(action, machine.hung, answer)
             case CancelFence():
                 world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
             case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():

@@ -106,6 +106,8 @@ class Debt(TypedDict):
     proof: Annotated[str | None, "The proof that the node runs nothing. Null until there is one.", "cli.common.render.PROOF"]
     agent_waits_ms: Annotated[int, "Time left before the node's fence agent runs, in milliseconds."]
     agent_said: NotRequired[Annotated[str, "Why a fence agent could not switch the node off. Missing if none has failed."]]
+    witness: NotRequired[Annotated[str, "Why the VM witness holds back the fence agent. Missing if it does not."]]
+    witness_ms: NotRequired[Annotated[int, "With `witness`: the longest time for which it still does, in milliseconds."]]
 
 
 class Proven(TypedDict):

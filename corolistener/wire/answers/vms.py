@@ -103,6 +103,8 @@ class Vm(TypedDict):
     agent_said: Annotated[
         str, "If the reason is no-proof: why a fence agent could not switch the node off, or an empty string."
     ]
+    witness: Annotated[str, "Why the VM witness holds back the fence agent of the VM's node, or an empty string."]
+    addresses: Annotated[list[str], "IP addresses at which the VM witness pings the VM. If empty, it uses the VM's name."]
     generation: Annotated[int, "Increases whenever the VM is started on another node."]
     priority: Annotated[int, "VMs with a higher priority are placed first."]
     order: Annotated[int, "VMs with a lower order are started first."]

@@ -159,6 +159,8 @@ def _debt_frame(debt: Debt) -> answers.Debt:
     }
     if debt.agent_said:
         frame["agent_said"] = debt.agent_said
+    if debt.witness:
+        frame["witness"], frame["witness_ms"] = debt.witness, debt.witness_ms
     return frame
 
 

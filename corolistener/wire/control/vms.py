@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from corolistener.core.model import addresses
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
 from corolistener.core.placement.obstacles import Refusal
@@ -108,6 +109,8 @@ def _vm(status: VmStatus, node_name: str) -> answers.Vm:
         "unmanaged": status.unmanaged,
         "unkept": status.unkept,
         "agent_said": status.agent_said,
+        "witness": status.witness,
+        "addresses": list(addresses.of(vm)),
         "bound": status.bound,
         "advice": status.advice,
         "lacks": [{"node": node, "need": need} for node, need in status.lacks],

@@ -11,14 +11,14 @@ from corolistener.core.ledger import replication
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Ledger, Placed, Rows, Version, same_term
-from corolistener.core.protocol.actions import FeedWatchdog, ResumeVm, StartVm, StopVm, TicketedAction, Until
+from corolistener.core.protocol.actions import FeedWatchdog, Fence, ResumeVm, StartVm, StopVm, TicketedAction, Until
 from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Term
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.checkers.allowances import Allowance
 from corolistener.sim.checkers.health import controls_vms
 from corolistener.sim.checkers.rule import Records, VmRule
-from corolistener.sim.checkers.vms import changes, identity
+from corolistener.sim.checkers.vms import changes, identity, witness
 from corolistener.sim.checkers.vms.ends import started_again
 from corolistener.sim.checkers.vms.leaving import locked_at_farewell, vote_needed
 from corolistener.sim.machine.executions import Interval
@@ -213,6 +213,8 @@ class VmChecker(VmRule):
                 self.found(changes.old_memory(self.vm_world, machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
                 self._placement_committed(machine.id, name_of(action), type(action).__name__)
+            case Fence(node=node):
+                self.found(witness.fenced_early(self.vm_world, node))
             case StopVm(name=name) if self._never_managed(machine.id, name):
                 self.found(f"node {machine.id} destroys {name}, which no ledger has ever named")
             case FeedWatchdog(until=Until(not_after=not_after)):

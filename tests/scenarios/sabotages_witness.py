@@ -1,0 +1,22 @@
+"""Sabotages of the VM witness."""
+
+from typing import Any
+
+from corolistener.core.fencing import vm_witness
+
+_ask = vm_witness._ask
+
+
+def _for_ever(s: Any, node: int, hearing: Any, now: int) -> None:
+    hearing.until = now + s.config.vms.witness_hold_ms
+    _ask(s, node, hearing, now)
+
+
+def _own_result(s: Any, hearing: Any) -> set[str]:
+    return set(hearing.results[s.me].alive) if s.me in hearing.results else set()
+
+
+WITNESS: dict[str, list[tuple[Any, str, Any]]] = {
+    "VMs that answer hold a fence back for ever": [(vm_witness, "_ask", _for_ever)],
+    "only the master's own pings count": [(vm_witness, "_alive", _own_result)],
+}
