@@ -132,6 +132,7 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Absent: st.builds(messages.Absent, _rings, _ids),
     messages.Farewell: st.builds(messages.Farewell),
     messages.DutiesReleased: st.builds(messages.DutiesReleased, st.integers(0, 2**22)),
+    messages.DiskReport: st.builds(messages.DiskReport, st.booleans()),
     messages.DatabaseReport: st.builds(messages.DatabaseReport, st.text()),
     messages.Able: st.builds(messages.Able, st.text()),
     reports.Inventory: _inventories,

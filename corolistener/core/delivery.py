@@ -4,6 +4,7 @@ from typing import assert_never
 
 from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator
+from corolistener.core.disk import paths
 from corolistener.core.fencing import proofs, vm_witness
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import ability, database, health
@@ -23,6 +24,7 @@ from corolistener.core.protocol.messages import (
     DatabaseReport,
     Definition,
     DefinitionRequest,
+    DiskReport,
     DutiesReleased,
     Farewell,
     Granted,
@@ -69,7 +71,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             database.delivered(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
-        case Absent() | Farewell() | Released() | DutiesReleased() | Able():
+        case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
             _of_presence(s, sender, message, now)
         case Term() | Append() | Confirm() | Alarm() | OpenLedger():
             _of_ledger(s, sender, message, now)
@@ -111,8 +113,10 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             assert_never(message)
 
 
-def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released | DutiesReleased | Able, now: Instant) -> None:
-    """Handle messages about a node's status: absence, graceful leave, release of the service, and ability to be master."""
+def _of_presence(
+    s: State, sender: NodeId, message: Absent | Farewell | Released | DutiesReleased | Able | DiskReport, now: Instant
+) -> None:
+    """Handle messages about a node's status: absence, graceful leave, release of the service, ability, and disk path."""
     match message:
         case Absent():
             reactions.take(s, view_changes.absent_delivered(s, message), now)
@@ -124,6 +128,8 @@ def _of_presence(s: State, sender: NodeId, message: Absent | Farewell | Released
             reactions.take(s, view_changes.released_delivered(s, sender, message), now)
         case DutiesReleased():
             reactions.take(s, view_changes.duties_released_delivered(s, sender), now)
+        case DiskReport():
+            paths.delivered(s, sender, message)
         case Able():
             ability.delivered(s, sender, message)
         case _:

@@ -9,6 +9,7 @@ from typing import assert_never
 from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads
+from corolistener.core.disk import beats
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
@@ -99,6 +100,8 @@ class Core(Questions):
         quiet, before = pass_gate.changes_nothing(s, event), pass_gate.looked_at(s)
         self._take_in(event, now)
         transport.notice_stall(s, now)
+        if isinstance(event, TimePassed):  # after a pause of this process, the result of the beat may still be queued
+            beats.notice_hang(s, now)
         if quiet and before == pass_gate.looked_at(s) and pass_gate.at_rest(s, now):
             self._beat(now)
             self.turns += isinstance(event, Delivered) and not isinstance(event.message, Heartbeat)
@@ -117,6 +120,7 @@ class Core(Questions):
         if self.state.keeper.deadline:
             keeper.renew(self.state, now)
         watchdog.feed(self.state, now)
+        beats.proceed(self.state, now)
 
     def _notice_stall(self, now: Instant) -> None:
         """If this process was stalled, restart the other members' timeouts, because it could not receive their messages."""

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from corolistener.core.configuration import coordinator, reloads
+from corolistener.core.disk import beats
 from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, locations, mastership, standby
@@ -26,6 +27,7 @@ def _local_file(s: State, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
 
 OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.CONNECTIVITY: connectivity.finished,
+    Owner.DISK: beats.finished,
     Owner.REPLICA: replication.written,
     Owner.DEFINITIONS: _definitions,
     Owner.AGENTS: agents.fenced,

@@ -3,7 +3,7 @@
 from corolistener.core.ledger import adopted
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Rows
-from corolistener.core.protocol.actions import Action, FeedWatchdog, Multicast, Record, SetDeadline
+from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, Record, SetDeadline
 from corolistener.core.protocol.events import (
     Defined,
     DefinitionSeen,
@@ -26,6 +26,7 @@ from corolistener.core.protocol.messages import (
     DatabaseReport,
     Definition,
     DefinitionRequest,
+    DiskReport,
     Granted,
     Heartbeat,
     RequestForwarded,
@@ -35,6 +36,7 @@ from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
 UNELECTING = (
+    DiskReport,
     DatabaseReport,
     Heartbeat,
     Inventory,
@@ -62,7 +64,7 @@ def ends_there(action: Action) -> bool:
     """Return whether this action needs no follow-up pass, because all its results arrive as new events."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory)
-    return isinstance(action, Record | FeedWatchdog | SetDeadline)
+    return isinstance(action, Record | BeatDisk | FeedWatchdog | SetDeadline)
 
 
 def changes_nothing(s: State, event: Event) -> bool:
@@ -70,7 +72,7 @@ def changes_nothing(s: State, event: Event) -> bool:
 
     Nearly all events are quiet:
     - timer ticks, and heartbeats unless the master waits until their sender has stored an adoption;
-    - the completion of a watchdog feed, or of storing a definition;
+    - the completion of a watchdog feed, of a beat on the disk, or of storing a definition;
     - inventories, unless this node is the acting master or follows a request;
     - new placements that arrive during a ledger write, because a full pass follows that write anyway.
     """
@@ -88,7 +90,7 @@ def changes_nothing(s: State, event: Event) -> bool:
             return later and not _reads_every_change(s) and not _awaits_start_order(s) and rows == Rows(placed=rows.placed)
         case Finished(ticket, outcome):
             awaited = s.instances.waiting or s.replica.behind
-            return ticket == s.watchdog.feeding or (s.definitions.expected(ticket, outcome) and not awaited)
+            return ticket in (s.watchdog.feeding, s.disk.ticket) or (s.definitions.expected(ticket, outcome) and not awaited)
         case _:
             pass
     return False
@@ -120,7 +122,7 @@ def looked_at(s: State) -> tuple[int, ...]:
         if _reads_every_change(s) or holders or s.requests.uncommitted or _awaits_start_order(s)
         else min(upto, s.instances.upto)
     )
-    return mattering, s.instances.turn, s.replica.concerned
+    return mattering, s.instances.turn, s.replica.concerned, s.disk.turn
 
 
 def at_rest(s: State, now: Instant) -> bool:

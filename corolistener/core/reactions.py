@@ -9,6 +9,7 @@ from typing import Any
 
 from corolistener.core import hello
 from corolistener.core.configuration import change_requests, coordinator
+from corolistener.core.disk import beats, paths
 from corolistener.core.fencing import eviction, proofs
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.mastership import mastership, possible_holders
@@ -54,7 +55,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
     ),
     VotesChanged: (replication.votes_changed,),
     QuorumLost: (change_requests.quorum_lost, coordinator.quorum_lost),
-    LeaseExpired: (reconciler.lease_expired, proofs.lease_expired, possible_holders.lease_expired),
+    LeaseExpired: (reconciler.lease_expired, proofs.lease_expired, possible_holders.lease_expired, beats.lease_expired),
     NodesLost: (proofs.nodes_lost, possible_holders.nodes_lost, coordinator.nodes_lost),
     NodeLeft: (proofs.farewell, possible_holders.released),
     ServiceReleased: (possible_holders.released,),
@@ -71,6 +72,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         mastership.view_formed,
         relocation.view_formed,
         vm_requests.view_formed,
+        paths.view_formed,
     ),
     PrimaryViewJoined: (possible_holders.primary_view_joined,),
     HelloDue: (hello.say,),

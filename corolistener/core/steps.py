@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable
 
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
-from corolistener.core.fencing import agents, alone, eviction, proofs, vm_witness
+from corolistener.core.disk import beats, paths
+from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, vm_witness
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import (
     ability,
@@ -26,7 +27,7 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
-from corolistener.core.vms import departure, reconciler, watchdog
+from corolistener.core.vms import departure, poison, reconciler, watchdog
 from corolistener.ids import Instant
 
 Deadlines = Iterable[Instant | None]
@@ -110,11 +111,13 @@ def _vms(s: State, now: Instant) -> Deadlines:
     Reconciling comes first because it can begin an operation that makes a VM run. The watchdog decision and the inventory must
     take that operation into account.
     """
+    poison.obey(s, now)
     reconciler.reconcile(s, now)
+    poison.answer(s, now)
     watchdog.feed(s, now)
     if not watchdog.hides_instances(s):
         reconciler.say(s, now)
-    return reconciler.deadline(s)
+    return *reconciler.deadline(s), *poison.deadline(s)
 
 
 def _reminders(s: State, now: Instant) -> Deadlines:
@@ -127,6 +130,7 @@ def _fencing(s: State, now: Instant) -> Deadlines:
     """Fence lost nodes. This step runs before recovery, so that one ledger change can record both the proof that a
     node is off and the new placements of its VMs."""
     vm_witness.forget(s)
+    poison_requests.proceed(s, now)
     agents.proceed(s, now)
     alone.proceed(s, now)
     return *agents.deadline(s), *proofs.deadline(s, now), *alone.deadline(s), *vm_witness.deadline(s)
@@ -136,6 +140,13 @@ def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
     relocation.decide(s, now, lambda: sync.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s))
     return migration.due(s) if s.role.acting else ()
+
+
+def _disk(s: State, now: Instant) -> Deadlines:
+    """Beat on the heartbeat disk. This step follows VMs and fencing, because the beat carries their promise and requests."""
+    beats.proceed(s, now)
+    paths.proceed(s, now)
+    return paths.deadline(s)
 
 
 def _corosync(s: State, now: Instant) -> Deadlines:
@@ -159,6 +170,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _reminders,
     _fencing,
     _recovery,
+    _disk,
     _corosync,
 )
 
@@ -176,7 +188,8 @@ def deadline(s: State) -> Instant | None:
         return None
     beat_at = s.lease.next_at if s.lease.in_flight is None and s.group.joined else None
     feed_at = s.watchdog.feed_at if s.watchdog.timeout_ms and s.watchdog.feeding is None else None
-    return _next((s.pace.due, s.lease.ends, beat_at, feed_at, s.lease.stalls_at(s.config.timing.stalled_ms)), s.pace.last_step)
+    stalls_at = s.lease.stalls_at(s.config.timing.stalled_ms)
+    return _next((s.pace.due, s.lease.ends, beat_at, feed_at, stalls_at, beats.deadline(s)), s.pace.last_step)
 
 
 def _next(at: Deadlines, last: Instant) -> Instant | None:

@@ -10,7 +10,7 @@ from enum import Enum
 
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import Action, Answer, FeedWatchdog, Multicast
+from corolistener.core.protocol.actions import Action, Answer, BeatDisk, FeedWatchdog, Multicast
 from corolistener.core.protocol.events import Delivered, Finished, TimePassed
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Heartbeat
@@ -62,7 +62,7 @@ class Chronicle:
                 if action.loss is not None:
                     self._tracker.lost(action.loss, step.now, lambda node: self._heard.get(node, step.now))
                 news = True
-            elif not isinstance(action, Multicast | FeedWatchdog | Answer):
+            elif not isinstance(action, Multicast | FeedWatchdog | BeatDisk | Answer):
                 self._actions.append((step.now, self._core.ring, action))
                 news = True
         if news:

@@ -280,6 +280,24 @@ CATALOGUE: dict[str, Entry] = {
         "No action is needed if `admitted` follows. Otherwise, `corolistener status` shows what is outdated on that node.",
         fields=("node", "epoch"),
     ),
+    "disk-back": Entry(INFO, "This node can write and read the heartbeat disk again."),
+    "disk-gone": Entry(
+        WARNING,
+        "No member can use the heartbeat disk. Nothing is stopped, but the disk proves nothing until it is back.",
+        "Check the shared storage. `corolistener disk status` shows the error.",
+    ),
+    "disk-lost": Entry(
+        WARNING,
+        "This node cannot write or read the heartbeat disk. If it is cut off now, it cannot answer a poison request.",
+        "Check this node's path to the shared storage. `corolistener status` shows whether other nodes reach the disk.",
+        fields=("why",),
+    ),
+    "disk-path-lost": Entry(
+        WARNING,
+        "The listed members have not reached the heartbeat disk for `[disk] stale_ms`, although other members do.",
+        "Repair their paths to the shared storage.",
+        fields=("nodes",),
+    ),
     "duty-failed": Entry(
         ERROR,
         "The master's cloud IP, database or service does not work. The master tries to repair it.",
@@ -532,6 +550,14 @@ CATALOGUE: dict[str, Entry] = {
         fields=("node", "why"),
     ),
     "powered-on": Entry(INFO, "A node that was fenced was switched on again.", fields=("node", "agent")),
+    "poison-answered": Entry(INFO, "This node reports on the heartbeat disk that it runs no VM and no service."),
+    "poison-sent": Entry(INFO, "The master asks a lost node through the heartbeat disk to give its VMs up.", fields=("node",)),
+    "poisoned": Entry(
+        WARNING,
+        "The heartbeat disk shows that the cluster goes on without this node. It destroys its VMs, so that they run elsewhere.",
+        "Repair this node's network. The node rejoins by itself.",
+        fields=("by",),
+    ),
     "proof-missing": Entry(
         WARNING,
         "There is no proof yet that a lost node has stopped its VMs, so they are not started on other nodes.",

@@ -67,6 +67,7 @@ NAMES: dict[type, str] = {
     messages.DefinitionRequest: "of definitions",
     messages.OpenLedger: "ring by",
     messages.DatabaseReport: "report",
+    messages.DiskReport: "works",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
     requests.StartRequest: "name node force",

@@ -53,6 +53,7 @@ TYPES: dict[int, type[messages.Message]] = {
     40: messages.DutiesReleased,
     41: messages.Able,
     50: messages.DatabaseReport,
+    60: messages.DiskReport,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))

@@ -76,6 +76,7 @@ PROOF = {
     "watchdog": "its watchdog has reset it by now",
     "suspend": "its daemon has suspended everything by now",
     "operator": "confirmed by an operator",
+    "disk": "it reported on the heartbeat disk that it runs nothing",
 }
 """The text for each kind of proof that a lost node runs nothing (core/model/config.ProofKind)."""
 CHOICE = {"most-memory-left": "that node has the most free memory", "together": "it must run on the same node as"}

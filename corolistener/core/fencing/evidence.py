@@ -73,11 +73,13 @@ class Fencing:
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
     spared_until: dict[NodeId, Instant] = field(default_factory=dict)
     """The members at the last manual reload of corosync, each with the time until which only an operator may fence it."""
+    tokens: dict[NodeId, str] = field(default_factory=dict)
+    """For each lost node that this node has sent a poison request in its current absence: the request's token."""
 
     @property
     def missed(self) -> bool:
         """True if any node is recorded as unreachable, or if there is evidence that a node is off."""
-        return bool(self.gone or self.evidence)
+        return bool(self.gone or self.evidence or self.tokens)
 
     def observed(self, seen: Proven) -> None:
         """Record evidence that a node runs nothing."""
@@ -109,6 +111,7 @@ class Fencing:
         self.alive.discard(node)
         self.grace_until.pop(node, None)
         self.evidence.pop(node, None)
+        self.tokens.pop(node, None)
         self.requested.discard(node)
         self.awaited.pop(node, None)
 
@@ -119,6 +122,7 @@ class Fencing:
         self.alive.clear()
         self.grace_until.clear()
         self.evidence.clear()
+        self.tokens.clear()
         self.awaited.clear()
 
 

@@ -16,6 +16,8 @@ class Proof:
     """True if the proof relies on a timer on the lost node. Such a proof is invalid if that node's clock can stop (safety
     rule 19).
     """
+    needs_rows = False
+    """True if the proof relies on the lost node to know which of its VMs are managed (safety rule 1)."""
     needs_daemon = False
     """True if the proof relies on the lost node's daemon to suspend the VMs. Such a proof requires that the daemon was running
     when the node was lost, and that no VM is moving to the node."""
@@ -48,7 +50,7 @@ class ByWatchdog(Proof):
     """Proof by timeout: the lost node has either suspended its VMs or was reset by its watchdog."""
 
     kind = ProofKind.WATCHDOG
-    needs_clock = True
+    needs_clock = needs_rows = True
 
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
         return known.lease_ms + known.grace_ms + known.watchdog_ms + timing.margin_ms if known.watchdog_ms else None
@@ -58,7 +60,7 @@ class BySuspension(Proof):
     """Proof by timeout: the cluster assumes that the lost node's daemon has suspended the node's VMs."""
 
     kind = ProofKind.SUSPEND
-    needs_clock = needs_daemon = True
+    needs_clock = needs_rows = needs_daemon = True
 
     def deadline_ms(self, known: Known, timing: Timing) -> int | None:
         return known.lease_ms + known.grace_ms + timing.margin_ms
@@ -74,7 +76,14 @@ class ByOperator(Proof):
         return known.lease_ms + known.grace_ms
 
 
-KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), BySuspension(), ByOperator())}
+class ByDisk(Proof):
+    """The lost node has answered a poison request on the heartbeat disk (core/fencing/poison_requests)."""
+
+    kind = ProofKind.DISK
+    needs_rows = True
+
+
+KINDS = {each.kind: each for each in (ByFarewell(), ByAgent(), ByWatchdog(), BySuspension(), ByOperator(), ByDisk())}
 """All kinds of proof. If the deadlines of several kinds have passed, the ledger records the kind that is listed first."""
 
 
@@ -85,6 +94,6 @@ def accepted(vms: VmConfig, weak: str, incoming: bool = False, unstored: bool = 
     - `incoming`: True if a VM is moving to the node.
     - `unstored`: True if the node's daemon may not know that one of its VMs is managed (core/ledger/adopted).
     """
-    stops = unstored or (bool(weak) and not vms.weak_watchdogs)
-    listed = (KINDS[kind] for kind in vms.proofs)
+    stops = bool(weak) and not vms.weak_watchdogs
+    listed = (KINDS[kind] for kind in vms.proofs if not (unstored and KINDS[kind].needs_rows))
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))

@@ -15,11 +15,13 @@ no proof can have existed (`current`):
 | agent, operator | its boot id differs from the one in its row |
 | a timeout | its lease has lapsed for too long, or this process cannot know for how long (`watch`) |
 | farewell | the same; with two_node, where timeouts prove nothing, it has removed its row before (`resign`) |
+| disk | it has given the promise itself, and its cell keeps that (`beats.promised`) |
 """
 
 import json
 from collections.abc import Iterable
 
+from corolistener.core.disk import beats
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import admission
 from corolistener.core.model.later import Extra
@@ -77,7 +79,7 @@ def halves(s: LedgerScope) -> bool:
 
 def current(s: LedgerScope) -> bool:
     """Return whether this node knows that no other part of the cluster has gone on without it."""
-    listed = _text(s.replica.ledger, s.me) == _in_sync(s.config.boot) and not s.replica.doubt
+    listed = _text(s.replica.ledger, s.me) == _in_sync(s.config.boot) and not s.replica.doubt and not beats.promised(s)
     return listed and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
 
 

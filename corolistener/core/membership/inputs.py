@@ -68,6 +68,8 @@ class InstancesInput(Protocol):
 
     @property
     def vms(self) -> Mapping[VmName, InstanceInput]: ...
+    @property
+    def running(self) -> int | None: ...
 
 
 class ElectedInput(Protocol):

@@ -69,6 +69,8 @@ class Lease:
     """True if this node has already logged that its heartbeat is not being delivered."""
     stirred: bool = False
     """True if a heartbeat was delivered or the votes have changed since the last check for a confirmed heartbeat."""
+    voided_at: Instant | None = None
+    """Heartbeats that were sent until this time give no lease."""
 
     def stalls_at(self, stalled_ms: int) -> Instant | None:
         """Return when to log the heartbeat in flight as late; None if no unlogged heartbeat is in flight."""
@@ -94,6 +96,10 @@ class Lease:
         """Give up the lease, because an invariant is broken."""
         self.ends = None
 
+    def void(self, now: Instant) -> None:
+        """Let only later heartbeats give a lease, because this node promises now to run nothing (safety rule 25)."""
+        self.voided_at = now
+
     def came_back(self, count: int) -> None:
         """Record that this node has received its own heartbeat, and that the ring has not changed since the sending."""
         if count == self.count and self.in_flight is not None:
@@ -113,7 +119,7 @@ class Lease:
         for index in range(len(self.returned) - 1, -1, -1):
             sent = self.returned[index]
             if quorum.holds({me, *sent.heard}):
-                if sent.at + lease_ms > now:
+                if sent.at + lease_ms > now and (self.voided_at is None or sent.at > self.voided_at):
                     self.ends = Instant(max(self.ends or 0, sent.at + lease_ms))
                 del self.returned[: index + 1]
                 return

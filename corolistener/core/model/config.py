@@ -190,6 +190,7 @@ class ProofKind(OpenEnum):
     WATCHDOG = "watchdog"
     SUSPEND = "suspend"
     OPERATOR = "operator"
+    DISK = "disk"
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,7 +210,13 @@ class VmConfig:
 
     hypervisor: bool = False
     capacity: Capacity | None = None
-    proofs: tuple[ProofKind, ...] = (ProofKind.FAREWELL, ProofKind.AGENT, ProofKind.WATCHDOG, ProofKind.OPERATOR)
+    proofs: tuple[ProofKind, ...] = (
+        ProofKind.FAREWELL,
+        ProofKind.AGENT,
+        ProofKind.WATCHDOG,
+        ProofKind.OPERATOR,
+        ProofKind.DISK,
+    )
     agents: tuple[NodeId, ...] = ()
     parallel_starts: int = 4
     on_shutdown: OnShutdown = OnShutdown.MIGRATE

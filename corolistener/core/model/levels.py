@@ -30,3 +30,5 @@ ALONE_SINCE = 4
 """The first level at which the ledger records which nodes are in sync, and a half goes on alone (core/ledger/sync)."""
 VM_WITNESS_SINCE = 4
 """The first level that knows `PingRequest` and `PingResult` (core/fencing/vm_witness)."""
+DISK_SINCE = 4
+"""The first level that knows `DiskReport`, and at which the master sends poison requests (core/disk)."""

@@ -132,6 +132,13 @@ class Heartbeat:
 
 
 @dataclass(frozen=True, slots=True)
+class DiskReport:
+    """Whether the sender can write and read the heartbeat disk. Sent in each view, and after each change."""
+
+    works: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Released:
     """The sender has released the cloud IP, the locks and the service. Valid only in the view whose epoch is `line`."""
 
@@ -386,6 +393,7 @@ Message = (
     | DutiesReleased
     | Able
     | DatabaseReport
+    | DiskReport
     | Absent
     | Farewell
     | Inventory

@@ -12,6 +12,7 @@ class Owner(Enum):
     """The part of the core that gets the outcome of an action (core/outcomes)."""
 
     CONNECTIVITY = "connectivity"
+    DISK = "disk"
     REPLICA = "replica"
     DEFINITIONS = "definitions"
     AGENTS = "agents"

@@ -23,11 +23,19 @@ def abandoned_at(s: VmsScope) -> Instant | None:
     The other members start this node's VMs at least one lease period after that time. The reason is that their timeout starts
     at the membership change, which cannot precede this node's last confirmed heartbeat. A process that never had a lease
     counts from the time at which it began to suspend its VMs.
+
+    The heartbeat disk changes that time in three ways (safety rule 26). A poison request ends the wait. The time in which the
+    disk shows that no quorum exists does not count. A node with neither quorum nor disk waits at most `stale_ms`.
     """
-    if s.instances.since is None or not exclusive(s):
+    since, disk = s.instances.since, s.disk
+    if since is not None and disk.promise.since is not None:
+        return disk.promise.since
+    if since is None or not exclusive(s) or (least := least_ms(s)) is None:
         return None
-    least = least_ms(s)
-    return Instant(s.instances.since + least) if least is not None else None
+    over = max(since, disk.idle_at) + least
+    if s.config.disk is not None and not s.quorate:
+        over = min(over, max(since, disk.read_at or since) + s.config.disk.stale_ms)
+    return Instant(over)
 
 
 def exclusive(s: VmsScope) -> bool:

@@ -70,6 +70,11 @@ class Instances:
         return self.known and all(instance.quiet for instance in self.vms.values())
 
     @property
+    def running(self) -> int | None:
+        """Return how many managed instances may be running; None if the hypervisor does not answer."""
+        return sum(not instance.quiet for instance in self.vms.values()) if self.known else None
+
+    @property
     def any(self) -> bool:
         """Return True if there is, or may be, an instance that is not foreign."""
         return any(

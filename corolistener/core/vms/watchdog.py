@@ -8,7 +8,7 @@ from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, Swi
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import unlisted
+from corolistener.core.vms import poison, unlisted
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
 
@@ -20,7 +20,7 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
     leased = admission.may_run_vms(s, now) and (not s.instances.held or all_exempt(s, now))
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
-    if service_overruns(s, now) or (until is None and not suspended(s) and not all_exempt(s, now)):
+    if service_overruns(s, now) or poison.overdue(s, now) or (until is None and not suspended(s) and not all_exempt(s, now)):
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
         if now >= s.watchdog.starving + s.config.timing.grace_ms:
             s.tell("starving", NoteCode.STARVING, timeout_ms=s.watchdog.timeout_ms)

@@ -15,6 +15,7 @@ from corolistener.ids import NodeId
 from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.commits import CommitChecker
+from corolistener.sim.checkers.disk import DiskChecker
 from corolistener.sim.checkers.duties import DutyChecker
 from corolistener.sim.checkers.halves import HalfChecker
 from corolistener.sim.checkers.install import InstallChecker
@@ -61,6 +62,7 @@ RULES: tuple[type[Rule], ...] = (
     MessageChecker,
     StartChecker,
     Promises,
+    DiskChecker,
     Pauses,
     VmChecker,
     ManagerChecker,

@@ -5,12 +5,14 @@ The answers come from the simulated machines and their disks. They do not depend
 
 from corolistener.core.ledger import adopted
 from corolistener.core.model.config import ProofKind
+from corolistener.core.model.levels import DISK_SINCE
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.ids import NodeId
 from corolistener.sim.corosync import votequorum
 from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.machine.agents import AGENT_MS, Manner
 from corolistener.sim.machine.machines import Machine
+from corolistener.sim.machine.shared_disk import Path
 from corolistener.sim.world import accounts
 from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.options import STORAGE, VmOptions
@@ -40,8 +42,11 @@ def controls_vms(world: World, node: NodeId) -> bool:
 
 def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:
     """Return whether the deadline of an armed watchdog proves that the node runs nothing (safety rules 1 and 19)."""
-    unlabelled = any(adopted.KEY in dict(row.later) for row in ledger.on(node))
-    return ProofKind.WATCHDOG in options.proofs and (options.weak_watchdogs or not options.weak) and not unlabelled
+    return ProofKind.WATCHDOG in options.proofs and (options.weak_watchdogs or not options.weak) and _labelled(ledger, node)
+
+
+def _labelled(ledger: Ledger, node: NodeId) -> bool:
+    return not any(adopted.KEY in dict(row.later) for row in ledger.on(node))
 
 
 class Health:
@@ -55,6 +60,7 @@ class Health:
     - `hindered`: the last time at which a fault hindered each daemon.
     - `met`: for each node, the daemons of the last working majority that contained the node.
     - `agent_failed`: the last time at which the fence agent for each node was faulty.
+    - `on_disk`: for each daemon that works and reaches the heartbeat disk, the time since which it has done so.
     """
 
     def __init__(self, world: World) -> None:
@@ -65,6 +71,7 @@ class Health:
         self.hindered: dict[Daemon, int] = {}
         self.met: dict[NodeId, frozenset[Daemon]] = {}
         self.agent_failed: dict[NodeId, int] = {}
+        self.on_disk: dict[Daemon, int] = {}
 
     def works(self, node: NodeId) -> bool:
         """Return whether the node belongs to the working majority."""
@@ -83,6 +90,7 @@ class Health:
         """Update all records."""
         world, now = self.world, self.world.heap.now
         self._note_faults(now)
+        self.on_disk = {each: self.on_disk.get(each, now) for each in world.daemons.values() if self._beats(each)}
         ring, members = None, {}
         for each in dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()):
             if not world.totem.lives(each):
@@ -103,6 +111,25 @@ class Health:
         for node, at in vm_world.nodes.items() if vm_world is not None else ():
             if at.agent.manner is not Manner.WORKS:
                 self.agent_failed[node] = now
+
+    def _beats(self, daemon: Daemon) -> bool:
+        """Return whether nothing keeps this daemon from sending or answering a poison request."""
+        lane, machine = self.world.shared_disk, daemon.machine
+        if lane is None or lane.paths[machine.id] != Path() or machine.protocol < DISK_SINCE:
+            return False
+        return daemon.responsive and not (daemon.poisoned or daemon.asked) and self.hindered.get(daemon) != self.world.heap.now
+
+    def _answered_at(self, ledger: Ledger, node: NodeId) -> list[int]:
+        """Return the time by which the lost node has answered a poison request; empty if it cannot."""
+        lane, daemon, disk = self.world.shared_disk, self.world.daemons.get(node), self.world.options.disk
+        if lane is None or disk is None or daemon is None or not _labelled(ledger, node):
+            return []
+        both, own = [daemon, *self.members.values()], daemon.pump.core.state.replica.ledger
+        if not all(each in self.on_disk for each in both) or (own.cluster, own.owned) != (ledger.cluster, True):
+            return []
+        times = [self.ready_at(), *map(self.on_disk.__getitem__, both), *(at + disk.stale_ms for at in lane.hindered.values())]
+        recovered = self.hindered[daemon] + RECOVERY_MS if daemon in self.hindered else 0
+        return [max(*times, recovered) + self.silent_ms(node)]
 
     def _hosts(self, node: NodeId) -> bool:
         """Return whether no fault of the hypervisor, the storage or the settings keeps this node from taking VMs."""
@@ -166,6 +193,7 @@ class Health:
         found = [lost] if accounts.proof(ledger, node) is not None else []
         if known.watchdog_ms and _watchdog_counts(options, ledger, node) and not self.world.options.two_node:
             found.append(lost + known.watchdog_ms + timing.margin_ms)
+        found += self._answered_at(ledger, node) if ProofKind.DISK in options.proofs else []
         if ProofKind.AGENT in options.proofs and options.agents:
             repaired = self.agent_failed[node] + AGENT_RECOVERY_MS if node in self.agent_failed else 0
             awaited = 0 if self.seen(node) else START_GRACES * timing.start_grace_ms

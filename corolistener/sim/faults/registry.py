@@ -15,6 +15,7 @@ from corolistener.sim.faults.cold_start import START_FAULTS
 from corolistener.sim.faults.conditions import CONDITIONS, acting
 from corolistener.sim.faults.daemon import CARE_FAULTS
 from corolistener.sim.faults.database import DATABASE_FAULTS
+from corolistener.sim.faults.disk import DISK_CONDITIONS, DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.fault import Undo
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
@@ -39,10 +40,12 @@ FAULTS_WITH_VMS = FAULTS | VM_FAULTS | CARE_FAULTS | START_FAULTS | STORE_FAULTS
 EXTRA_FAULTS = USER_FAULTS | ERROR_FAULTS
 """Further faults of runs with VMs. Each has its own random generator, so that a new one leaves the rest of a plan alone."""
 ALL_FAULTS = FAULTS_WITH_VMS | EXTRA_FAULTS | VOTES_FAULTS | IDENTITY_FAULTS | PROCESS_FAULTS | LIST_FAULTS | DUTY_FAULTS
-ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS
+ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS
 """Every fault by its name in stories."""
-ALL_CONDITIONS = CONDITIONS | VM_CONDITIONS
-"""All conditions by name. Only random runs with VMs use the conditions about VMs."""
+CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS
+"""The conditions from which a random run with VMs draws. A change of this table changes the plan of every seed."""
+ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS
+"""All conditions by name."""
 
 MASTER, IT = "master", "it"
 LINE = re.compile(r"at (\d+)ms (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d*|it)((?: [^\s]+)*?)(?: for (\d+)ms)?")

@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from random import Random
 
-from corolistener.core.model.config import Serving
+from corolistener.core.model.config import DiskConfig, Serving
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.votequorum import QuorumOptions
+from corolistener.sim.faults.disk import DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs import aimed_halves
@@ -179,6 +180,31 @@ def _halves(aim: Aim) -> Iterator[Entry]:
     yield from aimed_halves.losses(aim.dice, aim.nodes, aim.device, BEGIN_MS, BEGIN_MS + max(FAULTS_MS))
 
 
+def _disk(aim: Aim) -> Iterator[Entry]:
+    """The victim is cut off again and again, while its daemon, its hypervisor, the disk or the master fail."""
+    dice, now = aim.dice, BEGIN_MS
+    if dice.random() < 0.3:
+        yield from dice.choice((_migration, _adoption, _restart, _service))(aim)
+    yield _created("v2", aim.victim)
+    for _ in range(dice.randint(1, 3)):
+        link = aim.link(now)
+        yield link
+        for name in dice.choices(list(DISK_FAULTS), [each.weight for each in DISK_FAULTS.values()], k=dice.randint(0, 2)):
+            entry = aim.fault(now + dice.choice((0, aim.delay())), name, dice.choice((None, None, "disk-promised")))
+            yield replace(entry, target=f"n{dice.choice((aim.victim, aim.victim, aim.other()))}")
+        if dice.random() < 0.5:
+            name = dice.choice((*DAEMON_FAULTS, "power-off"))
+            entry = aim.fault(now + aim.delay() // 2, name, dice.choice((None, "disk-promised", "disk-answered")))
+            yield replace(entry, target=dice.choice((entry.target, entry.target, f"master|{entry.target}")))
+        if dice.random() < 0.25:
+            yield aim.hang(now, aim.victim, dice.choice(("vm-suspend", "vm-stop", "vm-stop-fails")))
+        if dice.random() < 0.2:
+            yield from (Entry(now + aim.delay(), "cut", f"n{node}", (), dice.choice(LINK_MS[1:6])) for node in aim.nodes[1:])
+        now += (link.lasts or 0) + dice.choice((1000, 4000))
+        yield Entry(now, "operator-moves", "n1", ("v2", f"n{aim.victim}", "cold"))
+        now += dice.choice((500, 5000))
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
@@ -186,6 +212,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "service": _service,
     "duties": _duties,
     "database": _database,
+    "disk": _disk,
     "halves": _halves,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
@@ -197,12 +224,14 @@ def draw(name: str, seed: int) -> Plan:
     count, device = dice.choice(HALVES) if name == "halves" else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
     nodes = [NodeId(number) for number in range(1, count + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
-    words = (*dice.choice(FENCING), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
-    database = name in ("service", "duties", "halves") and dice.random() < 0.4
+    fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
+    words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
+    database = name in ("service", "duties", "halves", "disk") and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
     options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
     options.two_node, options.quorum = count == 2 and not device, QuorumOptions(device=device)
+    options.disk = DiskConfig() if name == "disk" else None
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim, bool(device)))]
     ends = BEGIN_MS + dice.choice(FAULTS_MS)
     return Plan(

@@ -12,7 +12,7 @@ from difflib import get_close_matches
 from inspect import Parameter, signature
 
 from corolistener.core.configuration.transaction import Cause
-from corolistener.core.model.config import CloudAddress, OnTakeover, Serving, Timing
+from corolistener.core.model.config import CloudAddress, DiskConfig, OnTakeover, Serving, Timing
 from corolistener.core.model.edits import AddNode, AddNodes, Change, EditNode, PushText, RemoveNode, RevertTo
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.events import AddressConflict, AddressGone, Departure, DeviceCame
@@ -84,6 +84,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         commits=int(named["commits"]) if "commits" in named else None,
         two_node="two_node" in words,
         quorum=read_quorum(words),
+        disk=DiskConfig() if "disk" in words else None,
         serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),
     )
     if options.quorum.votes and len(options.quorum.votes) != int(count):

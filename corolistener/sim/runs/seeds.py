@@ -21,8 +21,8 @@ from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.nodelist import draw_lists
 from corolistener.sim.faults.processes import other_processes
 from corolistener.sim.faults.registry import (
-    ALL_CONDITIONS,
     ALL_FAULTS,
+    CONDITIONS_WITH_VMS,
     EXTRA_FAULTS,
     FAULTS,
     FAULTS_WITH_VMS,
@@ -131,6 +131,7 @@ class Plan:
             *["manager"] * o.serving.relocates,
             *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
+            *["disk"] * (o.disk is not None),
             *o.quorum.words(),
             *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),
         ]
@@ -159,7 +160,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
     if vms:
         drawn = draw_vms(dice, vms, names, now, ends)
         entries += drawn.created
-        now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, ALL_CONDITIONS
+        now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, CONDITIONS_WITH_VMS
         absent, pace = drawn.absent, dice.choice(PACES)
         entries += episodes(dice, names, now, ends, drawn.excluded)
         options.vms = read_options(words)
@@ -318,6 +319,8 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
     world.totem.cut([])
     corosync_lane.hush(world, [])
     world.totem.mend()
+    if world.shared_disk is not None:
+        world.shared_disk.heal()
     for node, machine in world.machines.items():
         machine.disk.full = machine.disk.refused = machine.reload_refused = False
         machine.hung.clear()

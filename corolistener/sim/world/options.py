@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.config import (
     CloudAddress,
+    DiskConfig,
     EvictionPolicy,
     OnShutdown,
     OnTakeover,
@@ -72,6 +73,7 @@ class Options:
     serving: Serving = Serving()
     commits: int | None = None
     """If set, the servers have data, a client writes, and this many standbys confirm each commit (sim/world/databases)."""
+    disk: DiskConfig | None = None
 
 
 def read_options(words: Sequence[str]) -> VmOptions:

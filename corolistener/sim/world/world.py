@@ -1,7 +1,7 @@
 """The simulated world of a run: the nodes, their external systems and their VMs. sim/runs/cluster adds the checkers."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.model.config import Config
@@ -12,6 +12,7 @@ from corolistener.sim.machine.machines import Port
 from corolistener.sim.world import actions, corosync_lane, serving
 from corolistener.sim.world.checks import Checks
 from corolistener.sim.world.databases import Databases
+from corolistener.sim.world.disk_lane import DiskLane
 from corolistener.sim.world.keeper import Keeper
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import Options
@@ -36,6 +37,7 @@ class World(Nodes):
         super().__init__(texts, options, seed)
         self.vm_world: VmWorld | None = None
         self.databases = Databases(self, options.commits) if options.commits is not None else None
+        self.shared_disk = DiskLane(self) if options.disk is not None else None
         self.moments: list[Moment] = []
         self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
 
@@ -52,6 +54,7 @@ class World(Nodes):
         self.moments.append(Moment(predicate, call))
 
     def configured(self, config: Config) -> Config:
+        config = replace(config, disk=self.options.disk)
         return config if self.vm_world is None else self.vm_world.configured(config)
 
     def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
@@ -59,6 +62,8 @@ class World(Nodes):
         ports: dict[LaneKind, Effect] = {
             kind: Port(partial(actions.begin, daemon, hook), self.heap) for kind in actions.LANE_KINDS
         }
+        if self.shared_disk is not None:
+            ports["disk"] = Port(partial(self.shared_disk.begin, daemon), self.heap)
         return ports if self.vm_world is None else ports | self.vm_world.ports(daemon)
 
     def set_deadline(self, node: NodeId, at: Instant) -> None:

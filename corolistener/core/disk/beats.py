@@ -1,0 +1,186 @@
+"""Writes this node's cell once a beat, and tracks whose cells move (safety rule 24). At most one beat is in flight."""
+
+from corolistener.core.disk.scope import DiskScope
+from corolistener.core.membership.facts import LeaseExpired
+from corolistener.core.model.disk import Cell, Mail, Reading
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.actions import BeatDisk
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.ids import Instant, NodeId, Ticket
+
+HURRY_MS = 200
+"""The time between beats while a poison request or its answer is expected."""
+LATE_BEATS = 3
+"""A beat that has not ended after this number of beats counts as hanging."""
+UNKNOWN = "unknown"
+"""The promise that a process inherits if its slot is unreadable. No request has this token."""
+
+
+def proceed(s: DiskScope, now: Instant) -> None:
+    """Begin the next beat if it is due. The first beat of a process only reads."""
+    config, disk = s.config.disk, s.disk
+    if config is None or s.mode is Mode.LEFT:
+        return
+    if disk.ticket is None and now >= disk.beat_at:
+        disk.ticket, disk.began = s.out.ticket(Owner.DISK), now
+        disk.beat_at = Instant(now + (min(HURRY_MS, config.beat_ms) if now < disk.hurry_until else config.beat_ms))
+        disk.sequence += 1
+        disk.writing = _cell(s, now) if disk.life else None
+        s.out.do(BeatDisk(disk.ticket, disk.writing, config.stale_ms, _mail(s) if disk.life else ()))
+
+
+def notice_hang(s: DiskScope, now: Instant) -> None:
+    """Count the path as lost if the beat in flight is overdue. The beat itself may take `stale_ms`."""
+    if s.disk.ticket is not None and now >= s.disk.began + late_ms(s):
+        _failed(s, f"no answer within {late_ms(s)} ms")
+
+
+def deadline(s: DiskScope) -> Instant | None:
+    """Return when the next beat is due, or when the beat in flight counts as hanging."""
+    if s.config.disk is None:
+        return None
+    return s.disk.beat_at if s.disk.ticket is None else Instant(s.disk.began + late_ms(s))
+
+
+def late_ms(s: DiskScope) -> int:
+    """Return the time after which a beat is overdue."""
+    config = s.config.disk
+    return 0 if config is None else min(LATE_BEATS * config.beat_ms, config.stale_ms)
+
+
+def hurry(s: DiskScope, now: Instant) -> None:
+    """Beat at once, and quickly for a while."""
+    if s.config.disk is not None:
+        s.disk.hurry(now, s.config.disk.stale_ms)
+
+
+def lease_expired(s: DiskScope, fact: LeaseExpired, now: Instant) -> None:
+    """Look for a poison request, because the other nodes may go on without this node."""
+    if s.lease.ends is not None:
+        hurry(s, now)
+
+
+def cluster(s: DiskScope) -> str:
+    """Return the id by which cells and requests name this cluster; '' until the ledger has a final owner."""
+    return s.replica.ledger.cluster if s.replica.ledger.owned else ""
+
+
+def _cell(s: DiskScope, now: Instant) -> Cell:
+    disk = s.disk
+    return Cell(
+        node=s.me,
+        life=disk.life,
+        sequence=disk.sequence,
+        boot=s.config.boot,
+        incarnation=s.config.incarnation,
+        cluster=cluster(s),
+        ring=s.group.ring,
+        quorate=s.quorate,
+        leased=s.lease.valid(now),
+        running=s.instances.running if s.config.vms.hypervisor else 0,
+        watchdog_ms=0 if s.watchdog.declared_off else s.watchdog.timeout_ms,
+        promised=disk.promise.token,
+        answered=disk.promise.token if disk.promise.kept else "",
+    )
+
+
+def _mail(s: DiskScope) -> tuple[Mail, ...]:
+    """Return the request cells that the master must write: a late write of a former master may have replaced its requests."""
+    disk = s.disk
+    if disk.requests is None:
+        return ()
+    missing = [mail for node, mail in disk.requests.items() if node in disk.ranks and disk.mail.get(node) != mail]
+    withdrawn = [Mail(node) for node in disk.mail if node in s.group.peers]
+    return tuple(sorted([*missing, *withdrawn], key=lambda mail: mail.node))
+
+
+def finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Take in the result of a beat."""
+    disk, reading = s.disk, outcome.disk
+    disk.ticket = None
+    if outcome.result is not Result.DONE or reading is None:
+        _failed(s, outcome.why or outcome.result.value)
+    elif _foreign(s, reading):
+        disk.life = 0  # only read from now on
+        _failed(s, "the disk belongs to another cluster")
+    else:
+        _read(s, reading, now)
+        _own_cell(s, now)
+    return True
+
+
+def _foreign(s: DiskScope, reading: Reading) -> bool:
+    """Return True if the cells name a cluster, and none names this one."""
+    named = {cell.cluster for cell in reading.cells} - {""}
+    mine = any(cell.node == s.me and not cell.cluster for cell in reading.cells)  # written before the ledger had an owner
+    return bool(cluster(s) and named) and cluster(s) not in named and not mine
+
+
+def _read(s: DiskScope, reading: Reading, now: Instant) -> None:
+    disk, ours = s.disk, cluster(s)
+    cells = {cell.node: cell for cell in reading.cells if cell.node == s.me or not ours or cell.cluster in ("", ours)}
+    disk.before, disk.cells = disk.cells, cells
+    disk.unreadable = (*reading.unreadable, *(cell.node for cell in reading.cells if cell.node not in cells))
+    disk.mail = {mail.node: mail for mail in reading.mail}
+    for node, cell in cells.items():
+        if cell.rank > disk.ranks.setdefault(node, cell.rank) or _reborn(disk.before.get(node), cell):
+            disk.ranks[node], disk.moved[node] = cell.rank, now
+        disk.turn += bool(cell.answered)
+    if not s.lease.valid(now) and _no_quorum_elsewhere(s, now):
+        disk.idle_at = disk.began
+
+
+def _reborn(before: Cell | None, cell: Cell) -> bool:
+    """Return True if a cell moves although its rank is low. After a new format, the lives begin at 1 again."""
+    return before is not None and before.incarnation == cell.incarnation and before.rank < cell.rank
+
+
+def _no_quorum_elsewhere(s: DiskScope, now: Instant) -> bool:
+    """Return True if too many nodes say that they have no lease for the rest to be a quorum."""
+    disk = s.disk
+    fresh = {node for node, at in disk.moved.items() if now < at + late_ms(s)}
+    idle = {s.me} | {node for node, cell in disk.cells.items() if node in fresh and not cell.leased}
+    rest = {node for whole in s.quorum.wholes for node in whole.nodes} - idle
+    return not s.quorum.most(rest, max(s.quorum.offered, s.local_file.cluster.device))
+
+
+def _own_cell(s: DiskScope, now: Instant) -> None:
+    """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
+    disk, own = s.disk, s.disk.cells.get(s.me)
+    if disk.writing is not None and own == disk.writing:
+        disk.read_at = disk.began
+        if disk.why:
+            disk.why, disk.turn = "", disk.turn + 1
+            s.out.note(NoteCode.DISK_BACK)
+        return
+    if disk.writing is not None:
+        _failed(s, "this node's cell is not as it was written")
+    else:
+        disk.beat_at, disk.turn = now, disk.turn + 1
+    if not disk.life:
+        disk.promise.inherit(own.promised if own is not None else UNKNOWN * (s.me in disk.unreadable))
+    later = 1 if own is None else own.life + (own.incarnation != s.config.incarnation)
+    disk.life = max(disk.life, later)
+
+
+def _failed(s: DiskScope, why: str) -> None:
+    if not s.disk.why:
+        s.out.note(NoteCode.DISK_LOST, why=why)
+        s.disk.turn += 1
+    s.disk.why = why
+
+
+def moves(s: DiskScope, node: NodeId, now: Instant) -> bool:
+    """Return True if this node has seen the cell of `node` move within `stale_ms`, by its own clock."""
+    at = s.disk.moved.get(node)
+    return s.config.disk is not None and at is not None and now < at + s.config.disk.stale_ms
+
+
+def promised(s: DiskScope) -> bool:
+    """Return True if this node has promised in its current absence to run nothing, or cannot know that yet.
+
+    Another node may then have gone on alone. The absence ends when the node is admitted to a view with a committed ledger.
+    """
+    return s.config.disk is not None and (bool(s.disk.promise.token) or not (s.disk.life or s.disk.promise.admitted))

@@ -1,0 +1,13 @@
+"""The data that the package `disk` owns, and the data that it may read (design.md#rooms)."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.disk.state import DiskState
+from corolistener.core.membership.scope import MembershipScope
+
+
+@dataclass(slots=True, kw_only=True)
+class DiskScope(MembershipScope):
+    """The data that `disk` can access: `MembershipScope`, plus the heartbeat disk."""
+
+    disk: DiskState = field(default_factory=DiskState)

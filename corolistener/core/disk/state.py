@@ -1,0 +1,103 @@
+"""What this node has written on the heartbeat disk, and what it has read there."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.model.disk import Cell, Mail
+from corolistener.core.model.memo import Memo
+from corolistener.ids import Instant, NodeId, Ticket
+
+
+@dataclass(slots=True)
+class Promise:
+    """This node's promise that it runs nothing (core/vms/poison; safety rule 25).
+
+    - `token`: the request for which the promise was given, by this process or a former one; '' once the node is admitted.
+    - `since`: when this process began to give its VMs up for that request; None if it has had a lease since, or never began.
+    - `kept`: True while the promise is on the disk and nothing runs here, so that the cell may answer the request.
+    - `rejoining`: since when this node has been in a quorate ring without a lease.
+    - `admitted`: True once this process was admitted. The promises of former processes have ended then.
+    """
+
+    token: str = ""
+    since: Instant | None = None
+    kept: bool = False
+    rejoining: Instant | None = None
+    admitted: bool = False
+
+    def follow(self, leased: bool, admitted: bool, quorate: bool, now: Instant) -> None:
+        """Record this node's standing. A lease ends the giving up, and admission ends the promise."""
+        self.rejoining = None if leased or not quorate else now if self.rejoining is None else self.rejoining
+        if leased:
+            self.since = None
+        if admitted:
+            self.token, self.admitted = "", True
+
+    def inherit(self, token: str) -> None:
+        """Take over the promise of a former process. It only binds: no VM is given up for it."""
+        self.token = self.token or ("" if self.admitted else token)
+
+    def give(self, token: str, now: Instant) -> None:
+        self.token, self.kept = token, False
+        self.since = now if self.since is None else self.since
+
+    def keep(self, kept: bool) -> bool:
+        """Record whether the cell may answer the request. Return True if that has changed."""
+        was, self.kept = self.kept, kept
+        return was != kept
+
+
+@dataclass(slots=True)
+class DiskState:
+    """The state of the heartbeat disk on this node. It stays empty without a disk.
+
+    Writing:
+    - `ticket`, `began`, `writing`: the beat in flight, when it was issued, and its cell. The last two outlast the beat.
+    - `beat_at`: when the next beat is due. Until `hurry_until`, beats follow each other quickly.
+    - `life`, `sequence`: the rank of the last cell. `life` is 0 until this process has read its own slot.
+    - `requests`: the poison requests that this node makes as master; None if it is not the master.
+
+    Reading:
+    - `read_at`: the start of the last beat that succeeded. `why`: why the beats have failed since, or ''.
+    - `cells`, `unreadable`, `mail`: the last reading. `before`: the cells of the reading before it.
+    - `moved`: for each node, when its cell was last found newer than all before. `ranks`: the rank of that cell.
+    - `idle_at`: when the disk last showed that no quorum of nodes has a lease.
+    - `turn`: counts the readings that need a full pass.
+
+    Paths (core/disk/paths):
+    - `works`: what each member has reported about its own path.
+    - `apart`: since when each member has had no path while another member had one.
+    """
+
+    ticket: Ticket | None = None
+    began: Instant = Instant(0)
+    writing: Cell | None = None
+    beat_at: Instant = Instant(0)
+    hurry_until: Instant = Instant(0)
+    life: int = 0
+    sequence: int = 0
+    requests: dict[NodeId, Mail] | None = None
+
+    read_at: Instant | None = None
+    why: str = ""
+    cells: dict[NodeId, Cell] = field(default_factory=dict)
+    before: dict[NodeId, Cell] = field(default_factory=dict)
+    unreadable: tuple[NodeId, ...] = ()
+    mail: dict[NodeId, Mail] = field(default_factory=dict)
+    moved: dict[NodeId, Instant] = field(default_factory=dict)
+    ranks: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
+    idle_at: Instant = Instant(0)
+    turn: int = 0
+
+    works: dict[NodeId, bool] = field(default_factory=dict)
+    apart: dict[NodeId, Instant] = field(default_factory=dict)
+    reported: Memo = field(default_factory=Memo)
+
+    promise: Promise = field(default_factory=Promise)
+
+    def hurry(self, now: Instant, for_ms: int) -> None:
+        """Beat at once, and quickly for the next `for_ms`, because another node waits or may be about to write."""
+        self.beat_at, self.hurry_until = now, Instant(now + for_ms)
+
+    def ask(self, requests: dict[NodeId, Mail] | None) -> None:
+        """Set the poison requests that the request cells must hold; None if this node must not write them."""
+        self.requests = requests

@@ -1,0 +1,60 @@
+"""The master asks lost nodes through the heartbeat disk to give their VMs up. The answer is the proof `disk` (safety rule 25).
+
+A request has a token that no other absence has. So an answer that was written for an earlier absence proves nothing, however
+late it lands.
+"""
+
+from corolistener.core.disk import beats
+from corolistener.core.fencing import alone, proofs
+from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.membership import presence
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.disk import Mail
+from corolistener.core.model.levels import DISK_SINCE
+from corolistener.core.model.rows import Proven, Version
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import Instant, NodeId
+
+
+def proceed(s: FencingScope, now: Instant) -> None:
+    """On the master: ask the lost nodes, and record their answers as evidence."""
+    if s.config.disk is None:
+        return
+    if not ((s.role.acting or alone.leads(s, now)) and s.quorate and s.group.settled and s.group.level >= DISK_SINCE):
+        s.disk.ask(None)
+        return
+    fencing, at = s.fencing, s.replica.version
+    for node in _to_ask(s, now):
+        fencing.tokens[node] = new_token(s, node)
+        s.out.note(NoteCode.POISON_SENT, node=node)
+        beats.hurry(s, now)
+    sender = s.me, s.config.incarnation, beats.cluster(s), Version(at.seq, at.term)
+    requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.here(s, node)}
+    s.disk.ask(requests)
+    for node, mail in requests.items():
+        if answered(s, mail):
+            fencing.observed(Proven(node, proofs.announced(s, node).boot, ProofKind.DISK, f"node {node}"))
+
+
+def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
+    """Return the lost nodes that need a new request. A node that may only be restarting corosync gets the time for that."""
+    fencing = s.fencing
+    if s.replica.ledger.panic is not None:
+        return []
+    lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
+    new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
+    due = [node for node in new if now >= max(fencing.grace_until.get(node, now), fencing.spared_until.get(node, now))]
+    return [node for node in due if ProofKind.DISK in proofs.accepted(s, node)]
+
+
+def new_token(s: FencingScope, node: NodeId) -> str:
+    """Return a token for the node's current absence. The epoch changes whenever a node returns."""
+    return f"{s.config.incarnation}/{s.group.epoch}"
+
+
+def answered(s: FencingScope, mail: Mail) -> bool:
+    """Return True if one process of the node has answered this request in the last two readings."""
+    first, second = s.disk.before.get(mail.node), s.disk.cells.get(mail.node)
+    if first is None or second is None:
+        return False
+    return first.incarnation == second.incarnation and first.answered == second.answered == mail.token

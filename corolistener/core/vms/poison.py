@@ -1,0 +1,88 @@
+"""A node that the cluster has left behind obeys the master's poison request: it gives its VMs up, and says so on the disk.
+
+The promise needs no state that blocks a start. A node runs nothing without a lease, and only a heartbeat that is sent after the
+promise can give it one. Such a heartbeat is confirmed in a later view than the request's (safety rule 25).
+"""
+
+from corolistener.core.disk import beats
+from corolistener.core.ledger import replication
+from corolistener.core.membership import admission
+from corolistener.core.model.disk import Mail
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.vms import rogues
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant
+
+
+def obey(s: VmsScope, now: Instant) -> None:
+    """Give the promise if the master asks for it, and end it when this node is admitted again."""
+    if s.config.disk is None and not s.disk.promise.token:
+        return
+    promise, leased = s.disk.promise, s.lease.valid(now)
+    promise.follow(leased, leased and admission.admitted(s, replication.committed(s)), s.quorate, now)
+    mail = s.disk.mail.get(s.me)
+    if mail is None or (promise.since is not None and promise.token == mail.token):
+        return
+    if left_behind(s, now) and current(s, mail):
+        s.out.note(NoteCode.POISONED, by=mail.by)
+        s.lease.void(now)
+        promise.give(mail.token, now)
+        beats.hurry(s, now)
+
+
+def left_behind(s: VmsScope, now: Instant) -> bool:
+    """Return True if this node has no lease, and is not about to get one."""
+    return not s.lease.valid(now) and all(now >= at for at in _chances(s))
+
+
+def _chances(s: VmsScope) -> list[Instant]:
+    """Return until when this node tries to rejoin before it obeys: a new process, and a node in a quorate ring."""
+    at = [] if s.lease.ever_held or s.adopt_until is None else [s.adopt_until]
+    rejoining = s.disk.promise.rejoining
+    return at if rejoining is None else [*at, Instant(rejoining + s.config.timing.hello_ms)]
+
+
+def current(s: VmsScope, mail: Mail) -> bool:
+    """Return True if the request is not from an earlier absence of this node, and its sender still has a lease."""
+    sender, mine, its = s.disk.cells.get(mail.by), s.replica.version, mail.ledger
+    going_on = sender is not None and sender.incarnation == mail.incarnation and sender.leased and sender.quorate
+    return going_on and mail.cluster == beats.cluster(s) and (mine.seq, mine.term) <= (its.seq, its.term)
+
+
+def answer(s: VmsScope, now: Instant) -> None:
+    """Let the cell answer the request while the promise is on the disk and nothing runs here."""
+    promise = s.disk.promise
+    kept = promise.since is not None and stored(s) and emptied(s) and s.duties.service_stopped
+    if promise.keep(kept):
+        beats.hurry(s, now)
+        if kept:
+            s.out.note(NoteCode.POISON_ANSWERED)
+
+
+def stored(s: VmsScope) -> bool:
+    """Return True if the promise was read back, so that every later process of this node finds it."""
+    own = s.disk.cells.get(s.me)
+    return own is not None and (own.incarnation, own.promised) == (s.config.incarnation, s.disk.promise.token)
+
+
+def emptied(s: VmsScope) -> bool:
+    """Return True if it is certain that no managed VM runs here or holds an image lock.
+
+    A suspended instance may stay if no other node would start its VM (safety rule 13).
+    """
+    ledger = s.replica.ledger
+    if not s.config.vms.hypervisor:
+        return not ledger.at.get(s.me)
+    there = (each for each in s.instances.vms.values() if each.state is not None and not each.foreign)
+    return s.instances.quiet and all(rogues.unheard(s, each, ledger.row_of(each.vm)) for each in there)
+
+
+def overdue(s: VmsScope, now: Instant) -> bool:
+    """Return True if this node has failed to give its VMs up within `grace_ms`. Only a reset can then free their images."""
+    since = s.disk.promise.since
+    return since is not None and now >= since + s.config.timing.grace_ms and not emptied(s)
+
+
+def deadline(s: VmsScope) -> list[Instant]:
+    """Return when this node stops trying to rejoin, if a request waits."""
+    return _chances(s) if s.me in s.disk.mail else []
