@@ -36,6 +36,7 @@ VERBS = {
     "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
     "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
     "fence": "power off a lost node, test its fence agents, or confirm that it runs no VMs",
+    "disk": "format the heartbeat disk, or show what the nodes write on it: format, status, dump",
     "service": "pause or resume the watching of service and database; clear: forget failures",
     "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",
     "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
@@ -62,7 +63,7 @@ VERBS = {
 The module defines `arguments(parser)`, and `run(args)`, which returns the exit status.
 """
 FOLDERS = {
-    "setup": ("init", "join", "import", "leave", "config", "node", "convert"),
+    "setup": ("init", "join", "import", "leave", "config", "node", "disk", "convert"),
     "checks": ("check",),
     "vms": ("vm", "drain", "maintenance", "plan", "fence", "panic", "recover"),
     "history": ("events", "incident", "why", "journal", "replay"),

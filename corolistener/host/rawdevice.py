@@ -69,11 +69,11 @@ class Image:
 class RawDevice:
     """A block device, for one caller at a time. It is opened when it is used, and again after an error.
 
-    - `limit_s`: how long one `exchange` may take.
+    - `limit_s`: how long one `exchange` may take; None if the caller cancels it.
     - `lock`: the start of the paths of the lock files that bound the number of workers; '' for no bound.
     """
 
-    def __init__(self, path: str, access: Access, limit_s: float, lock: str = "") -> None:
+    def __init__(self, path: str, access: Access, limit_s: float | None, lock: str = "") -> None:
         self.path, self.access, self.limit_s, self._lock = path, access, limit_s, lock
         self._worker: _Worker | None = None
         self._left: list[subprocess.Popen[bytes]] = []

@@ -20,7 +20,10 @@ def opened(path: str, access: str) -> int:
     """Return a descriptor of the device. Raises OSError."""
     if not stat.S_ISBLK(os.stat(path).st_mode):  # before the open, which would start a watchdog or wait for a FIFO
         raise OSError("it is not a block device")
-    return os.open(path, ACCESS[access] | os.O_DIRECT)
+    device = os.open(path, ACCESS[access] | os.O_DIRECT)
+    if access == "exclusive":  # other tools read through the page cache, which knows nothing of other machines' writes
+        os.posix_fadvise(device, 0, 0, os.POSIX_FADV_DONTNEED)
+    return device
 
 
 def perform(device: int, request: bytes, memory: memoryview, spare: mmap.mmap) -> int:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
 
 import corolistener
-from corolistener.core.model.config import CloudAddress, OnTakeover, ProofKind, Serving, Timing, VmConfig
+from corolistener.core.model.config import CloudAddress, DiskConfig, OnTakeover, ProofKind, Serving, Timing, VmConfig
 from corolistener.effects.store.record import Place
 from corolistener.errors import ConfigError
 from corolistener.host import trust
@@ -200,6 +200,19 @@ class Vms:
 
 
 @dataclass(frozen=True, slots=True)
+class Disk:
+    """[disk]: the heartbeat disk (docs/disk.md). Without a `device` there is no such disk."""
+
+    device: Annotated[str | None, kinds.PATH] = None
+    beat_ms: Annotated[int, kinds.milliseconds(100, 60_000)] = DiskConfig().beat_ms
+    stale_ms: Annotated[int, kinds.milliseconds(300, 600_000)] = DiskConfig().stale_ms
+
+    def config(self) -> DiskConfig | None:
+        """Return the core's settings for the disk."""
+        return None if self.device is None else DiskConfig(self.beat_ms, self.stale_ms)
+
+
+@dataclass(frozen=True, slots=True)
 class Control:
     """[control]: the Unix group that may use the client socket, and the timeout for shutdown votes.
 
@@ -231,6 +244,7 @@ TABLES: dict[str, type[Any]] = {
     "vmmgr": Vmmgr,
     "fencing": Fencing,
     "vms": Vms,
+    "disk": Disk,
     "control": Control,
     "store": Store,
 }
@@ -258,6 +272,7 @@ class Settings:
     fencing: Fencing = Fencing()
     agents: tuple[Agent, ...] = ()
     vms: Vms = Vms()
+    disk: Disk = Disk()
     control: Control = Control()
     database: Database = Database()
     replicated: bool = False
@@ -476,6 +491,16 @@ class _Reading(Reading):
             self.refuse(cloud["probe"].line, "cloud.probe: expected another machine, such as the gateway, found the cloud IP")
         self.check_agents()
         self.check_vms()
+        self.check_disk()
+
+    def check_disk(self) -> None:
+        """Reject a `stale_ms` that a healthy node could exceed between two of its beats."""
+        given, disk = self.given["disk"], self.made("disk")
+        if given and disk.stale_ms < 3 * disk.beat_ms:
+            why = f"disk.stale_ms {disk.stale_ms} must be at least 3 * beat_ms {disk.beat_ms}"
+            self.refuse(max(each.line for each in given.values()), f"{why}: else one late beat looks like a lost disk")
+        elif given and disk.device is None and not self.problems:
+            self.warn(min(each.line for each in given.values()), "[disk] has no effect without disk.device")
 
     def check_agents(self) -> None:
         """Reject a fence agent that serves several nodes but has no option that identifies the target node.

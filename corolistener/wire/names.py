@@ -1,14 +1,16 @@
-"""The names of the fields in ring messages and in the rows of the ledger, in the notation of wire/codec.
+"""The names of the fields in ring messages, in the ledger and on the heartbeat disk, in the notation of wire/codec.
 
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, edits, health, later, reports, rows, view, vm
+from corolistener.core.model import config, disk, edits, health, later, reports, rows, view, vm
 from corolistener.core.protocol import messages, requests
 
 NAMES: dict[type, str] = {
     config.ConfigId: "version sha256",
     config.NodeEntry: "id name address priority replication votes",
+    disk.Cell: "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered",
+    disk.Mail: "node token by incarnation cluster ledger",
     edits.PushText: "text",
     edits.RevertTo: "version",
     edits.AddNode: "address id name priority replication",

@@ -133,7 +133,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), *WITNESS):
         found |= asked(typed, ("status",))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
-    known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own}
+    known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith("disk")}  # test_disk
     assert found - known == set(), "these keys are missing in the types"
     assert known - found == set(), "no output has these keys of the types"
 

@@ -22,6 +22,7 @@ from typing import Any
 
 from lab import host, texts
 from lab import hypervisor as vms
+from lab.disk import DEVICE, SharedDisk
 from lab.host import Host
 from lab.machine import CHECKOUT, LIMIT_S, NAMESPACES, Init, LabError, Machine
 from lab.node import Membership, Node, daemon_argv
@@ -60,6 +61,7 @@ class Cluster:
     `conf` is the text of corosync.conf, or a function (nodes, **timers) that returns it, timers in ms as in `plain_conf`.
     `settings` overrides sections of corolistener.toml. With `directory` the cluster is kept: it outlives this process.
     `hypervisor` prepares every node for its own libvirtd and gives the cluster a shared `storage`.
+    If `settings` has a table `disk`, the cluster gets a formatted heartbeat `disk`; without `disk_faults` it cannot fail.
     """
 
     def __init__(
@@ -72,6 +74,7 @@ class Cluster:
         name: str | None = None,
         directory: Path | None = None,
         hypervisor: bool = False,
+        disk_faults: bool = True,
         **timers: Any,
     ) -> None:
         sweep()
@@ -81,6 +84,8 @@ class Cluster:
         self.conf, self.timers, self.settings = conf, timers, dict(settings or {})
         self.hypervisor, self.storage = hypervisor, vms.Storage(self.directory / "shared")
         self.vm_witnesses: list[VmWitness] = []
+        self.disk: SharedDisk | None = None
+        self.disk_faults = disk_faults
         self.bridge = Init()
         self.stations: list[Machine] = []
         self.key = secrets.token_hex(32)
@@ -101,9 +106,13 @@ class Cluster:
         try:
             self.bridge = Init().boot(BRIDGE, kept=self.kept).ready()
             text = self.conf if isinstance(self.conf, str) else self.conf(self.nodes, **self.timers)
+            if "disk" in self.settings:
+                self.disk = SharedDisk(self.directory, self.disk_faults)
             for node in self.nodes:
                 self.install(node, text)
             self.power_on(self.nodes)
+            if self.disk is not None:
+                self.nodes[0].cli("disk", "format", DEVICE, "--yes")
         except BaseException:
             self.down()
             raise
@@ -113,6 +122,8 @@ class Cluster:
         """End everything. No process, namespace, mount or file of the cluster is left."""
         for witness in self.vm_witnesses:
             witness.stop()
+        if self.disk is not None:
+            self.disk.close()  # first, because a process that hangs on the disk cannot be killed
         for machine in [*self.nodes, *self.stations]:
             machine.power_down()
         for node in self.nodes:
@@ -144,6 +155,8 @@ class Cluster:
         node.path("/etc/corolistener/service").chmod(0o755)
         if self.hypervisor:
             node.hypervisor.install(self.storage)
+        if self.disk is not None:
+            node.path(DEVICE).symlink_to(self.disk.device(node))
 
     def add_node(self, nodeid: int, prio: int | None = None, conf: str = "") -> Node:
         """Add a node with this corosync.conf and power it on. Nothing is started; the others' nodelist lacks it."""

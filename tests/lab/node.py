@@ -89,6 +89,8 @@ class Node(Machine):
     def power_off(self) -> None:
         """Kill everything on the node at once, then remove its link."""
         self.harmed = True
+        if self.cluster.disk is not None:
+            self.cluster.disk.power_off(self)
         self.power_down()
         self.cluster.unplug(self)
 

@@ -17,7 +17,7 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import database, fencing, first_step, host, managed, permissions, ports, vmmanager, vms
+from corolistener.cli.checks import database, disk, fencing, first_step, host, managed, permissions, ports, vmmanager, vms
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
 from corolistener.cli.common import health_text, outputs, render, vm_text
@@ -396,6 +396,7 @@ HERE = (
     Check("fence agent", _agents),
     Check("fence agent", fencing.levels),
     Check("fence agent", fencing.coverage, "the daemon"),
+    Check(disk.TOPIC, disk.look, "the heartbeat disk", grave=True),
     Check("safety", _safety),
     Check("locks", _locks),
     Check(vmmanager.TOPIC, vmmanager.look, "the daemon"),

@@ -199,6 +199,54 @@ class ReplayedStep(TypedDict):
     ]
 
 
+class DiskRecord(TypedDict):
+    """What a node has last written on the heartbeat disk."""
+
+    time: Annotated[int | None, "The node's wall clock, in seconds since 1970. No decision depends on it."]
+    life: Annotated[int, "Grows with each start of the node's daemon."]
+    sequence: Annotated[int, "Grows with each beat of a life."]
+    boot: Annotated[str, "The node's boot id."]
+    incarnation: Annotated[str, "The id of the daemon's process."]
+    ring: Annotated[str, "The node's corosync ring."]
+    quorate: Annotated[bool, "Whether this ring had a quorum."]
+    leased: Annotated[bool, "Whether the node had a lease."]
+    running: Annotated[int | None, "Number of managed VMs that may run. Null if the node cannot see its VMs."]
+    watchdog_ms: Annotated[int, "Timeout of the armed watchdog, in milliseconds; 0 if none is armed."]
+    given_up: Annotated[bool, "Whether the node has given up its VMs, as the master has asked."]
+
+
+class DiskSlot(TypedDict):
+    """A slot of the heartbeat disk."""
+
+    slot: Annotated[int, "Number of the slot, from 0."]
+    id: Annotated[int, "Id of its node."]
+    name: Annotated[str, "The node's name on the disk."]
+    heartbeat: Annotated[str, "moves, still, unused (never written) or unreadable."]
+    damaged: Annotated[int, "How many of the record's three copies are torn or foreign."]
+    asked_by: Annotated[int | None, "Id of the master whose poison request is in the node's mail cell, or null."]
+    record: Annotated[DiskRecord | None, "The newest record. Null if the slot is unused or unreadable."]
+
+
+class Disk(TypedDict):
+    """The heartbeat disk."""
+
+    device: Annotated[str, "Path of the device."]
+    cluster: Annotated[str, "Name of the cluster that owns the disk."]
+    cluster_id: Annotated[str, "The ledger.owner of that cluster; empty until its master has used the disk."]
+    slots: Annotated[int, "Number of all slots."]
+    problem: Annotated[str, "Why this node must not use the disk, or an empty string."]
+    nodes: Annotated[list[DiskSlot], "The slots in use."]
+
+
+class DiskCell(TypedDict):
+    """A cell of the heartbeat disk that is not empty."""
+
+    offset: Annotated[int, "Its position on the device, in bytes."]
+    purpose: Annotated[str, "What the layout has at this position, as human-readable text."]
+    intact: Annotated[bool | None, "Whether its checksum is right. Null for a cell without a checksum."]
+    text: Annotated[str, "Its content. A blank stands for NUL."]
+
+
 class Simulated(TypedDict):
     """A line of a simulated run."""
 
@@ -244,6 +292,8 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "incident list": (Incidents, OBJECT),
     "journal list": (Journals, OBJECT),
     "database status": (Database, OBJECT),
+    "disk status": (Disk, OBJECT),
+    "disk dump": (DiskCell, ARRAY),
     "hooks list": (Hook, ARRAY),
     "replay": (ReplayedStep, LINES),
     "simulate": (Simulated, f"{LINES} Its keys depend on what it reports."),

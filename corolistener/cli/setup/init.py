@@ -12,12 +12,13 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from corolistener.cli.common.parser import Parser
-from corolistener.cli.setup import steps
+from corolistener.cli.setup import disk, steps
 from corolistener.confchange.apply import config_id
 from corolistener.coroconf.addresses import is_loopback
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.first import first_file
 from corolistener.coroconf.tree import parse
+from corolistener.effects.disk.formatting import Formatting
 from corolistener.effects.keys import keys
 from corolistener.effects.service.probes import exists
 from corolistener.errors import RequestRefused
@@ -43,6 +44,8 @@ def arguments(parser: Parser) -> None:
     parser.add_argument("--timers", choices=tuple(TIMERS), help="tuned: detect a lost node in 0.3 s, not 2 s; see fencing.md")
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
+    parser.add_argument("--disk", metavar="DEVICE", type=disk.device, help="format this block device as the heartbeat disk")
+    parser.add_argument("--force", action="store_true", help="with --disk: also overwrite a file system or another signature")
     steps.arguments(parser)
 
 
@@ -71,10 +74,12 @@ def run(args: argparse.Namespace) -> int:
         Path(shipped(TIMERS[wanted.timers])).read_bytes(), wanted.cluster, socket.gethostname(), wanted.addresses, str(conf)
     )
     new_settings = steps.settings_text(steps.settings_file(args), wanted.settings)
-    if not steps.confirmed(args, _plan(args, conf, wanted, new_settings is not None, found)):
-        return 0 if args.dry_run else 1
-    replaced = (steps.settings_file(args), keys.AUTHKEY, conf)
-    steps.carry_out(args, lambda: _write(args, conf, text, new_settings), replaced)
+    plan = _plan(args, conf, wanted, new_settings is not None, found)
+    with disk.for_init(args) as formatting:
+        if not steps.confirmed(args, [*([disk.plan(formatting)] if formatting else []), *plan]):
+            return 0 if args.dry_run else 1
+        replaced = (steps.settings_file(args), keys.AUTHKEY, conf)
+        steps.carry_out(args, lambda: _write(args, conf, text, new_settings, formatting), replaced)
     return _finish(args, read_facts(parse(text)))
 
 
@@ -85,6 +90,9 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if not steps.set_up(args, found):
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
+    if args.disk not in (None, found.disk.device):
+        why = f"this machine is in cluster {present.cluster_name} already"
+        raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
     if args.dry_run:
         return 0
@@ -129,7 +137,8 @@ def _wanted(args: argparse.Namespace) -> Wanted:
     timers = answer("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
     if timers not in TIMERS:
         raise RequestRefused("bad-request", f"timers: expected one of {', '.join(TIMERS)}, found {timers!r}")
-    return Wanted(cluster, addresses, timers, {**cloud, **service, **_vms(args, answer)})
+    heartbeat = {} if args.disk is None else {("disk", "device"): args.disk}
+    return Wanted(cluster, addresses, timers, {**cloud, **service, **_vms(args, answer), **heartbeat})
 
 
 def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str]) -> dict[tuple[str, str], Any]:
@@ -217,7 +226,9 @@ def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, new_settings: bo
     ]
 
 
-def _write(args: argparse.Namespace, conf: Path, text: bytes, new_settings: bytes | None) -> None:
+def _write(
+    args: argparse.Namespace, conf: Path, text: bytes, new_settings: bytes | None, formatting: Formatting | None
+) -> None:
     steps.write_settings(args, new_settings)
     if not keys.AUTHKEY.exists():
         keys.keygen(keys.AUTHKEY)
@@ -225,3 +236,7 @@ def _write(args: argparse.Namespace, conf: Path, text: bytes, new_settings: byte
     me = read_facts(parse(text)).nodes[0].nodeid
     kept = dict(Versions(conf).install(config_id(text), text, me, force=True)).get("kept")
     print(f"wrote {conf}" + (f"; the earlier file is {kept}" if kept else ""))
+    if formatting is not None:  # last, because this cannot be rolled back
+        cluster, _ = Versions(conf).load()
+        formatting.write(cluster, cluster.nodes[0].address)
+        print(f"formatted {formatting.path}")

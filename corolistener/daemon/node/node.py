@@ -28,6 +28,7 @@ from corolistener.daemon.process.waiting import StepCallbacks
 from corolistener.daemon.ring.membership import Membership, Timers
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.config.distribution import ConfigFile
+from corolistener.effects.disk.heartbeat import Heartbeat
 from corolistener.effects.fencing.watchdog import Device
 from corolistener.effects.keeper.link import Keeper
 from corolistener.effects.keys.keys import AUTHKEY
@@ -98,6 +99,7 @@ class Node:
         self.memory = Memory(settings.paths.state, self._put_aside)
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
         self.keeper = Keeper(settings.paths.run, self.observe)
+        self.disk = Heartbeat(settings.disk.device or "", settings.paths.run, lambda: self.core.files().own, self._acting)
         self._restart_ms = 0
         self.probes = Probes(self._needs(), self.observe, self._problems)
         self.claim = Claim(settings.paths.run)
@@ -124,8 +126,12 @@ class Node:
             "config": self.config_file.perform,
             "store": self.vms.storing(self.memory.perform),
             "corosync": self.membership.perform,
+            "disk": self.disk.perform,
             **self.vms.lanes(),
         }
+
+    def _acting(self) -> bool:
+        return self.core.status(now()).acting
 
     async def open(self) -> None:
         """Open the effects, and give the core the stored ledger and the duties that the previous daemon process left behind.
@@ -247,6 +253,7 @@ class Node:
         for task in filter(None, (self._links, self._status)):
             task.cancel()
         self.checks.close()
+        self.disk.close()
         self._write_notes()
         await self.addresses.close()
         await self.service.close()
@@ -397,6 +404,7 @@ class Node:
             relied_on=relied_on(settings, self._vms),
             serving=replace(settings.serving(self._vms), restart_ms=self._restart_ms),
             pid=os.getpid(),
+            disk=settings.disk.config(),
         )
 
     def _timing(self) -> Timing:

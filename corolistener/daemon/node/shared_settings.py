@@ -15,6 +15,7 @@ KEYS = {
         *("proofs", "heartbeat_ms", "lease_ms", "grace_ms", "margin_ms", "restart_ms", "hello_ms", "start_grace_s"),
         *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed", "witness", "witness_hold_ms"),
     ),
+    "disk": ("beat_ms", "stale_ms"),
     "service": ("unit", "timeout_s", "max_restarts"),
     "database": ("directory", "port", "user", "max_lag"),
     "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
@@ -35,6 +36,8 @@ def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
     if settings.address is not None:
         said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"
     said |= {f"service.{hook}": "yes" for hook in ("relocate", "placed") if getattr(settings.service, hook) is not None}
+    if settings.disk.device is not None:
+        said["disk"] = "yes"
     if settings.replicated:
         said["database"] = "yes"
     return tuple(sorted(said.items()))

@@ -1,0 +1,70 @@
+"""Checks of the heartbeat disk: whether this node can use it, and whether its slots match the nodelist."""
+
+import re
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.client import ClientError, connect_to_read
+from corolistener.errors import ConfigError, EffectError
+from corolistener.host.corosync_conf import Versions
+from corolistener.settings.schema import Settings
+
+if TYPE_CHECKING:
+    from corolistener.effects.disk.layout import Table
+
+TOPIC = "disk"
+LIMIT_S, DAEMON_S = 1.0, 0.4
+KERNEL_NAME = re.compile(r"/dev/((s|v|xv)d[a-z]+[0-9]*|nvme[0-9np]+|dm-[0-9]+)")
+
+
+def look(found: Found) -> Iterator[Finding]:
+    """Read the disk, and compare its slots with the nodelist."""
+    path = found.settings.disk.device
+    if path is None or found.facts is None:
+        return
+    from corolistener.effects.disk import survey
+
+    if why := unstable(path):
+        yield Finding(WARNING, TOPIC, why)
+    try:
+        with survey.opened(path, found.settings.paths.run, LIMIT_S) as device:
+            layout, table, slots = survey.survey(device)
+        if why := foreign(found.settings, table):
+            raise EffectError(path, why)
+    except EffectError as error:
+        yield Finding(ERROR, TOPIC, error.why, path)
+        return
+    listed = [node.nodeid for node in found.facts.nodes]
+    follows = "the master mends this when it reaches the disk"
+    mend = follows if len(listed) <= layout.slots else "`corolistener disk format --slots N` makes a larger disk"
+    wrong = [Finding(ERROR, TOPIC, f"node {node} has no slot: {mend}", path) for node in listed if node not in table.nodes]
+    for slot in slots:
+        if slot.node not in listed:
+            text = f"slot {slot.number} belongs to node {slot.node}, which is not in the nodelist: {follows}"
+            wrong.append(Finding(WARNING, TOPIC, text, path))
+        elif slot.cell is None and slot.damaged:
+            wrong.append(Finding(WARNING, TOPIC, f"the record of node {slot.node} is unreadable until it writes again", path))
+    yield from wrong or [Finding(OK, TOPIC, f"{path}: every node has a slot, {layout.slots - len(slots)} slots are free")]
+
+
+def unstable(path: str) -> str:
+    """Return a warning if the kernel may give this name to another device; else ''."""
+    why = f"the name {path} can differ between nodes and boots: use a path in /dev/disk/by-id or /dev/mapper"
+    return why if KERNEL_NAME.fullmatch(path) else ""
+
+
+def foreign(settings: Settings, table: "Table") -> str:
+    """Return why the disk is another cluster's; '' if it is not, or if this machine cannot tell."""
+    from corolistener.effects.disk import slots
+
+    try:
+        cluster, _ = Versions(settings.cluster.corosync_conf).load()
+    except ConfigError:
+        return ""
+    try:
+        with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
+            owner = daemon.status()["ledger"].get("owner") or ""
+    except ClientError:
+        owner = ""
+    return slots.foreign(table, cluster, owner)

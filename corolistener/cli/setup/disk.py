@@ -1,0 +1,198 @@
+"""Format the heartbeat disk, and show what the nodes write on it. These commands need no daemon."""
+
+import argparse
+import contextlib
+import json
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from corolistener.cli.checks import disk as disk_checks
+from corolistener.cli.common import outputs, render, session
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.setup import steps
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import parse
+from corolistener.effects.disk import survey
+from corolistener.effects.disk.formatting import LOOK_S, Formatting
+from corolistener.effects.disk.layout import SLOTS, SLOTS_MOST, Layout
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.local_node import node_here
+from corolistener.host.rawworker import CELL
+from corolistener.settings.schema import Settings
+from corolistener.wire.control.arguments import one_line
+
+BEATS = 3
+"""For this number of beats, a command waits for a heartbeat to move."""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands format, status and dump."""
+    verbs = parser.add_subparsers(dest="action", metavar="format|status|dump", required=True)
+    new = verbs.add_parser("format", help="make DEVICE the heartbeat disk of this cluster; run it on one node")
+    new.add_argument("device", metavar="DEVICE", type=device, help="a block device that all nodes reach; its data is lost")
+    new.add_argument("--slots", type=_slots, default=SLOTS, metavar="N", help=f"room for N nodes (default: {SLOTS})")
+    new.add_argument("--force", action="store_true", help="also overwrite a file system, another signature or an idle disk")
+    new.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+    new.set_defaults(perform=_format)
+    for name, perform, words in (
+        ("status", _status, "show each node's slot, and whether its heartbeat moves"),
+        ("dump", _dump, "show every cell that is not empty"),
+    ):
+        verb = verbs.add_parser(name, help=words)
+        verb.add_argument("device", metavar="DEVICE", nargs="?", type=device, help="default: [disk] device")
+        verb.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+        verb.set_defaults(perform=perform)
+
+
+def device(text: str) -> str:
+    """Return the absolute path for an argument that names a device."""
+    if not text or not text.isprintable():
+        raise argparse.ArgumentTypeError(f"expected the path of a block device, found {text!r}")
+    return str(Path(text).absolute())
+
+
+def _slots(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) < 9 and 1 <= int(text) <= SLOTS_MOST):
+        raise argparse.ArgumentTypeError(f"expected a whole number from 1 to {SLOTS_MOST}, found {text[:60]!r}")
+    return int(text)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return the exit status. Raises RequestRefused, ConfigError, EffectError."""
+    status: int = args.perform(args, session.load(args.config))
+    return status
+
+
+def _format(args: argparse.Namespace, settings: Settings) -> int:
+    conf = settings.cluster.corosync_conf
+    if steps.cluster_here(Path(conf)) is None:
+        raise RequestRefused("no-cluster", "this machine is in no cluster: `corolistener init --disk DEVICE` makes both")
+    cluster, text = Versions(conf).load()
+    me = next((node for node in cluster.nodes if node.id == node_here(read_facts(parse(text, conf)).nodes)), None)
+    if me is None:
+        raise ConfigError(conf, 0, "no address of this machine is in the nodelist")
+    if len(cluster.nodes) > args.slots:
+        raise RequestRefused("bad-request", f"--slots {args.slots} is too few for {len(cluster.nodes)} nodes")
+    with Formatting(args.device, Layout(args.slots)) as formatting:
+        formatting.examine(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
+        if not args.yes:
+            if not steps.terminal():
+                raise _unconfirmed(formatting)
+            if steps.prompt(f"This will {plan(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
+                raise RequestRefused("cancelled", "cancelled; nothing was changed")
+        formatting.write(cluster, me.address)
+    print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
+    if settings.disk.device is None or Path(settings.disk.device).resolve() != Path(args.device).resolve():
+        print("Put this into the settings of every node, then `systemctl restart corolistener` on one node after the other:")
+        print(f"  [disk]\n  device = {json.dumps(args.device, ensure_ascii=False)}")
+    if why := disk_checks.unstable(args.device):
+        complain(why)
+    return 0
+
+
+@contextlib.contextmanager
+def for_init(args: argparse.Namespace) -> Iterator[Formatting | None]:
+    """Examine and hold the device of `init --disk`; provide None without that option. Raises RequestRefused, EffectError."""
+    if args.disk is None:
+        if args.force:
+            raise RequestRefused("bad-request", "--force needs --disk, the device to overwrite")
+        yield None
+        return
+    with Formatting(args.disk, Layout(SLOTS)) as formatting:
+        formatting.examine(args.force)
+        if formatting.found and not (args.yes or args.dry_run or steps.terminal()):
+            raise _unconfirmed(formatting)
+        yield formatting
+
+
+def _unconfirmed(formatting: Formatting) -> RequestRefused:
+    return RequestRefused("unconfirmed", f"there is no terminal to confirm this: give --yes to {plan(formatting)}")
+
+
+def plan(formatting: Formatting) -> str:
+    """Return what formatting will do, for the question to the user."""
+    lost = f", and destroy what it holds: {formatting.found}" if formatting.found else ""
+    return f"format {formatting.path} as the heartbeat disk{lost}"
+
+
+def _path(args: argparse.Namespace, settings: Settings) -> str:
+    path: str | None = args.device or settings.disk.device
+    if path is None:
+        raise RequestRefused("not-used", "this node has no heartbeat disk: set [disk] device, or name a DEVICE")
+    return path
+
+
+def _status(args: argparse.Namespace, settings: Settings) -> int:
+    path = _path(args, settings)
+    with survey.opened(path, settings.paths.run, settings.disk.stale_ms / 1000) as raw:
+        found, moved = survey.watched(raw, BEATS * settings.disk.beat_ms / 1000)
+    nodes = [_slot(each, each.node in moved) for each in found.slots]
+    table, problem = found.table, disk_checks.foreign(settings, found.table)
+    if args.json:
+        shown = outputs.Disk(
+            device=path, cluster=table.name, cluster_id=table.cluster, slots=found.layout.slots, problem=problem, nodes=nodes
+        )
+        print(json.dumps(shown, indent=2))
+    else:
+        print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
+        print("\n".join(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *map(_row, nodes)])))
+    if problem:
+        complain(f"{path}: {problem}")
+    return int(bool(problem))
+
+
+def _slot(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
+    cell, record = slot.cell, None
+    if cell is not None:
+        record = outputs.DiskRecord(
+            time=slot.time,
+            life=cell.life,
+            sequence=cell.sequence,
+            boot=cell.boot,
+            incarnation=cell.incarnation,
+            ring=str(cell.ring),
+            quorate=cell.quorate,
+            leased=cell.leased,
+            running=cell.running,
+            watchdog_ms=cell.watchdog_ms,
+            given_up=bool(cell.answered),
+        )
+    return outputs.DiskSlot(
+        slot=slot.number,
+        id=slot.node,
+        name=slot.name,
+        heartbeat=("moves" if moved else "still") if cell is not None else "unreadable" if slot.damaged else "unused",
+        damaged=slot.damaged,
+        asked_by=slot.mail.by if slot.mail is not None else None,
+        record=record,
+    )
+
+
+def _row(slot: outputs.DiskSlot) -> tuple[str, ...]:
+    record, written, says = slot["record"], "-", []
+    if record is not None:
+        written = "-" if record["time"] is None else time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(record["time"]))
+        running = {None: "VMs unknown", 0: "no VM runs", 1: "1 VM runs"}.get(record["running"], f"{record['running']} VMs run")
+        says = ["quorate" if record["quorate"] else "no quorum", running, *["has given up its VMs"] * record["given_up"]]
+    if slot["asked_by"] is not None:
+        says.append(f"node {slot['asked_by']} asks it to give up its VMs")
+    if slot["damaged"]:
+        says.append(f"damaged copies: {slot['damaged']}")
+    return str(slot["slot"]), str(slot["id"]), slot["name"], slot["heartbeat"], written, ", ".join(says)
+
+
+def _dump(args: argparse.Namespace, settings: Settings) -> int:
+    with survey.opened(_path(args, settings), settings.paths.run, settings.disk.stale_ms / 1000) as raw:
+        cells = [
+            outputs.DiskCell(offset=each.number * CELL, purpose=each.purpose, intact=each.intact, text=each.text)
+            for each in survey.dump(raw)
+        ]
+    if args.json:
+        print(json.dumps(cells, indent=2))
+    else:
+        words = {None: "-", True: "ok", False: "BAD"}
+        rows = [(str(each["offset"]), each["purpose"], words[each["intact"]], each["text"]) for each in cells]
+        print("\n".join(render.table([("offset", "cell", "checksum", "content"), *rows])))
+    return 0

@@ -1,0 +1,1 @@
+"""The heartbeat disk: its layout, the beats of the daemon, and the work of `corolistener disk`."""

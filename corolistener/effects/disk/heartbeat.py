@@ -1,0 +1,92 @@
+"""Carries out the beats of the daemon on the heartbeat disk. The master also keeps the slots in line with the nodelist."""
+
+import time
+from collections.abc import Callable
+
+from corolistener.core.model.config import Cluster
+from corolistener.core.model.disk import Cell, Reading
+from corolistener.core.protocol.actions import BeatDisk
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.effects.disk import slots
+from corolistener.effects.disk.layout import CELLS, MAILS, Layout, Table, decode, encode, located, newest, table_in
+from corolistener.errors import EffectError
+from corolistener.host.rawdevice import Image, RawDevice
+
+TIDY_BEATS = 60
+"""After this number of beats, the master compares the names and the copies of the table, even if nothing has changed."""
+
+
+class Heartbeat:
+    """The effect of the lane `disk`.
+
+    - `cluster`: returns this node's corosync.conf.
+    - `master`: returns whether this node acts as master.
+    """
+
+    def __init__(self, path: str, run: str, cluster: Callable[[], Cluster], master: Callable[[], bool]) -> None:
+        self._device = RawDevice(path, "write", None, f"{run}/disk.daemon")  # the lane has the timeout
+        self._cluster, self._master = cluster, master
+        self._layout: Layout | None = None
+        self._tidy: tuple[Table, Cluster] | None = None
+        self._beats = 0
+
+    async def perform(self, action: BeatDisk) -> Outcome:
+        """Write the cell and the mail, and read all slots. Raises EffectError.
+
+        The owner of the disk is read before every write, because the path can lead to another disk at any time.
+        """
+        layout, image = await located(self._device, self._layout)
+        self._layout, cell = layout, action.cell
+        table = table_in(image, layout, self._device.path)
+        if why := slots.foreign(table, self._cluster(), cell.cluster if cell is not None else ""):
+            raise EffectError(self._device.path, why)
+        writes = []
+        if cell is not None:
+            if table.cluster and not cell.cluster:
+                raise EffectError(self._device.path, "this node has no ledger yet, so it cannot tell whose disk this is")
+            table = await self._arranged(layout, table, cell.cluster)
+            writes = self._writes(layout, table, cell, action)
+        image = await self._device.exchange(writes, layout.ranges(len(table.nodes)))
+        return Outcome(Result.DONE, disk=reading(image, layout, table))
+
+    def close(self) -> None:
+        """Stop using the disk. This does not wait for it."""
+        self._device.close()
+
+    async def _arranged(self, layout: Layout, table: Table, owner: str) -> Table:
+        """Return the table. The master first claims a new disk, and follows the changes of the nodelist."""
+        cluster, self._beats = self._cluster(), self._beats + 1
+        if self._tidy == (table, cluster) and self._beats % TIDY_BEATS:
+            return table
+        wanted = slots.arranged(table, layout, cluster, owner)
+        if self._master():
+            image = await self._device.exchange(reads=layout.ranges(max(len(table.nodes), len(wanted.nodes))))
+            await self._device.exchange(slots.writes(image, layout, table, wanted, cluster, time.time()))
+            table = wanted
+        self._tidy = (table, cluster) if table is wanted and table.cluster else None
+        return table
+
+    def _writes(self, layout: Layout, table: Table, cell: Cell, action: BeatDisk) -> list[tuple[int, bytes]]:
+        if cell.node not in table.nodes:
+            full = len(list(table.used())) == layout.slots
+            why = f"all {layout.slots} are in use" if full else "the master gives it one when it reaches the disk"
+            raise EffectError(self._device.path, f"this node has no slot: {why}")
+        now_s, slot = time.time(), table.nodes.index
+        record = encode(CELLS, cell, now_s)
+        mail = [(layout.mail(slot(each.node)), encode(MAILS, each, now_s)) for each in action.mail if each.node in table.nodes]
+        return [*((index, record) for index in layout.record(slot(cell.node))), *mail]
+
+
+def reading(image: Image, layout: Layout, table: Table) -> Reading:
+    """Return what the slots contain."""
+    cells, unreadable, mail = [], [], []
+    for slot, node in sorted(table.used(), key=lambda each: each[1]):
+        cell, damaged = newest(map(image.__getitem__, layout.record(slot)), node, table)
+        if cell is not None:
+            cells.append(cell)
+        elif damaged:
+            unreadable.append(node)
+        request = decode(MAILS, image[layout.mail(slot)])
+        if request is not None and request.token and request.node == node:
+            mail.append(request)
+    return Reading(tuple(cells), tuple(unreadable), tuple(mail))

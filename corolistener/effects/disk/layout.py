@@ -1,0 +1,168 @@
+"""Where each cell lies on the heartbeat disk, and what it contains (docs/disk.md, "Layout").
+
+A write that has failed can land at any later time, and a write can be torn. So a node's record, and the table of slots, have
+COPIES cells. The writer updates them one after the other and stops at the first failure. Readers take the newest intact copy.
+So one failure endangers one cell, and a late or torn write there hides nothing that was written completely.
+"""
+
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import TypeVar
+
+import msgspec
+
+from corolistener.core.model.disk import Cell, Mail
+from corolistener.errors import EffectError
+from corolistener.host.rawdevice import EMPTY, Image, RawDevice, padded, seal, unseal
+from corolistener.ids import NodeId
+from corolistener.wire.codec import Codec
+from corolistener.wire.names import NAMES
+
+T = TypeVar("T")
+COPIES = 3
+SLOTS, SLOTS_MOST = 64, 255
+"""The usual and the highest number of slots. The table of slots must fit into one cell."""
+FREE = NodeId(0)
+MAGIC, COUNT = 0, 1
+"""The indexes of the first two cells."""
+TITLE = b"corolistener heartbeat disk"
+HEADER = re.compile(re.escape(TITLE) + rb", format 1, ([1-9][0-9]{0,2}) slots\0+")
+
+
+@dataclass(frozen=True, slots=True)
+class Table:
+    """Which cluster owns the disk, and which node has each slot. Of several copies, the highest `version` counts.
+
+    - `name`: the name of the cluster, which many clusters share.
+    - `cluster`: the owner of its ledger (`Ledger.cluster`); '' until a master has used the disk.
+    - `address`: the ring address of the node that has formatted the disk. It identifies the cluster while `cluster` is ''.
+    - `nodes`: the node of each slot, or FREE, up to the last slot in use.
+    """
+
+    version: int
+    name: str
+    cluster: str = ""
+    address: str = ""
+    nodes: tuple[NodeId, ...] = ()
+
+    def used(self) -> Iterator[tuple[int, NodeId]]:
+        """Yield (slot, node) for each slot in use."""
+        return ((slot, node) for slot, node in enumerate(self.nodes) if node != FREE)
+
+
+CELLS, MAILS = Codec(Cell, msgspec.json, NAMES), Codec(Mail, msgspec.json, NAMES)
+TABLES = Codec(Table, msgspec.json, {Table: "version name cluster address nodes"})
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The indexes of the cells of a disk with this number of slots."""
+
+    slots: int
+
+    @property
+    def header(self) -> bytes:
+        """The content of the cell MAGIC."""
+        return padded(b"%s, format 1, %d slots" % (TITLE, self.slots))
+
+    def name(self, slot: int) -> int:
+        return 2 + 2 * slot
+
+    def mail(self, slot: int) -> int:
+        return 2 + 2 * self.slots + slot
+
+    @property
+    def table(self) -> range:
+        return range(self.mail(self.slots), self.mail(self.slots) + COPIES)
+
+    def record(self, slot: int) -> tuple[int, int, int]:
+        """Return the copies of a slot's record. The first is next to the slot's name."""
+        second = 2 + 3 * self.slots + COPIES + 2 * slot
+        return 3 + 2 * slot, second, second + 1
+
+    @property
+    def size(self) -> int:
+        """The number of all cells."""
+        return self.record(self.slots)[1]
+
+    def ranges(self, slots: int) -> list[range]:
+        """Return the cells of the first `slots` slots, with the cell COUNT."""
+        return [
+            range(COUNT, self.name(slots)),
+            range(self.mail(0), self.mail(slots)),
+            range(self.table.stop, self.record(slots)[1]),
+        ]
+
+
+def encode(codec: Codec[T], value: T, now_s: float) -> bytes:
+    """Return the cell for a record: the time for people, and the record as JSON. Raises ValueError if it does not fit."""
+    return seal(b"%d\0%s" % (now_s, codec.encode(value)))
+
+
+def decode(codec: Codec[T], cell: bytes) -> T | None:
+    """Return the record in a cell; None if the cell is empty, damaged, or holds something else."""
+    payload = None if cell == EMPTY else unseal(cell)
+    try:
+        return None if payload is None else codec.decode(payload.partition(b"\0")[2])
+    except (ValueError, RecursionError):
+        return None
+
+
+@lru_cache(maxsize=1)
+def layout_of(header: bytes) -> Layout | None:
+    """Return the layout that the cell MAGIC describes, or None."""
+    found = HEADER.fullmatch(header)
+    return Layout(int(found[1])) if found and int(found[1]) <= SLOTS_MOST else None
+
+
+@lru_cache(maxsize=1)
+def _table_of(copies: tuple[bytes, ...]) -> Table | None:
+    intact = filter(None, (decode(TABLES, each) for each in copies))
+    return max(intact, key=lambda table: (table.version, table.cluster, table.nodes), default=None)
+
+
+async def located(device: RawDevice, expected: Layout | None = None) -> tuple[Layout, Image]:
+    """Read the header and the table. The layout that was found before saves one call. Raises EffectError."""
+    image = await device.exchange(reads=[range(MAGIC + 1), *([expected.table] if expected else [])])
+    layout = layout_of(image[MAGIC])
+    if layout is None:
+        if image[MAGIC].startswith(TITLE):
+            raise EffectError(device.path, "its header is damaged, or is from a later version of corolistener")
+        raise EffectError(device.path, "it is not a heartbeat disk: check the path, or run `corolistener disk format`")
+    return layout, image if layout == expected else await device.exchange(reads=[layout.table])
+
+
+def table_in(image: Image, layout: Layout, path: str) -> Table:
+    """Return the newest table of slots. Raises EffectError."""
+    table = _table_of(tuple(image[index] for index in layout.table))
+    if table is None or len(table.nodes) > layout.slots:
+        raise EffectError(path, "its table of slots is damaged: `corolistener disk format --force` makes a new one")
+    return table
+
+
+def newest(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[Cell | None, int]:
+    """Return a node's newest record, and the number of copies that are damaged or foreign.
+
+    If most copies are damaged, the last one may be a late write, so there is no record.
+    """
+    found: Cell | None = None
+    damaged, before, intact = 0, EMPTY, True
+    for copy in copies:
+        if copy != before:  # usually all copies are equal
+            cell, before = decode(CELLS, copy), copy
+            if cell is None or cell.node != node or (table.cluster and cell.cluster not in ("", table.cluster)):
+                intact = copy == EMPTY
+            else:
+                intact, found = True, cell if found is None or _replaces(cell, found) else found
+        damaged += not intact
+    return found if damaged <= COPIES // 2 else None, damaged
+
+
+def _replaces(cell: Cell, earlier: Cell) -> bool:
+    """Return whether `cell` is newer than the record in an earlier copy.
+
+    Two processes have the same life if the first has never completed a write. Its late writes are all in the first copy.
+    """
+    return cell.rank > earlier.rank or (cell.life == earlier.life and cell.incarnation != earlier.incarnation)
