@@ -67,6 +67,7 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
     if status["unusable"]:
         yield "settings", f"using the last good settings: {status['unusable']}"
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
+    yield from (("disk", line) for line in _disk(status))
     yield "role", _role(status)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
     if status["mode"] != "running":
@@ -85,6 +86,20 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
         yield from _vms(status["vms"])
     if status["bad_messages"]:
         yield "undecodable", f"{status['bad_messages']} messages from other nodes"
+
+
+def _disk(status: Status) -> Iterator[str]:
+    """Yield the state of the heartbeat disk, and both channels of each node that is missing on one of them."""
+    nodes, names = [each for each in status["nodes"] if "disk" in each], vm_text.names_of(status["nodes"])
+    if not nodes:
+        return
+    error = next((each["disk_error"] for each in nodes if "disk_error" in each), "")
+    moving = sum(each["disk"] in ("moves", "runs-vms", "released") for each in nodes)
+    yield f"this node cannot use it: {error}" if error else f"the heartbeats of {moving} of {len(nodes)} nodes move"
+    for each in nodes:
+        joined, code = each["status"] == "joined", each["disk"]
+        if code != "unknown" and "disk_error" not in each and not (joined and code == "moves"):
+            yield f"{names[each['id']]} is {'in' if joined else 'not in'} the ring; {render.word(render.ON_DISK, code)}"
 
 
 def _cloud_ip(address: Address | None) -> Iterator[tuple[str, str]]:

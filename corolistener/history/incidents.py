@@ -29,6 +29,7 @@ MILESTONES = (
         "left",
         "master",
         "fenced",
+        "poisoned",
         "proven",
         "vm-started",
         "absent",

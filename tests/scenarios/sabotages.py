@@ -42,6 +42,7 @@ from corolistener.sim.runs import aimed, script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger
+from .sabotages_disk import DISK
 from .sabotages_doubles import DOUBLES
 from .sabotages_duties import DUTIES
 from .sabotages_identity import IDENTITY
@@ -272,6 +273,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (replication, "enough", _half_is_enough),
     ],
     **PAUSES,
+    **DISK,
     **WITNESS,
     **IDENTITY,
     **VOTES,

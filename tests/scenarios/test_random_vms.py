@@ -21,6 +21,11 @@ def test_always() -> None:
         passes(seed, VMS)
 
 
+def test_with_a_disk() -> None:
+    for seed in [seed for seed in range(1_000_000, 1_000_010) if draw(seed, vms=VMS).options.disk][:2]:
+        passes(seed, VMS)
+
+
 def test_large() -> None:
     for seed in LARGE:
         passes(seed, 60, (3, 9))

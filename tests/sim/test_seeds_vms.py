@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.ids import NodeId
-from corolistener.sim.faults.registry import ALL_FAULTS, CONDITIONS_WITH_VMS, entry
+from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, entry
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
 from corolistener.sim.runs import aimed, script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, Played, draw, play
@@ -40,9 +40,9 @@ def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
 def test_all_faults_and_conditions_are_drawn() -> None:
     drawn = [each for seed in range(80) for each in _drawn(seed).entries]
     drawn += [each for name in aimed.AIMS for seed in range(400) for each in aimed.draw(name, seed).entries]
-    for_stories = {"data-lost", "failures-cleared", "keeper-missing", "loss-accepted", "watching-paused"}
+    for_stories = {"data-lost", "disk-foreign", "failures-cleared", "keeper-missing", "loss-accepted", "watching-paused"}
     assert {each.fault for each in drawn} == ALL_FAULTS.keys() - for_stories
-    assert {each.when for each in drawn} == {None, *CONDITIONS_WITH_VMS}
+    assert {each.when for each in drawn} == {None, *ALL_CONDITIONS}
     assert all(entry(str(each)) == each for each in drawn)
     assert {bool(_drawn(seed).absent) for seed in range(80)} == {True, False}
 

@@ -79,6 +79,16 @@ PROOF = {
     "disk": "it reported on the heartbeat disk that it runs nothing",
 }
 """The text for each kind of proof that a lost node runs nothing (core/model/config.ProofKind)."""
+ON_DISK = {
+    "moves": "its heartbeat moves",
+    "runs-vms": "its heartbeat moves, and VMs may run there",
+    "released": "its heartbeat moves, and it has given its VMs up",
+    "still": "its heartbeat stands still",
+    "no-path": "it cannot use the disk",
+    "unreadable": "its cell is unreadable",
+    "unknown": "this node has not read its heartbeat",
+}
+"""The text for what the heartbeat disk shows about a node (core/status/disk)."""
 CHOICE = {"most-memory-left": "that node has the most free memory", "together": "it must run on the same node as"}
 """The text for each reason why the planner chose a node for a VM (core/placement/planner.Choice)."""
 NOT_STARTED = {

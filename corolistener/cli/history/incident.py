@@ -207,6 +207,8 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
         elif code == "proven":
             by = f" ({fields['by']})" if fields["proof"] == "operator" else ""
             yield ms, f"{vm_text.called(names, fields['node'])} runs nothing: {render.word(render.PROOF, fields['proof'])}{by}"
+        elif code == "poisoned":
+            yield ms, f"{who} gives its VMs up: the heartbeat disk shows that the cluster goes on without it"
         elif code == "lease-ended":
             yield ms, f"{who} stops acting: {render.word(render.REASON, fields['reason'])}"
         elif code == "lease-gained":

@@ -114,6 +114,10 @@ def _missing(node: NodeFacts) -> str:
     return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"
 
 
+def _on_disk(node: NodeFacts) -> list[str]:
+    return [f"on the heartbeat disk: {render.word(render.ON_DISK, node['disk'])}"] if "disk" in node else []
+
+
 def _obstacles(node: NodeFacts) -> str:
     return "; ".join(render.obstacle(node, code) for code in node["why"])
 
@@ -187,12 +191,14 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     node, name = next(each for each in facts.nodes if each["id"] == asked), vm_text.names_of(facts.nodes)[asked]
     if missing := _missing(node):
         yield f"{name} {missing}"
+        yield from _on_disk(node)
         yield from _proof(node, name) if facts.cluster["quorate"] else [render.NO_QUORUM]
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"
     else:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {_obstacles(node)}"
+    yield from _on_disk(node)
     yield f"{name} {_carries(node)}"
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):

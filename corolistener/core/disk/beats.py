@@ -1,4 +1,4 @@
-"""Writes this node's cell once a beat, and tracks whose cells move (safety rule 24). At most one beat is in flight."""
+"""Writes this node's cell once a beat, and tracks whose cells move (safety rule 26). At most one beat is in flight."""
 
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import LeaseExpired
@@ -112,10 +112,9 @@ def finished(s: DiskScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bo
 
 
 def _foreign(s: DiskScope, reading: Reading) -> bool:
-    """Return True if the cells name a cluster, and none names this one."""
-    named = {cell.cluster for cell in reading.cells} - {""}
-    mine = any(cell.node == s.me and not cell.cluster for cell in reading.cells)  # written before the ledger had an owner
-    return bool(cluster(s) and named) and cluster(s) not in named and not mine
+    """Return True if the cells of the other nodes all name another cluster."""
+    named = {cell.cluster for cell in reading.cells if cell.node != s.me}
+    return bool(cluster(s) and named) and named.isdisjoint(("", cluster(s)))
 
 
 def _read(s: DiskScope, reading: Reading, now: Instant) -> None:

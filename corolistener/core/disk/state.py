@@ -9,7 +9,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 
 @dataclass(slots=True)
 class Promise:
-    """This node's promise that it runs nothing (core/vms/poison; safety rule 25).
+    """This node's promise that it runs nothing (core/vms/poison; safety rule 27).
 
     - `token`: the request for which the promise was given, by this process or a former one; '' once the node is admitted.
     - `since`: when this process began to give its VMs up for that request; None if it has had a lease since, or never began.

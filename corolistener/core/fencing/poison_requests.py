@@ -1,4 +1,4 @@
-"""The master asks lost nodes through the heartbeat disk to give their VMs up. The answer is the proof `disk` (safety rule 25).
+"""The master asks lost nodes through the heartbeat disk to give their VMs up. The answer is the proof `disk` (safety rule 27).
 
 A request has a token that no other absence has. So an answer that was written for an earlier absence proves nothing, however
 late it lands.
@@ -20,12 +20,13 @@ def proceed(s: FencingScope, now: Instant) -> None:
     """On the master: ask the lost nodes, and record their answers as evidence."""
     if s.config.disk is None:
         return
-    if not ((s.role.acting or alone.leads(s, now)) and s.quorate and s.group.settled and s.group.level >= DISK_SINCE):
+    decides = (s.role.acting and s.replica.open) or alone.leads(s, now)  # otherwise the answer would be of no use
+    if not (decides and s.quorate and s.group.settled and s.group.level >= DISK_SINCE):
         s.disk.ask(None)
         return
     fencing, at = s.fencing, s.replica.version
     for node in _to_ask(s, now):
-        fencing.tokens[node] = new_token(s, node)
+        fencing.tokens[node] = new_token(s)
         s.out.note(NoteCode.POISON_SENT, node=node)
         beats.hurry(s, now)
     sender = s.me, s.config.incarnation, beats.cluster(s), Version(at.seq, at.term)
@@ -47,8 +48,8 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
     return [node for node in due if ProofKind.DISK in proofs.accepted(s, node)]
 
 
-def new_token(s: FencingScope, node: NodeId) -> str:
-    """Return a token for the node's current absence. The epoch changes whenever a node returns."""
+def new_token(s: FencingScope) -> str:
+    """Return a token for the current absence of a node. The epoch changes whenever a node returns."""
     return f"{s.config.incarnation}/{s.group.epoch}"
 
 

@@ -97,7 +97,7 @@ class Lease:
         self.ends = None
 
     def void(self, now: Instant) -> None:
-        """Let only later heartbeats give a lease, because this node promises now to run nothing (safety rule 25)."""
+        """Let only later heartbeats give a lease, because this node promises now to run nothing (safety rule 27)."""
         self.voided_at = now
 
     def came_back(self, count: int) -> None:

@@ -1,4 +1,4 @@
-"""What nodes write on the heartbeat disk, and what they read there (safety rule 24)."""
+"""What nodes write on the heartbeat disk, and what they read there (safety rule 26)."""
 
 from dataclasses import dataclass
 

@@ -12,6 +12,7 @@ from corolistener.core.model.config import ConfigId, ProofKind
 from corolistener.core.model.rows import Panic, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.status.database import DatabaseStatus, database_of
+from corolistener.core.status.disk import on_disk
 from corolistener.core.status.health import HealthStatus, health_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
@@ -40,6 +41,10 @@ class NodeStatus:
     """The nodes that this node can fence; None if its daemon has not reported them."""
     watchdog_ms: int | None = None
     """The timeout of the watchdog that the node has announced; 0 without a watchdog, None if unknown."""
+    disk: str = ""
+    """What the heartbeat disk shows about the node (core/status/disk); '' without a disk."""
+    disk_error: str = ""
+    """For this node: why it cannot use the disk, or ''."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,7 +168,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         cluster=s.local_file.cluster.name,
         agreed=s.in_force.file,
         file=s.local_file.file,
-        nodes=_nodes(s),
+        nodes=_nodes(s, now),
         duties=tuple((duty.name.value, duty.had) for duty in s.duties.all()),
         rewriting=s.transaction.stage.value,
         waits_for=tuple(possible_holders.awaited(s, now)) if s.role.acting else (),
@@ -185,7 +190,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
     )
 
 
-def _nodes(s: StatusScope) -> tuple[NodeStatus, ...]:
+def _nodes(s: StatusScope, now: Instant) -> tuple[NodeStatus, ...]:
     """Return the status of each node of the nodelist, sorted by id."""
     group = s.group
     standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
@@ -206,6 +211,8 @@ def _nodes(s: StatusScope) -> tuple[NodeStatus, ...]:
             unable=group.peers[entry.id].unable if entry.id in group.peers else "",
             fences=group.peers[entry.id].fences if entry.id in group.peers else None,
             watchdog_ms=_watchdog_ms(s, entry.id),
+            disk=on_disk(s, entry.id, now),
+            disk_error=s.disk.why if entry.id == s.me else "",
         )
         for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)
     )

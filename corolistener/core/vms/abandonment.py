@@ -24,7 +24,7 @@ def abandoned_at(s: VmsScope) -> Instant | None:
     at the membership change, which cannot precede this node's last confirmed heartbeat. A process that never had a lease
     counts from the time at which it began to suspend its VMs.
 
-    The heartbeat disk changes that time in three ways (safety rule 26). A poison request ends the wait. The time in which the
+    The heartbeat disk changes that time in three ways (safety rule 28). A poison request ends the wait. The time in which the
     disk shows that no quorum exists does not count. A node with neither quorum nor disk waits at most `stale_ms`.
     """
     since, disk = s.instances.since, s.disk

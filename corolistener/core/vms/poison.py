@@ -1,7 +1,7 @@
 """A node that the cluster has left behind obeys the master's poison request: it gives its VMs up, and says so on the disk.
 
 The promise needs no state that blocks a start. A node runs nothing without a lease, and only a heartbeat that is sent after the
-promise can give it one. Such a heartbeat is confirmed in a later view than the request's (safety rule 25).
+promise can give it one. Such a heartbeat is confirmed in a later view than the request's (safety rule 27).
 """
 
 from corolistener.core.disk import beats
@@ -52,7 +52,7 @@ def current(s: VmsScope, mail: Mail) -> bool:
 def answer(s: VmsScope, now: Instant) -> None:
     """Let the cell answer the request while the promise is on the disk and nothing runs here."""
     promise = s.disk.promise
-    kept = promise.since is not None and stored(s) and emptied(s) and s.duties.service_stopped
+    kept = promise.since is not None and stored(s) and emptied(s) and not serves(s)
     if promise.keep(kept):
         beats.hurry(s, now)
         if kept:
@@ -75,6 +75,11 @@ def emptied(s: VmsScope) -> bool:
         return not ledger.at.get(s.me)
     there = (each for each in s.instances.vms.values() if each.state is not None and not each.foreign)
     return s.instances.quiet and all(rogues.unheard(s, each, ledger.row_of(each.vm)) for each in there)
+
+
+def serves(s: VmsScope) -> bool:
+    """Return True unless the service and the primary database are confirmed stopped."""
+    return not s.duties.service_stopped
 
 
 def overdue(s: VmsScope, now: Instant) -> bool:

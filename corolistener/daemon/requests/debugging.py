@@ -4,7 +4,7 @@ import asyncio
 import logging
 from functools import partial
 
-from corolistener.core.protocol.actions import FeedWatchdog, Multicast
+from corolistener.core.protocol.actions import BeatDisk, FeedWatchdog, Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.corosync import cmap
@@ -70,7 +70,9 @@ class Debugging:
 
 
 def _routine(action: object) -> bool:
-    return isinstance(action, FeedWatchdog) or (isinstance(action, Multicast) and isinstance(action.message, Heartbeat))
+    return isinstance(action, FeedWatchdog | BeatDisk) or (
+        isinstance(action, Multicast) and isinstance(action.message, Heartbeat)
+    )
 
 
 def _set_in_corosync(level: str) -> None:

@@ -1,9 +1,9 @@
-"""Checks the promises and proofs on the heartbeat disk, and that the disk costs no VM needlessly (safety rules 25 and 26)."""
+"""Checks the promises and proofs on the heartbeat disk, and that the disk costs no VM needlessly (safety rules 27 and 28)."""
 
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.disk import Cell
 from corolistener.core.model.rows import Version
-from corolistener.core.protocol.actions import BeatDisk, ResumeVm, StartVm, StopVm, TicketedAction
+from corolistener.core.protocol.actions import BeatDisk, FeedWatchdog, ResumeVm, StartVm, StopVm, TicketedAction
 from corolistener.core.protocol.messages import Append, Message
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.state import State
@@ -101,11 +101,19 @@ class DiskChecker(VmRule):
         s = world.daemons[node].pump.core.state
         if isinstance(action, StartVm | ResumeVm) and node in self.promises and _term(s.replica.version) <= self.promises[node]:
             return f"{type(action).__name__} on node {node}, which has promised on the disk to run nothing"
+        if isinstance(action, FeedWatchdog) and self._still_locks(s):
+            return f"node {node} feeds its watchdog, although it has not destroyed its VMs for a poison request"
         idle, since = self.idle
         needless = len(idle) == len(world.machines) and world.heap.now > since + SEEN_MS and s.disk.promise.since is None
         if isinstance(action, StopVm) and action.reason is Reason.WORTHLESS and needless and not self._hindered(since):
             return f"node {node} destroys {action.name}, although the disk shows that no node has gone on"
         return None
+
+    def _still_locks(self, s: State) -> bool:
+        """Return whether the node knows of a labelled instance, long after it has read a poison request."""
+        since = s.disk.promise.since
+        late = since is not None and self.world.clock(s.me) > since + SEEN_MS
+        return late and any(each.state and each.generation and not each.foreign for each in s.instances.vms.values())
 
     def _hindered(self, since: int) -> bool:
         """Return whether a beat from before `since` may still be in the way."""

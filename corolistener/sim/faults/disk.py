@@ -39,9 +39,10 @@ def _relic(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def _foreign(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Let all slots hold the cells of another cluster."""
+    """Let all slots hold the cells of another cluster, whose ranks are higher."""
     if world.shared_disk is not None:
-        world.shared_disk.content.slots = {each: {0: Cell(each, 1, 1, cluster="other")} for each in world.machines}
+        cells = {each: Cell(each, 99, 1, cluster="other") for each in world.machines}
+        world.shared_disk.content.slots = {each: dict.fromkeys(range(RING), cell) for each, cell in cells.items()}
 
 
 def _words(*choices: int) -> partial[tuple[str, ...]]:

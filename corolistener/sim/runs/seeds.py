@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from random import Random
 
-from corolistener.core.model.config import OnTakeover, Serving, Timing
+from corolistener.core.model.config import DiskConfig, OnTakeover, Serving, Timing
 from corolistener.core.protocol.events import DeviceCame
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
@@ -35,6 +35,7 @@ from corolistener.sim.faults.registry import (
 from corolistener.sim.faults.user import extra_faults
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import episodes
+from corolistener.sim.runs.seeds_disk import draw_disk
 from corolistener.sim.runs.seeds_vms import draw_vms
 from corolistener.sim.runs.seeds_votes import draw_votes, may_stay_off
 from corolistener.sim.world import accounts, corosync_lane
@@ -186,7 +187,10 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
     plan = Plan(
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
     )
-    return replace(_with_list_changes(plan, names, now_first), outage=Random(f"outage {seed}").choice(OUTAGES))
+    return replace(
+        _with_disk(_with_list_changes(plan, names, now_first), names, now_first),
+        outage=Random(f"outage {seed}").choice(OUTAGES),
+    )
 
 
 def _options(dice: Random, count: int) -> Options:
@@ -217,6 +221,13 @@ def _without(weights: tuple[tuple[str, int], ...], excluded: frozenset[str]) -> 
 def _sometimes_longer(dice: Random, entry: Entry) -> Entry:
     """Make the fault last five times as long, with the probability LONGER."""
     return replace(entry, lasts=entry.lasts * 5) if entry.lasts is not None and dice.random() < LONGER else entry
+
+
+def _with_disk(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
+    faults = draw_disk(plan.seed, nodes, now, plan.ends) if plan.vms else None
+    if faults is None:
+        return plan
+    return replace(plan, options=replace(plan.options, disk=DiskConfig()), entries=(*plan.entries, *faults))
 
 
 def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:

@@ -42,6 +42,8 @@ class Node(TypedDict):
     unable: Annotated[str | None, "With the code cannot-serve: the reason, as text."]
     fences: Annotated[list[int] | None, "The nodes that this node can fence. Null if unknown."]
     watchdog_ms: Annotated[int | None, "Timeout of the node's watchdog. 0: it uses no watchdog. Null if unknown."]
+    disk: NotRequired[Annotated[str, "What the heartbeat disk shows. Missing without a disk.", "cli.common.render.ON_DISK"]]
+    disk_error: NotRequired[Annotated[str, "For the node that answers: why it cannot use the disk. Missing if it can."]]
 
 
 class AgreedConfig(FileVersion):

@@ -186,7 +186,7 @@ def _node_frame(node: NodeStatus, status: Status) -> answers.Node:
     role = "-"
     if node.joined and node.member and status.quorate:
         role = "M" if node.id == status.master else "S"
-    return {
+    frame: answers.Node = {
         "id": node.id,
         "name": node.name,
         "ip": node.address,
@@ -202,6 +202,11 @@ def _node_frame(node: NodeStatus, status: Status) -> answers.Node:
         "fences": None if node.fences is None else list(node.fences),
         "watchdog_ms": node.watchdog_ms,
     }
+    if node.disk:
+        frame["disk"] = node.disk
+    if node.disk_error:
+        frame["disk_error"] = node.disk_error
+    return frame
 
 
 def events(old: Outlook, new: Outlook) -> Iterator[Frame]:

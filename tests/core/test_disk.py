@@ -1,0 +1,94 @@
+"""The heartbeat disk: what no story shows. The stories are in tests/scenarios/disk."""
+
+from corolistener.cli import status as status_verb
+from corolistener.cli.common import render
+from corolistener.core.disk import beats, paths
+from corolistener.core.membership.lease import Lease
+from corolistener.core.protocol.messages import DiskReport
+from corolistener.sim.runs.script import Teller
+from corolistener.wire.control.status import status_frame
+
+
+def played(commands, nodes="nodes 3 disk"):
+    teller = Teller()
+    teller.play([nodes, "vms watchdog=off", "boot", "at 3000ms vm-created n3 a", "until 5000ms", *commands.split("; ")])
+    return teller
+
+
+def state(teller, node):
+    return teller.w.daemons[node].pump.core.state
+
+
+def frame(teller, node):
+    return status_frame(teller.w.daemons[node].pump.core.status(teller.w.clock(node)), 0, None)
+
+
+def lines(teller, node):
+    return [text for label, text in status_verb.facts(frame(teller, node)) if label == "disk"]
+
+
+def test_a_heartbeat_from_before_the_promise_gives_no_lease():
+    class Always:
+        def holds(self, nodes):
+            return True
+
+    lease = Lease(5000)
+    count = lease.send(1000, 500)
+    lease.void(1100)
+    lease.came_back(count)
+    lease.confirm(1200, 1, Always(), 5000)
+    assert lease.ends is None
+    lease.came_back(lease.send(1500, 500))
+    lease.confirm(1510, 1, Always(), 5000)
+    assert lease.ends == 6500
+
+
+def test_a_node_is_bound_until_it_is_admitted():
+    teller = played("advance 1s")
+    assert not beats.promised(state(teller, 3))
+    teller.play(["cut n3", "advance 5s", "fault disk-cut n3", "daemon-kill n3", "daemon-start n3", "advance 1s"])
+    assert beats.promised(state(teller, 3)), "it cannot read its cell"
+    teller.play(["fault-ends disk-cut n3", "advance 2s"])
+    assert beats.promised(state(teller, 3)), "its cell has the promise"
+    teller.play(["heal", "settle"])
+    assert not beats.promised(state(teller, 3))
+    assert not teller.w.shared_disk.content.read().mail
+
+
+def test_a_path_is_lost_alone_only_after_stale_ms_in_which_others_had_one():
+    def alone():
+        return {(at, of) for at in (1, 3) for of in (1, 2, 3) if paths.lost_alone(state(teller, at), of, teller.w.clock(at))}
+
+    teller = played("fault disk-cut n1 all; advance 12s")
+    assert not alone()
+    teller.play(["fault-ends disk-cut n1", "fault disk-cut n3", "advance 8s"])
+    assert not alone()
+    teller.play(["advance 3s"])
+    assert alone() == {(1, 3), (3, 3)}
+
+
+def test_status_names_both_channels():
+    teller = played("advance 1s")
+    assert lines(teller, 1) == ["the heartbeats of 3 of 3 nodes move"]
+    teller.play(["hang n3 vm-suspend", "cut n3", "fault disk-cut n2", "advance 5s"])
+    assert lines(teller, 1)[1:] == [
+        "n2 is in the ring; it cannot use the disk",
+        f"n3 is not in the ring; {render.ON_DISK['runs-vms']}",
+    ]
+    assert lines(teller, 2) == ["this node cannot use it: Input/output error"]
+    teller.play(["works n3 vm-suspend", "advance 2s"])
+    assert frame(teller, 1)["nodes"][2]["disk"] == "released"
+    teller.play(["kill n3", "advance 11s"])
+    assert frame(teller, 1)["nodes"][2]["disk"] == "still"
+
+
+def test_without_a_disk_nothing_is_sent_or_shown():
+    teller = played("cut n3; advance 5s", "nodes 3")
+    assert DiskReport not in teller.w.sent
+    assert not lines(teller, 1)
+
+
+def test_an_older_member_gets_no_report():
+    teller = Teller()
+    teller.play(["nodes 3 disk", "install 3 n2", "boot", "settle"])
+    assert DiskReport not in teller.w.sent
