@@ -11,7 +11,7 @@ from pathlib import Path
 from lab.cluster import TUNED, LabError, Node, cannot
 from lab.node import daemon_argv
 
-from bench import clients, cost, database, history, install, place, planner, repairs, swarm, vms
+from bench import clients, cost, database, disk, history, install, place, planner, repairs, swarm, vms
 from bench.figures import Figure, notes, table
 from bench.scene import Scene, Takeover
 from bench.stamps import MS
@@ -237,9 +237,11 @@ POWEROFF = "poweroff"
 """The part with whole Debian hosts that run PostgreSQL."""
 REPAIRS = "repairs"
 """The part with a cluster of its own, whose service and database are killed."""
+DISK = "disk"
+"""The part with clusters of their own that have a heartbeat disk."""
 INSTALL = "install"
 """The part with whole Debian hosts."""
-NAMES = (*PARTS, VMS, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF, *NODELESS)
+NAMES = (*PARTS, VMS, DISK, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF, *NODELESS)
 IDLE_TIMERS = {"token": 1000}
 """The idle figures use the lab's ordinary timers, like a real cluster. All other parts use the tuned timers."""
 
@@ -257,8 +259,8 @@ def wants(names: Sequence[str], part: str) -> bool:
 
 def obstacle(names: Sequence[str]) -> str:
     """Return in one line why this machine cannot run the requested parts, or ''."""
-    nodes = bool(chosen(names)) or any(wants(names, part) for part in (VMS, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF))
-    return (cannot() if nodes else "") or (vms.cannot() if wants(names, VMS) else "")
+    nodes = bool(chosen(names)) or any(wants(names, part) for part in NAMES if part not in NODELESS)
+    return (cannot() if nodes else "") or (vms.cannot() if wants(names, VMS) or wants(names, DISK) else "")
 
 
 def run(bench: Bench, names: Sequence[str], wait_s: float, store: bool = True) -> None:
@@ -281,6 +283,9 @@ def run(bench: Bench, names: Sequence[str], wait_s: float, store: bool = True) -
     if wants(names, VMS):
         place.quiet(wait_s, bench.progress)
         about_vms(bench)
+    if wants(names, DISK):
+        place.quiet(wait_s, bench.progress)
+        bench.figures += disk.figures(bench.rounds, bench.quick, bench.progress)
     if wants(names, INSTALL):
         place.quiet(wait_s, bench.progress)
         bench.figures += install.figures(bench.rounds or (1 if bench.quick else install.ROUNDS), bench.progress)

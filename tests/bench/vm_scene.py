@@ -60,8 +60,9 @@ class Rescue:
 class VmWorld(Vms):
     """Three nodes with VMs and the daemon's default durations. The faults happen to n3, which is never master."""
 
-    def __init__(self, **timers: Any) -> None:
-        super().__init__(timers=timers, fencing=dict(USUAL), vms={"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False})
+    def __init__(self, fencing: dict[str, Any] | None = None, disk: dict[str, Any] | None = None, **timers: Any) -> None:
+        vms, more = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False}, {"disk": disk} if disk else {}
+        super().__init__(timers=timers, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
         self._serial = itertools.count(1)
         self._settled_at = 0.0
 

@@ -1,7 +1,6 @@
 """The beats of the heartbeat disk and its formatting, on real loop devices. Each node has its own, with its own faults."""
 
 import asyncio
-import os
 import subprocess
 from dataclasses import replace
 from types import SimpleNamespace
@@ -56,15 +55,7 @@ def formatted(disk, cluster, force=False, layout=LAYOUT):
     with Formatting(disk.path, layout) as formatting:
         formatting.examine(force, look_s=0.01)
         formatting.write(cluster, cluster.nodes[0].address)
-    wait_for(lambda: not held(disk.path), "the worker has ended")
-
-
-def held(path):
-    try:
-        os.close(os.open(path, os.O_RDONLY | os.O_EXCL))
-    except OSError:
-        return True
-    return False
+    wait_for(lambda: not disk.held(disk.path), "the worker has ended")
 
 
 @pytest.fixture
@@ -270,7 +261,7 @@ def test_a_signature_needs_force_and_is_then_erased(disk, kind, program):
     before = disk.file.read_bytes()
     assert f"holds a signature of {kind}" in refusal(disk, force=False)
     assert disk.file.read_bytes() == before
-    wait_for(lambda: not held(disk.path), "the worker has ended")
+    wait_for(lambda: not disk.held(disk.path), "the worker has ended")
     formatted(disk, nodelist(1), force=True)
     assert subprocess.run(["wipefs", disk.file], check=True, capture_output=True).stdout == b""
 

@@ -103,6 +103,15 @@ class SharedDisk:
         if self._manners.get(node.name) in (Manner.HANGS, Manner.WRITES_HANG):
             self.set(Manner.LATE, node)
 
+    @staticmethod
+    def held(path: str) -> bool:
+        """Return whether a process or a mount has this device for itself."""
+        try:
+            os.close(os.open(path, os.O_RDONLY | os.O_EXCL))
+        except OSError:
+            return True
+        return False
+
     def cell(self, index: int) -> bytes:
         """Return a cell as it is on the disk."""
         with self.file.open("rb") as file:

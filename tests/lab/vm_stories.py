@@ -5,7 +5,7 @@ ran twice at once and that no image ever had two writers.
 """
 
 import contextlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -71,10 +71,14 @@ class Vms:
         timers: dict[str, Any] | None = None,
         conf: Conf = plain_conf,
         release: Path | None = None,
+        disk_faults: bool = True,
+        before: Callable[[Cluster], object] = lambda cluster: None,
         **sections: Any,
     ) -> None:
+        """`before` is called when the nodes are on, and nothing is started yet."""
         made = settings(range(1, nodes + 1), QUICK, **sections)
         self.cluster = Cluster(nodes, conf, hypervisor=True, settings=made, **(TIMERS if timers is None else timers))
+        self.cluster.disk_faults, self._before = disk_faults, before
         self.dogs, self.virtual, self.release = dogs, frozenset(virtual), release
         self._stack = contextlib.ExitStack()
 
@@ -82,7 +86,7 @@ class Vms:
         """Start everything. Return when every node can be given VMs, which needs a master."""
         self._stack.callback(self.cluster.down)
         try:
-            self.cluster.up()
+            self._before(self.cluster.up())
             for node in self.cluster.nodes:
                 node.dog = Dog(node) if self.dogs else None
                 node.release = self.release

@@ -1,0 +1,136 @@
+"""`disk`, `init --disk` and the disk's part of `check`, on a real loop device."""
+
+import json
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+from daemon.serving import Told
+from lab import disk as lab_disk
+from lab.disk import SharedDisk
+from lab.waiting import wait_for
+
+from corolistener.cli.setup import steps
+from corolistener.core.model.disk import Cell, Mail
+from corolistener.effects.disk.layout import CELLS, MAILS, Layout, encode
+from corolistener.settings import schema
+
+from .fresh import contents, own_address, prepare, status
+from .test_config import CONF
+from .test_init import token
+from .test_json_keys import OUTPUTS, seen
+
+LAYOUT = Layout(64)
+
+
+@pytest.fixture
+def disk(tmp_path_factory, monkeypatch):
+    if reason := lab_disk.cannot():
+        pytest.skip(reason)
+    for name in ("LIMIT_S", "DAEMON_S"):
+        monkeypatch.setattr(f"corolistener.cli.checks.disk.{name}", 60)
+    monkeypatch.setattr("corolistener.effects.disk.formatting.time", SimpleNamespace(sleep=lambda _: None, time=lambda: 1))
+    with SharedDisk(tmp_path_factory.mktemp("disk"), faults=False) as made:
+        made.path = made.device(SimpleNamespace(name="here"))
+        yield made
+
+
+@pytest.fixture
+def member(root, disk):
+    """This machine is node 2 of a cluster with the nodes 2 and 4, and has the disk in its settings."""
+    (root / "corosync.conf").write_text((CONF % (3, 99)).replace("10.0.0.1", own_address()))
+    with (root / "corolistener.toml").open("a") as file:
+        file.write(f'[disk]\ndevice = "{disk.path}"\nbeat_ms = 100\nstale_ms = 60000\n')
+
+
+def released(disk):
+    wait_for(lambda: not disk.held(disk.path), "the worker of the last command has ended")
+
+
+def edit(root, old, new):
+    (root / "corosync.conf").write_text((root / "corosync.conf").read_text().replace(old, new))
+
+
+def test_format_asks_first(typed, disk, member, monkeypatch):
+    disk.put(9, b"precious")
+    got = typed("disk", "format", disk.path)
+    assert (got.status, "give --yes" in got.err, "data of an unknown kind" in got.err) == (1, True, True)
+    monkeypatch.setattr(steps, "terminal", lambda: True)
+    for answer, code, left in (("", 1, b"precious"), ("y", 0, b"")):
+        released(disk)
+        monkeypatch.setattr("builtins.input", lambda _, answer=answer: answer)
+        assert (typed("disk", "format", disk.path).status, disk.cell(9).rstrip(b"\0")) == (code, left)
+
+
+@pytest.mark.parametrize(
+    ("slots", "code", "why"), [("1", 1, "too few for 2 nodes"), ("256", 2, "1 to 255"), ("²", 2, "1 to 255")]
+)
+def test_a_wrong_number_of_slots(typed, disk, member, slots, code, why):
+    got = typed("disk", "format", disk.path, "--yes", "--slots", slots)
+    assert (got.status, why in got.err, any(disk.file.read_bytes())) == (code, True, False)
+
+
+def test_status_and_dump(typed, disk, member):
+    assert "is not a heartbeat disk" in typed("disk", "status").err
+    assert typed("disk", "format", disk.path, "--yes").status == 0
+    disk.put(LAYOUT.record(0)[0], encode(CELLS, Cell(2, 1, 5, running=0, answered="token"), 1_800_000_000))
+    disk.put(LAYOUT.mail(0), encode(MAILS, Mail(2, "token", 4), 1))
+    disk.put(LAYOUT.record(1)[0], b"\x1b[2J")
+    _, _, first, second = typed("disk", "status").out.splitlines()
+    assert first.split()[:4] == ["0", "2", "a", "still"]
+    assert first.endswith("no quorum, no VM runs, has given up its VMs, node 4 asks it to give up its VMs")
+    assert second.split()[:4] == ["1", "4", "10.0.0.2", "unreadable"]
+    dumped = typed("disk", "dump").out
+    assert ("BAD" in dumped, "\x1b" in dumped, "1800000000 {" in dumped) == (True, False, True)
+    for name in ("disk status", "disk dump"):
+        keys = seen(name, json.loads(typed(*name.split(), "--json").out))
+        assert keys == {(name, path) for path in OUTPUTS[name][1]}
+
+
+def test_check_names_what_is_wrong(typed, root, disk, member):
+    def found():
+        return [(each["level"], each["text"]) for each in json.loads(typed("check", "--json").out) if each["topic"] == "disk"]
+
+    assert found() == [("error", "it is not a heartbeat disk: check the path, or run `corolistener disk format`")]
+    typed("disk", "format", disk.path, "--yes")
+    assert found() == [("ok", f"{disk.path}: every node has a slot, 62 slots are free")]
+    edit(root, "nodeid: 4", "nodeid: 5")
+    assert [(level, text.partition(":")[0]) for level, text in found()] == [
+        ("error", "node 5 has no slot"),
+        ("warning", "slot 1 belongs to node 4, which is not in the nodelist"),
+    ]
+    edit(root, "VMmanager", "other")
+    assert "belongs to another cluster ('VMmanager'" in found()[0][1]
+    assert typed("disk", "status").status == 1
+
+
+def test_init_refuses_before_it_changes_anything_and_formats_last(typed, root, disk, daemon: Told, monkeypatch):
+    prepare(root, monkeypatch)
+    monkeypatch.setattr(steps, "settings_text", lambda path, values: given.update(values))
+    daemon.reply, daemon.answer, given = status(2), token, {}
+    subprocess.run(["mkswap", disk.path], check=True, capture_output=True)
+    words, before = ("init", "--address", own_address(), "--disk", disk.path), (contents(root), disk.file.read_bytes())
+    for more, code, said in (
+        (["--yes"], 1, "holds a signature of swap"),
+        (["--force"], 1, "give --yes"),
+        (["--force", "--dry-run"], 0, "destroy what it holds: a signature of swap"),
+    ):
+        got = typed(*words, *more)
+        assert (got.status, said in got.out + got.err) == (code, True)
+        assert (contents(root), disk.file.read_bytes()) == before
+        released(disk)
+    assert typed(*words, "--force", "--yes").status == 0
+    assert (given, disk.cell(0), disk.cell(1)[:2]) == ({("disk", "device"): disk.path}, LAYOUT.header, b"1\0")
+
+
+@pytest.mark.parametrize(
+    ("lines", "why"),
+    [
+        ('device = "sdb"', "an absolute path"),
+        ('device = "/dev/x"\nbeat_ms = 5000', "stale_ms 9000 must be at least 3 * beat_ms 5000"),
+        ('device = "/dev/x"\nbeat_ms = "1s"\nstale_ms = 300', "a whole number"),
+    ],
+)
+def test_wrong_settings(tmp_path, lines, why):
+    (tmp_path / "settings").write_text(f"[disk]\n{lines}\n")
+    assert why in schema.problems(str(tmp_path / "settings"))[0].why
