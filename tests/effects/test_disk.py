@@ -54,7 +54,7 @@ def disk(tmp_path):
 def formatted(disk, cluster, force=False, layout=LAYOUT):
     with Formatting(disk.path, layout) as formatting:
         formatting.examine(force, look_s=0.01)
-        formatting.write(cluster, cluster.nodes[0].address)
+        formatting.write(cluster)
     wait_for(lambda: not disk.held(disk.path), "the worker has ended")
 
 
@@ -83,7 +83,7 @@ def test_each_cell_has_one_purpose_and_the_ranges_cover_them(slots):
     own = [index for slot in range(slots) for index in (layout.name(slot), layout.mail(slot), *layout.record(slot))]
     assert sorted([0, 1, *own, *layout.table]) == list(range(layout.size))
     assert sorted(index for each in layout.ranges(slots) for index in each) == sorted([1, *own])
-    assert len(encode(TABLES, Table(2**63, "x" * 255, "f" * 64, "f" * 255, (2**32 - 1,) * slots), 2**33)) == len(EMPTY)
+    assert len(encode(TABLES, Table(2**63, "x" * 255, "f" * 64, ("f" * 255,) * 3, (2**32 - 1,) * slots), 2**33)) == len(EMPTY)
 
 
 def test_a_person_can_read_the_disk(disk, pair):
@@ -188,6 +188,16 @@ def test_a_disk_that_was_formatted_for_another_cluster_is_not_claimed(disk, pair
     assert disk.file.read_bytes() == before
 
 
+def test_a_cluster_whose_ledger_never_changes_keeps_its_disk_while_its_nodes_are_replaced(disk):
+    formatted(disk, nodelist(1, 2))
+    master = Writer(disk, 2, nodelist(2, 3), owner="", master=True)
+    master.beat()
+    master = Writer(disk, 3, nodelist(3), owner="", master=True)
+    assert master.beat().cells == (master.cell,)
+    master.beat(cluster="id-1")
+    assert b'"cluster":"id-1"' in disk.cell(LAYOUT.table[-1])
+
+
 def test_a_device_without_the_header_is_not_written(disk, pair):
     disk.put(0, padded(b"a file system"))
     before = disk.file.read_bytes()
@@ -288,7 +298,7 @@ def test_a_heartbeat_that_begins_during_the_question_is_not_overwritten(disk, pa
         formatting.examine(True, 0)
         pair[1].beat()
         with pytest.raises(RequestRefused, match="is in use"):
-            formatting.write(nodelist(1), "192.0.2.1")
+            formatting.write(nodelist(1))
     assert pair[0].read().cells[1] == pair[1].cell
 
 

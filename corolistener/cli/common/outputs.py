@@ -232,7 +232,7 @@ class Disk(TypedDict):
 
     device: Annotated[str, "Path of the device."]
     cluster: Annotated[str, "Name of the cluster that owns the disk."]
-    cluster_id: Annotated[str, "The ledger.owner of that cluster; empty until its master has used the disk."]
+    cluster_id: Annotated[str, "The ledger.owner of that cluster; empty until the ledger has had a change."]
     slots: Annotated[int, "Number of all slots."]
     problem: Annotated[str, "Why this node must not use the disk, or an empty string."]
     nodes: Annotated[list[DiskSlot], "The slots in use."]

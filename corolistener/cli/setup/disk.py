@@ -11,14 +11,11 @@ from corolistener.cli.checks import disk as disk_checks
 from corolistener.cli.common import outputs, render, session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.setup import steps
-from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.tree import parse
 from corolistener.effects.disk import survey
 from corolistener.effects.disk.formatting import LOOK_S, Formatting
 from corolistener.effects.disk.layout import SLOTS, SLOTS_MOST, Layout
-from corolistener.errors import ConfigError, RequestRefused
+from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import node_here
 from corolistener.host.rawworker import CELL
 from corolistener.settings.schema import Settings
 from corolistener.wire.control.arguments import one_line
@@ -69,10 +66,7 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
     conf = settings.cluster.corosync_conf
     if steps.cluster_here(Path(conf)) is None:
         raise RequestRefused("no-cluster", "this machine is in no cluster: `corolistener init --disk DEVICE` makes both")
-    cluster, text = Versions(conf).load()
-    me = next((node for node in cluster.nodes if node.id == node_here(read_facts(parse(text, conf)).nodes)), None)
-    if me is None:
-        raise ConfigError(conf, 0, "no address of this machine is in the nodelist")
+    cluster, _ = Versions(conf).load()
     if len(cluster.nodes) > args.slots:
         raise RequestRefused("bad-request", f"--slots {args.slots} is too few for {len(cluster.nodes)} nodes")
     with Formatting(args.device, Layout(args.slots)) as formatting:
@@ -82,7 +76,7 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
                 raise _unconfirmed(formatting)
             if steps.prompt(f"This will {plan(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
                 raise RequestRefused("cancelled", "cancelled; nothing was changed")
-        formatting.write(cluster, me.address)
+        formatting.write(cluster)
     print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
     if settings.disk.device is None or Path(settings.disk.device).resolve() != Path(args.device).resolve():
         print("Put this into the settings of every node, then `systemctl restart corolistener` on one node after the other:")

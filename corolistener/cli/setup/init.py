@@ -237,6 +237,5 @@ def _write(
     kept = dict(Versions(conf).install(config_id(text), text, me, force=True)).get("kept")
     print(f"wrote {conf}" + (f"; the earlier file is {kept}" if kept else ""))
     if formatting is not None:  # last, because this cannot be rolled back
-        cluster, _ = Versions(conf).load()
-        formatting.write(cluster, cluster.nodes[0].address)
+        formatting.write(Versions(conf).load()[0])
         print(f"formatted {formatting.path}")

@@ -53,17 +53,17 @@ class Formatting:
             raise RequestRefused("in-use", f"{self.path} holds {known}: choose another device, or overwrite it with --force")
         self.found = known or ("" if blank else "data of an unknown kind")
 
-    def write(self, cluster: Cluster, address: str) -> None:
+    def write(self, cluster: Cluster) -> None:
         """Erase the signatures, and write the layout. The header is last, so an interrupted attempt leaves no heartbeat disk.
 
-        `address` is this node's ring address. Raises RequestRefused or EffectError.
+        Raises RequestRefused or EffectError.
         """
         self._require_still()
         if self._signatures:
             self._wipefs("--all", "--force")
         used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
         image = asyncio.run(self._device.exchange(used, [range(self.layout.size)]))
-        empty = Table(0, cluster.name, address=address)
+        empty = Table(0, cluster.name)
         table = slots.arranged(empty, self.layout, cluster, "")
         writes = slots.writes(image, self.layout, empty, table, cluster, time.time())
         asyncio.run(self._device.exchange([*writes, (MAGIC, self.layout.header)]))

@@ -27,7 +27,7 @@ class Heartbeat:
         self._device = RawDevice(path, "write", None, f"{run}/disk.daemon")  # the lane has the timeout
         self._cluster, self._master = cluster, master
         self._layout: Layout | None = None
-        self._tidy: tuple[Table, Cluster] | None = None
+        self._tidy: tuple[Table, Cluster, str] | None = None
         self._beats = 0
 
     async def perform(self, action: BeatDisk) -> Outcome:
@@ -56,14 +56,14 @@ class Heartbeat:
     async def _arranged(self, layout: Layout, table: Table, owner: str) -> Table:
         """Return the table. The master first claims a new disk, and follows the changes of the nodelist."""
         cluster, self._beats = self._cluster(), self._beats + 1
-        if self._tidy == (table, cluster) and self._beats % TIDY_BEATS:
+        if self._tidy == (table, cluster, owner) and self._beats % TIDY_BEATS:
             return table
         wanted = slots.arranged(table, layout, cluster, owner)
         if self._master():
             image = await self._device.exchange(reads=layout.ranges(max(len(table.nodes), len(wanted.nodes))))
             await self._device.exchange(slots.writes(image, layout, table, wanted, cluster, time.time()))
             table = wanted
-        self._tidy = (table, cluster) if table is wanted and table.cluster else None
+        self._tidy = (table, cluster, owner) if table is wanted else None
         return table
 
     def _writes(self, layout: Layout, table: Table, cell: Cell, action: BeatDisk) -> list[tuple[int, bytes]]:

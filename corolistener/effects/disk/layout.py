@@ -36,15 +36,15 @@ class Table:
     """Which cluster owns the disk, and which node has each slot. Of several copies, the highest `version` counts.
 
     - `name`: the name of the cluster, which many clusters share.
-    - `cluster`: the owner of its ledger (`Ledger.cluster`); '' until a master has used the disk.
-    - `address`: the ring address of the node that has formatted the disk. It identifies the cluster while `cluster` is ''.
+    - `cluster`: the owner of its ledger (`Ledger.cluster`); '' until the master has written a final one.
+    - `addresses`: the ring addresses of its first nodes. With the name, they identify the cluster while `cluster` is ''.
     - `nodes`: the node of each slot, or FREE, up to the last slot in use.
     """
 
     version: int
     name: str
     cluster: str = ""
-    address: str = ""
+    addresses: tuple[str, ...] = ()
     nodes: tuple[NodeId, ...] = ()
 
     def used(self) -> Iterator[tuple[int, NodeId]]:
@@ -53,7 +53,7 @@ class Table:
 
 
 CELLS, MAILS = Codec(Cell, msgspec.json, NAMES), Codec(Mail, msgspec.json, NAMES)
-TABLES = Codec(Table, msgspec.json, {Table: "version name cluster address nodes"})
+TABLES = Codec(Table, msgspec.json, {Table: "version name cluster addresses nodes"})
 
 
 @dataclass(frozen=True, slots=True)

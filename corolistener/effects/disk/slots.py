@@ -7,6 +7,8 @@ from corolistener.effects.disk.layout import COUNT, FREE, TABLES, Layout, Table,
 from corolistener.host.rawdevice import EMPTY, Image, padded
 
 NAME_MOST = 255
+ADDRESSES = 3
+"""The table names this number of nodes, so that it still identifies the cluster after one of them has gone."""
 MEND = "check [disk] device; `corolistener disk format --force` takes over a disk that no cluster uses"
 
 
@@ -15,8 +17,8 @@ def foreign(table: Table, cluster: Cluster, owner: str) -> str:
     if table.cluster and owner:
         other = table.cluster != owner
     else:
-        other = table.name != cluster.name or not (table.cluster or any(n.address == table.address for n in cluster.nodes))
-    return f"it belongs to another cluster ({table.name!r}, formatted by {table.address}): {MEND}" if other else ""
+        other = table.name != cluster.name or not (table.cluster or any(n.address in table.addresses for n in cluster.nodes))
+    return f"it belongs to another cluster ({table.name!r}, at {', '.join(table.addresses)}): {MEND}" if other else ""
 
 
 def arranged(table: Table, layout: Layout, cluster: Cluster, owner: str) -> Table:
@@ -27,7 +29,8 @@ def arranged(table: Table, layout: Layout, cluster: Cluster, owner: str) -> Tabl
     nodes = [*nodes, *new][: layout.slots]
     while nodes and nodes[-1] == FREE:
         nodes.pop()
-    wanted = replace(table, name=cluster.name, cluster=table.cluster or owner, nodes=tuple(nodes))
+    addresses = tuple(node.address for node in cluster.nodes[:ADDRESSES])
+    wanted = Table(table.version, cluster.name, table.cluster or owner, addresses, tuple(nodes))
     return table if wanted == table else replace(wanted, version=table.version + 1)
 
 

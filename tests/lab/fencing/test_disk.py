@@ -68,7 +68,8 @@ def test_the_disk_is_gone_for_all_and_then_for_one():
         assert "Input/output error" in n1.cli("check", check=False).stdout
 
         made.cluster.disk.set(Manner.WORKS, n1, n2)
-        made.runs_on("web", n1, n2)
+        wait_for(lambda: noted(n1, "disk-path-lost", nodes=3), "the master names the node")
+        stays(lambda: made.witness.running_on("web") == ["n3"], "its VM is on other storage, and stays", STALE_S)
         assert (made.power.count("off", 3), made.proofs(n3)) == (0, set()), "the loss of the disk alone fences no node"
         made.cluster.disk.set(Manner.WORKS, n3)
         all_move(n3, 1, 2, 3)
@@ -82,7 +83,7 @@ def test_without_ring_and_disk_a_node_proves_nothing_until_the_disk_is_back():
         made.cluster.disk.set(Manner.FAILS, n3)
         n3.cut()
         wait_for(lambda: noted(n1, "proof-missing", node=3), "the master logs it")
-        wait_for(lambda: not n3.hypervisor.processes(), "the node gives its VM up by itself")
+        made.witness.await_still("web")
         stays(lambda: made.witness.running_on("web") == [] and not made.proofs(n3), "silence is no proof", 2 * STALE_S)
         made.cluster.disk.set(Manner.WORKS, n3)
         made.runs_on("web", n1, n2)
@@ -154,7 +155,8 @@ def test_a_daemon_restarts_and_stops_while_its_write_hangs(make_cluster):
 
 def test_the_disk_of_a_cluster_with_the_same_name_and_nodes_is_never_written(make_cluster):
     theirs = make_cluster(daemons=True, settings={"disk": QUICK}, **TIMERS)
-    all_move(theirs.node(1), 1, 2, 3)
+    settled(theirs, theirs.node(1))
+    theirs.node(1).cli("panic", "--reason", "any change gives the ledger its id")
     wait_for(lambda: b'"cluster":""' not in theirs.disk.cell(2 + 3 * 64 + 2), "their master has claimed it")
     assert "is changing" in refused(theirs.node(2), "disk", "format", DEVICE, "--force", "--yes")
     content = theirs.disk.file.read_bytes()
