@@ -15,7 +15,9 @@ import pytest
 
 MODELS = sorted(Path(__file__).parent.glob("*.pml"))
 RUNS = [
-    pytest.param(model, verdict == "holds", flags.split(), id="-".join([model.stem, *flags.replace("-D", "").replace("=", "").split()]))
+    pytest.param(
+        model, verdict == "holds", flags.split(), id="-".join([model.stem, *flags.replace("-D", "").replace("=", "").split()])
+    )
     for model in MODELS
     for verdict, flags in re.findall(r"^// (holds|fails):((?: +-D\S+)*)", model.read_text(), re.MULTILINE)
 ]

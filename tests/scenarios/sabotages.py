@@ -45,6 +45,7 @@ from . import sabotages_care, sabotages_ledger
 from .sabotages_disk import DISK
 from .sabotages_doubles import DOUBLES
 from .sabotages_duties import DUTIES
+from .sabotages_halves import HALVES
 from .sabotages_identity import IDENTITY
 from .sabotages_messages import MESSAGES
 from .sabotages_pauses import PAUSES
@@ -277,6 +278,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **WITNESS,
     **IDENTITY,
     **VOTES,
+    **HALVES,
     **sabotages_care.SABOTAGES,
     **SERVICE,
     **DUTIES,

@@ -3,6 +3,7 @@
 from corolistener.core.fencing import alone, proofs, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import Proven
@@ -17,9 +18,10 @@ WHY_MOST = 300
 
 
 def proceed(s: FencingScope, now: Instant) -> None:
-    """Cancel the fencing of nodes that have returned. On the master, fence lost nodes unless the cluster is in a panic."""
+    """Cancel the fencing of nodes that have returned. On the master, fence lost nodes unless the cluster is in a panic, or
+    the proof could not be committed."""
     cancel_for_returned(s)
-    if not s.role.acting and not alone.leads(s, now):
+    if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
     elif s.replica.ledger.panic is None:
         fence_lost(s, now)

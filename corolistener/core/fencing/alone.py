@@ -17,9 +17,14 @@ from corolistener.ids import Instant, NodeId
 
 def leads(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
-    if not replication.stranded(s) or s.elected.master != s.me or s.group.level < ALONE_SINCE or not sync.current(s):
-        return False
-    return s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
+    running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
+    return running and s.elected.master == s.me and replication.stranded(s) and _complete(s) and sync.current(s)
+
+
+def _complete(s: FencingScope) -> bool:
+    """Return whether the members have every change that was committed before they were left alone, and know this rule."""
+    intact = [node for node, version in witnesses.versions(s).items() if version != witnesses.NOTHING]
+    return s.group.level >= ALONE_SINCE and replication.told(s, intact)
 
 
 def proceed(s: FencingScope, now: Instant) -> None:
@@ -27,14 +32,15 @@ def proceed(s: FencingScope, now: Instant) -> None:
     if not replication.stranded(s) or any(presence.here(s, node) for node in sync.missing(s)):
         return
     if not leads(s, now):
-        if s.elected.master == s.me and s.lease.valid(now):
-            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=obstacle(s))
+        if s.elected.master == s.me and s.mode is Mode.RUNNING and (why := barred(s)):
+            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
         return
     found = {node: _proof(s, node, now) for node in sync.missing(s)}
     for node in [node for node, proof in found.items() if proof is None and node in s.fencing.gone]:
         proofs.remind(s, node, now)
     proven = tuple(proof for proof in found.values() if proof is not None)
-    if len(proven) == len(found) and s.replica.opening != s.group.epoch and witnesses.has_newest(s):
+    idle = s.replica.opening != s.group.epoch and not s.replica.proposing
+    if len(proven) == len(found) and idle and witnesses.has_newest(s):
         for proof in proven:
             if s.replica.ledger.proven(proof.node) is None:
                 proofs.log(s, proof)
@@ -43,13 +49,19 @@ def proceed(s: FencingScope, now: Instant) -> None:
 
 def obstacle(s: FencingScope) -> str:
     """Return what a half that has a quorum waits for, before it can commit changes; '' if it is no such half."""
-    if not replication.stranded(s):
+    return barred(s) or (f"a proof that {_names(s)} runs nothing is missing" if replication.stranded(s) else "")
+
+
+def barred(s: FencingScope) -> str:
+    """Return why no proof lets this half go on; '' if a proof would, as far as this node knows."""
+    if not replication.stranded(s) or (_complete(s) and (sync.current(s) or s.elected.master != s.me)):
         return ""
-    names = [presence.called(s, node) for node in sync.missing(s)]
-    if s.group.level >= ALONE_SINCE and (sync.current(s) or s.elected.master != s.me):
-        return f"a proof that {', '.join(names)} runs nothing is missing"
     remedy = f"corolistener recover --without {','.join(str(node) for node in sync.missing(s))}"
-    return f"{', '.join(names)} may have gone on alone; start it, or if it is off and stays off, run `{remedy}`"
+    return f"{_names(s)} may have gone on alone; start it, or if it is off and stays off, run `{remedy}`"
+
+
+def _names(s: FencingScope) -> str:
+    return ", ".join(presence.called(s, node) for node in sync.missing(s))
 
 
 def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
@@ -74,4 +86,4 @@ def fences_at(s: FencingScope, node: NodeId) -> Instant:
 
 def deadline(s: FencingScope) -> list[Instant | None]:
     """Return when a missing node may be fenced, and when a timeout about it counts."""
-    return [at for node in s.fencing.gone if not s.replica.open for at in (fences_at(s, node), _given_up_at(s, node))]
+    return [at for node in s.fencing.gone if sync.halves(s) for at in (fences_at(s, node), _given_up_at(s, node))]

@@ -72,11 +72,10 @@ def told(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
 
 
 def stranded(s: LedgerScope) -> bool:
-    """Return True if the members have a quorum and every committed change, but are too few to commit (core/fencing/alone)."""
-    if s.replica.open or not s.quorate or not s.group.settled or s.me not in s.group.peers or not sync.halves(s):
+    """Return True if the members have a quorum, but are too few to commit (core/fencing/alone). A term may still be open."""
+    if not sync.halves(s) or not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return False
-    intact = [node for node, version in witnesses.versions(s).items() if version != NOTHING]
-    return told(s, intact) and not enough(s, s.group.present)
+    return not enough(s, {*s.group.present, *s.group.pending})
 
 
 def committed(s: LedgerScope) -> int:
@@ -158,11 +157,15 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     replica = s.replica
     if sender == s.me:
         replica.opening = None
-    if message.line != s.group.epoch or replica.open or not s.group.settled or s.me not in s.group.peers:
+    if message.line != s.group.epoch or not s.group.settled or s.me not in s.group.peers:
+        return
+    if replica.open and not message.proven:
         return
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
         return
+    if replica.open:  # the missing nodes have left the view, but not the ring
+        replica.close()
     base, seq = message.base, max(message.base.seq, s.group.ring.seq)
     replica.version = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
     if message.whole:

@@ -53,16 +53,16 @@ def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
         return f"node {node} is here: only a node that is gone can be confirmed"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
         return f"node {node} never was part of this cluster's quorum"
-    return ""
+    return alone.barred(s)
 
 
 def _against_opening(s: OperatorsScope) -> str:
     if not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return "this node is not part of a quorum"
-    if s.replica.open:
-        return "the ledger is open"
     if why := alone.obstacle(s):
         return why
+    if s.replica.open:
+        return "the ledger is open"
     return "" if witnesses.obstacle(s, replication.enough, replication.told) else "the ledger is about to open"
 
 

@@ -26,11 +26,13 @@ def goes_back(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Power the node off and replace its ledger file.
 
     `words` selects the replacement: `backup 5` is the fifth newest backup, `snapshot 1` is the newest suitable disk snapshot,
-    and `clone n2` is the file of node 2.
+    and `clone n2` is the file of node 2. With a third word, the file is replaced even if no majority of intact disks remains.
     """
-    how, which = words
+    how, which, *anyway = words
     memory, others = world.machines[node].memory, [m.memory for n, m in world.machines.items() if n != node]
-    if not accounts.kept(world, [each for each in world.machines if each != node and not _went_back(world, each)]):
+    if not anyway and not accounts.kept(
+        world, [each for each in world.machines if each != node and not _went_back(world, each)]
+    ):
         return None  # skip the fault: the remaining intact disks would not be a majority
     found = _source(world, node, how, which, others)
     if found is None:

@@ -56,9 +56,10 @@ def begin(
         nonlocal over
         if over or machine.boot != boot or not machine.powered:
             return
-        if machine.kills != kills and isinstance(action, StartService | StopService):  # the service was killed
-            return
         over = True
+        if machine.kills != kills and isinstance(action, StartService | StopService):
+            daemon.do(lambda: finish(Outcome(Result.FAILED, "the service was killed")))
+            return
         if not daemon.alive and not _survives(daemon, action):
             return
         if not daemon.alive and lane_kind(action) == "store" and machine.id in world.daemons:
