@@ -46,6 +46,11 @@ class Arbiter:
             self._grant(ring)
         self.heap.after(self.chance.vary(*LOOK_MS), self.look)
 
+    def notice(self, votes: int) -> None:
+        """Decide again soon, because a corosync has started or stopped whose device has these votes. No ring may form."""
+        if votes:
+            self.heap.after(LOOK_MS[0], self.look)
+
     def look(self) -> None:
         """Give the device's vote to a ring that would be quorate with that vote. Do nothing if the holder is quorate."""
         if not self.works or self.heap.now < self._free_at:

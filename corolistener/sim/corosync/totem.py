@@ -78,13 +78,15 @@ class Totem:
         self.nodes[node] = Corosync(Ring(RingId(seq, node), (node,), done={node: 0}, votes={node: votes}), votes)
         self.clean.discard(node)
         self.reconsider()
+        self.arbiter.notice(file.device)
 
     def stop(self, node: NodeId, clean: bool) -> None:
         """Stop corosync on this node. The other nodes detect a clean stop at once, without a timeout."""
-        if self.nodes.pop(node, None) is not None:
+        if (stopped := self.nodes.pop(node, None)) is not None:
             if clean:
                 self.clean.add(node)
             self.reconsider()
+            self.arbiter.notice(stopped.file.device)
 
     def freeze(self, node: NodeId, frozen: bool) -> None:
         """Freeze or unfreeze corosync on this node."""
