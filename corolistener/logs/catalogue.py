@@ -560,7 +560,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "proof-missing": Entry(
         WARNING,
-        "There is no proof yet that a lost node has stopped its VMs, so they are not started on other nodes.",
+        "There is no proof yet that a lost node runs nothing. Its VMs are not started elsewhere, and half of a cluster waits.",
         "If the node is off, run `corolistener fence --confirm NODE`. Otherwise, switch it off or bring it back online.",
         fields=("node", "vms", "minutes"),
     ),
