@@ -42,6 +42,7 @@ STORIES = {
         "vms without_a_proof_nothing_starts_until_an_operator_confirms",
     ],
     "heartbeat disk": ["disk a_node_that_is_cut_off_gives_its_vm_up_through_the_disk"],
+    "two nodes": ["two_nodes the_master_dies"],
     "lease": ["vms a_link_is_cut_and_the_lost_side_suspends_before_the_others_start"],
     "requests about VMs": [
         "vms_requests a_node_is_drained_and_its_vms_do_not_notice a_vm_is_relocated_stopped_and_started",

@@ -48,6 +48,7 @@ WORDS = {
     "KillNode": "terminates corosync on a member",
     "StopCorosync": "stops corosync here",
     "StartCorosync": "starts corosync here",
+    "CancelWaitForAll": "tells votequorum not to wait for the other node",
     "TellExpected": "tells votequorum how many votes to expect",
 }
 """The description of each action type in the timeline. Log entries need no description: they are printed as in the log."""

@@ -37,7 +37,7 @@ from corolistener.coroconf.rewrite import (
     with_priorities,
     with_version,
 )
-from corolistener.coroconf.successor import same_for_ring, validate_successor
+from corolistener.coroconf.successor import needs_no_probation, validate_successor
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
@@ -129,7 +129,7 @@ def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     if in_force is not None:
         changed = rekey.prepared(parse(in_force), parse(changed, draft.label)).to_bytes()
         _check_length(changed, draft.label)
-    facts = (("ring", "same"),) if in_force is not None and same_for_ring(in_force, changed) else ()
+    facts = (("ring", "same"),) if in_force is not None and needs_no_probation(in_force, changed) else ()
     return Outcome(Result.DONE, facts=facts, cluster=cluster_of(changed, draft.label), text=changed)
 
 

@@ -14,6 +14,7 @@ from corolistener.core.placement import contradictions
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
 from corolistener.core.status.candidates import Destination, candidates_of
+from corolistener.core.status.failover import Gap, survey
 from corolistener.core.status.files import Files, files_of
 from corolistener.core.status.forecast import Forecast, forecast_of
 from corolistener.core.status.node import Status, status_of
@@ -146,6 +147,10 @@ class Questions:
     def plan(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
         return forecast_of(self.state, nodes, drained)
+
+    def failover(self) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
+        """Return the losses that the cluster should survive, each with what would prevent its failover."""
+        return survey(self.state)
 
     def contradiction(self, request: PolicyRequest) -> str:
         """Return why no placement can satisfy this policy; '' if the policy can be satisfied."""

@@ -9,7 +9,7 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
 from corolistener.core.disk import beats, paths
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, vm_witness
-from corolistener.core.ledger import replication, sync
+from corolistener.core.ledger import lone_start, replication, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -150,12 +150,12 @@ def _disk(s: State, now: Instant) -> Deadlines:
 
 
 def _corosync(s: State, now: Instant) -> Deadlines:
-    """Evict members, correct the expected votes, and stop or start corosync. This step runs last, because these actions change
+    """Evict members, correct votequorum, and stop or start corosync. This step runs last, because these actions change
     the ring on which all other steps based their decisions."""
     eviction.end(s, now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
-    return *eviction.deadline(s), recount.deadline(s), *connectivity.deadline(s)
+    return *eviction.deadline(s), recount.deadline(s), lone_start.proceed(s, now), *connectivity.deadline(s)
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (

@@ -14,6 +14,9 @@ from corolistener.coroconf.tree import Document, Section, parse
 from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
+DEVICE_MS, DEVICE_SYNC_MS = 1500, 4000
+"""A quorum device's `timeout` and `sync_timeout`. corosync's defaults are 10 s and 30 s, and the lease contains the latter."""
+
 
 @dataclass(frozen=True, slots=True)
 class NodeSpec:
@@ -78,15 +81,50 @@ def with_node_added(data: bytes, node: NodeSpec, path: str = "corosync.conf") ->
 def with_node_removed(data: bytes, nodeid: int, path: str = "corosync.conf") -> bytes:
     """Return the file without this node's section. If expected_votes is set, it decreases by the node's votes.
 
-    A removal never switches two_node on. If two_node is already on and one node remains, the option stays on, so that the
-    remaining node keeps its quorum while a new node joins. Removing the last node raises ConfigError.
+    If two nodes remain, two_node is switched on. If one node remains, the option stays as it is, so that this node keeps its
+    quorum while a new node joins. Removing the last node raises ConfigError.
     """
     document = parse(data, path)
     section = _section(document, nodeid)
     facts = read_facts(document)
     if len(facts.nodes) == 1:
         raise document.refuse(section.line, f"node {nodeid} is the last node of the cluster")
-    return _counted(remove_section(document, section), facts).to_bytes()
+    return with_two_node(_counted(remove_section(document, section), facts)).to_bytes()
+
+
+def with_two_node(document: Document) -> Document:
+    """Switch two_node on if the file lists two nodes with one vote each, and has no other option that decides a tie."""
+    facts = read_facts(document)
+    tied = [node.votes for node in facts.nodes] == [1, 1] and not (facts.qdevice or facts.auto_tie_breaker)
+    return with_setting(document, "quorum", "two_node", "1") if tied else document
+
+
+def with_device(data: bytes, host: str, port: int, tls: bool, path: str = "corosync.conf") -> bytes:
+    """Return the file with a quorum device of one vote, whose corosync-qnetd runs on `host`. It replaces an earlier device.
+
+    expected_votes is removed, because corosync does not start if that number leaves a device fewer than two nodes.
+    """
+    document = _without_votes(parse(data, path))
+    if read_facts(document).two_node:
+        document = with_setting(document, "quorum", "two_node", "0")
+    device = {"model": "net", "votes": "1", "timeout": str(DEVICE_MS), "sync_timeout": str(DEVICE_SYNC_MS)}
+    net = {"host": host, "port": str(port), "algorithm": "ffsplit", "tls": "required" if tls else "off"}
+    document = add_section(document, document.sections("quorum")[-1], "device", device.items())
+    return add_section(document, document.sections("quorum.device")[-1], "net", net.items()).to_bytes()
+
+
+def without_device(data: bytes, path: str = "corosync.conf") -> bytes:
+    """Return the file without a quorum device. Two nodes get two_node."""
+    return with_two_node(_without_votes(parse(data, path))).to_bytes()
+
+
+def _without_votes(document: Document) -> Document:
+    """Return the document without quorum.device and expected_votes. corosync then counts the votes in the nodelist."""
+    while sections := document.sections("quorum.device"):
+        document = remove_section(document, sections[-1])
+    while (entry := document.entry("quorum.expected_votes")) is not None:
+        document = remove(document, entry)
+    return document
 
 
 def with_node_edited(data: bytes, nodeid: int, changes: Mapping[str, str | None], path: str = "corosync.conf") -> bytes:

@@ -12,6 +12,7 @@ UNREAD = frozenset(("totem.config_version", "nodelist.node.prio", "nodelist.node
 """Keys and sections that do not affect how corosync runs. This includes config_version, which corosync uses only to detect
 outdated nodes."""
 HARMLESS = UNREAD | {"logging", "totem.miss_count_const"}
+TIE_BREAK = frozenset(("quorum.two_node", "quorum.device", "quorum.expected_votes"))
 
 
 def validate_successor(old: bytes | None, new: bytes, own_nodeid: int, path: str = "corosync.conf") -> Facts:
@@ -54,6 +55,20 @@ def same_for_corosync(old: bytes, new: bytes) -> bool:
 def same_for_ring(old: bytes, new: bytes) -> bool:
     """Whether the files differ only in settings that cannot break the ring. Raises ConfigError if a file cannot be parsed."""
     return _read(parse(old).root, HARMLESS) == _read(parse(new).root, HARMLESS)
+
+
+def needs_no_probation(old: bytes, new: bytes) -> bool:
+    """Whether the loss of a node must not roll this change back. Raises ConfigError if a file cannot be parsed.
+
+    That holds for a change that cannot break the ring, and for a change between two_node and a quorum device. After a cut, the
+    node without the device's vote would roll back to two_node, and so give itself a quorum.
+    """
+    before, after = parse(old), parse(new)
+    was, facts = read_facts(before), read_facts(after)
+    counted = facts.expected_votes in (None, sum(node.votes for node in facts.nodes) + facts.device_votes)
+    if was.qdevice != facts.qdevice and counted:
+        return _read(before.root, HARMLESS | TIE_BREAK) == _read(after.root, HARMLESS | TIE_BREAK)
+    return same_for_ring(old, new)
 
 
 def _read(section: Section, ignored: frozenset[str] = UNREAD) -> list[object]:

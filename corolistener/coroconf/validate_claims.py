@@ -24,7 +24,7 @@ def claim_problems(document: Document) -> Iterator[Problem]:
         why = f"allow_downscale expects fewer votes after nodes have left: {NOTHING}; write allow_downscale: 0"
         yield error(line_of(document, "quorum.allow_downscale"), "claim-allow-downscale", why)
     if number(document, "quorum.two_node") and len(nodes) == 2 and not device:
-        why = "two_node: each node is quorate alone, so a timeout cannot prove that the other is down or trigger a failover"
+        why = "two_node: each node is quorate alone, so no timeout proves that the other is down: failover needs fence agents"
         yield info(line_of(document, "quorum.two_node"), "claim-two-node", why)
     if number(document, "quorum.auto_tie_breaker") and not device:
         even = sum(_votes(node) for node in nodes) % 2 == 0

@@ -81,7 +81,7 @@ def test_what_is_put_aside_keeps_its_content(root: Path) -> None:
 
 @pytest.mark.parametrize(
     ("states", "warned"),
-    [("member member", True), ("member member member", False), ("member member dead", True), ("member", False)],
+    [("member member", False), ("member member member", False), ("member member dead", True), ("member", False)],
 )
 def test_a_removal_warns_if_the_rest_has_no_margin(typed: Type, daemon: Told, states: str, warned: bool) -> None:
     answers(daemon, states)

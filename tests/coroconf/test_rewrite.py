@@ -7,14 +7,19 @@ from hypothesis import strategies as st
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import (
     NodeSpec,
+    with_device,
     with_node_added,
     with_node_edited,
     with_node_removed,
     with_priorities,
+    with_setting,
+    with_two_node,
     with_version,
+    without_device,
 )
-from corolistener.coroconf.successor import diff
+from corolistener.coroconf.successor import diff, needs_no_probation
 from corolistener.coroconf.tree import parse
+from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
 from .files import SEED
@@ -96,7 +101,7 @@ def test_node_added_looks_like_the_others() -> None:
 def test_node_removed() -> None:
     removed = with_node_removed(SEED, 4)
     lines = SEED.split(b"\n")
-    assert removed == b"\n".join(lines[:24] + lines[30:]).replace(b"votes: 3", b"votes: 2")
+    assert removed == b"\n".join(lines[:24] + lines[30:]).replace(b"votes: 3", b"votes: 2\n \ttwo_node: 1")
 
 
 def test_absent_expected_votes_stay_absent() -> None:
@@ -105,7 +110,7 @@ def test_absent_expected_votes_stay_absent() -> None:
     assert b"expected_votes" not in with_node_removed(silent, 2)
 
 
-def test_two_node_ends_with_the_third_and_does_not_come_back() -> None:
+def test_two_node_ends_with_the_third_and_comes_back() -> None:
     three = with_node_added(TWO, NodeSpec(3, ("10.9.0.3",)))
     assert changes(TWO, three)[:4] == [
         "-  expected_votes: 2",
@@ -113,7 +118,30 @@ def test_two_node_ends_with_the_third_and_does_not_come_back() -> None:
         "+  expected_votes: 3",
         "+  two_node: 0",
     ]
-    assert read_facts(parse(with_node_removed(three, 3))).two_node is False
+    assert read_facts(parse(with_node_removed(three, 3))).two_node
+    for other in (with_node_edited(three, 1, {"quorum_votes": "2"}), with_device(three, "qnetd", 5403, tls=True)):
+        assert not read_facts(parse(with_node_removed(other, 3))).two_node
+
+
+def test_a_quorum_device_replaces_two_node_without_probation() -> None:
+    two = with_node_removed(with_node_added(TWO, NodeSpec(3, ("10.9.0.3",))), 3)
+    device = with_device(with_device(two, "earlier", 1, tls=False), "qnetd", 5403, tls=True)
+    facts = read_facts(document := parse(device))
+    assert (facts.two_node, facts.device_votes, facts.expected_votes) == (False, 1, None)
+    assert [document.get(f"quorum.device.{key}") for key in ("sync_timeout", "net.host", "net.tls")] == [
+        "4000",
+        "qnetd",
+        "required",
+    ]
+    assert b"earlier" not in device
+    assert not list(new_errors(parse(two), document))
+    assert not list(new_errors(document, parse(with_node_removed(device, 2))))
+    facts = read_facts(parse(again := without_device(device)))
+    assert (facts.two_node, facts.qdevice) == (True, False)
+    assert needs_no_probation(two, device)
+    assert needs_no_probation(device, again)
+    for section, key, value in (("quorum", "expected_votes", "9"), ("totem", "token", "77")):
+        assert not needs_no_probation(two, with_setting(document, section, key, value).to_bytes())
 
 
 def test_two_node_stays_if_one_node_is_left_so_that_another_can_join() -> None:
@@ -204,7 +232,7 @@ def test_added_and_removed_is_as_before(data: bytes, nodeid: int, prio: int) -> 
     assert read_facts(parse(added)).node(nodeid)
     assert (b"\r\n" in data) == (b"\r\n" in added)
     assert added.count(b"\n") - data.count(b"\n") == 6
-    assert with_node_removed(added, nodeid) == data
+    assert with_node_removed(added, nodeid) == with_two_node(parse(data)).to_bytes()
 
 
 @given(clusters(), st.data())

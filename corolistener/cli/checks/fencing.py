@@ -1,17 +1,21 @@
-"""Checks that a lost node can be proven to be off: the fence agents of all nodes, and this node's watchdog."""
+"""Checks that a lost node can be replaced: the votes and proofs, the fence agents of all nodes, and this node's watchdog."""
 
 import os
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.cli.common import render, vm_text
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.fencing import agent_facts
 from corolistener.effects.fencing import agents as fence
 from corolistener.effects.fencing.watchdog_device import objection
+from corolistener.errors import RequestRefused
 from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
 from corolistener.wire.answers.status import Node
+from corolistener.wire.answers.vms import Failover, Gap
 
 TOPIC = "fence agent"
 DAEMON_S = 0.8
@@ -24,6 +28,30 @@ def listed(settings: Settings) -> list[Node]:
             return daemon.status()["nodes"]
     except ClientError:
         return []
+
+
+def failover(found: Found) -> Iterator[Finding]:
+    """Ask the daemon whether the cluster would survive the loss of each member, and of half of them."""
+    try:
+        with connect_to_read(found.settings.paths.run, DAEMON_S) as daemon:
+            status = daemon.status()
+            answer: Failover = daemon.request("failover", {})
+    except (ClientError, RequestRefused):  # another check reports a silent daemon, and an older daemon lacks the verb
+        return
+    names = vm_text.names_of(status["nodes"])
+    yield from (Finding(ERROR, "failover", line) for line in render.alone(status))
+    singles = defaultdict[str, list[tuple[int, Gap]]](list)
+    for loss in answer["losses"]:
+        for gap in loss["gaps"] if len(loss["lose"]) == 1 else ():
+            singles[gap["why"]].append((loss["lose"][0], gap))
+    for why, losses in singles.items():
+        which = " or ".join(vm_text.called(names, node) for node, _ in losses) if len(losses) < len(names) else "any node"
+        about = Gap(why=why, nodes=sorted({node for _, gap in losses for node in gap["nodes"]}))
+        yield Finding(WARNING, "failover", f"if {which} were lost, {vm_text.gap(about, names)}")
+    if answer["losses"] and not singles:
+        yield Finding(OK, "failover", "the votes and proofs are enough for the loss of any one node")
+        if halves := [gap for loss in answer["losses"] for gap in loss["gaps"]]:
+            yield Finding(NOTE, "failover", f"if half of the nodes were lost, {vm_text.gap(halves[0], names)}")
 
 
 def _fencers(rows: Sequence[Node], node: int) -> tuple[list[int], list[int]]:

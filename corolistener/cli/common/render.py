@@ -109,6 +109,21 @@ OWED = {
     "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",
 }
 """The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vms)."""
+GAPS = {
+    "no-quorum": "the nodes that are left would have no quorum, and nothing would be started: start or add more nodes, or give "
+    "an even number of nodes a quorum device (`corolistener config qdevice`)",
+    "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES: start "
+    "corosync-qdevice there, and check that it reaches corosync-qnetd",
+    "no-ledger": "the nodes that are left could not change the ledger, so no VM would start: start or add more nodes",
+    "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
+    "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",
+    "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: give the other "
+    "node a [[fencing.agent]] for NODES, or add a quorum device (`corolistener config qdevice`)",
+    "no-proof": "VMs and the database would wait for an operator, because nothing could prove that a lost node is off: add a "
+    "hardware watchdog, or on all other nodes a [[fencing.agent]], for NODES",
+    "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
+}
+"""The text for each obstacle to a failover, and what to add (core/status/failover). NODES stands for the nodes' names."""
 CLOSED = {
     "left": "it is not here",
     "no-quorum": "this node has no quorum",
@@ -188,8 +203,13 @@ continued without this node."""
 
 
 def first_lines(status: Status) -> list[str]:
-    """Return the warnings that precede any output about the cluster: one line for panic mode, and one for a loss of quorum."""
-    return ([panic(status["panic"])] if status["panic"] else []) + ([] if status["quorate"] else [NO_QUORUM])
+    """Return the warnings that precede any output about the cluster: panic mode, a loss of quorum, and a lone node."""
+    return ([panic(status["panic"])] if status["panic"] else []) + ([] if status["quorate"] else [NO_QUORUM]) + alone(status)
+
+
+def alone(status: Status) -> list[str]:
+    """Return the line that says what a lone node waits for, if it does."""
+    return [f"this node cannot go on alone: {status['alone']}"] if status["alone"] else []
 
 
 def version(config: FileVersion) -> str:
@@ -235,6 +255,13 @@ def done(answer: Changed) -> str:
 def narrow(votes: int, needed: int) -> str:
     """Return the warning for a cluster that cannot lose another vote without losing quorum."""
     return f"warning: {votes} votes are present and quorum needs {needed}: one more lost vote ends the quorum"
+
+
+def tie(nodes: int, device: bool) -> str:
+    """Return what a cluster needs for failover after it has grown or shrunk to this number of nodes; '' if nothing special."""
+    if device:
+        return "an odd number of nodes needs no quorum device: `corolistener config qdevice --remove`" if nodes % 2 else ""
+    return "two nodes fail over only with fence agents or a quorum device: see `corolistener check`" if nodes == 2 else ""
 
 
 def probation(answer: Changed) -> str:

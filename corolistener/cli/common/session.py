@@ -71,14 +71,19 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     Raises ConfigError, ClientError, RequestRefused.
     """
     from corolistener.coroconf import rekey, restart
+    from corolistener.coroconf.facts import read_facts
 
     answer: Changed = request(config, verb, args, render.Progress())
     print(render.done(answer), flush=True)
     if told := render.probation(answer):
         print(told, flush=True)
-    if "needed" in answer:
+    files = _last_change(config, answer["version"])
+    before, after = map(read_facts, files) if files else (None, None)
+    if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
         complain(render.narrow(answer["votes"], answer["needed"]))
-    if (files := _last_change(config, answer["version"])) and (waiting := restart.changed(*files)):
+    if before and after and len(before.nodes) != len(after.nodes) and (told := render.tie(len(after.nodes), after.qdevice)):
+        print(told, flush=True)
+    if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
     if files and rekey.changes_crypto(*files):
         complain(rekey.ADVICE)
@@ -133,13 +138,15 @@ def tell_panic(status: Status) -> None:
 
 
 def tell_state(status: Status, as_json: bool) -> None:
-    """Print warnings if the cluster is in panic mode or this node has no quorum.
+    """Print warnings if the cluster is in panic mode or this node has no quorum, or waits as one of two nodes.
 
-    The panic warning always goes to stderr. The quorum warning goes to stderr if `as_json` is set, else to stdout.
+    The panic warning always goes to stderr. The others go to stderr if `as_json` is set, else to stdout.
     """
     tell_panic(status)
     if not status["quorate"]:
         (complain if as_json else print)(render.NO_QUORUM)
+    for line in render.alone(status):
+        (complain if as_json else print)(line)
 
 
 # -- nodes

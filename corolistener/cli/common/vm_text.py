@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from corolistener.cli.common import render
 from corolistener.core.placement.obstacles import explained
 from corolistener.wire.answers.status import Node
-from corolistener.wire.answers.vms import Carrier, Plan, Refusal, Vm, VmList
+from corolistener.wire.answers.vms import Carrier, Gap, Plan, Refusal, Vm, VmList
 from corolistener.wire.control.arguments import one_line
 
 LABEL = 14
@@ -168,10 +168,16 @@ def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
     return (f"{label + ':':{LABEL}}{one_line(text)}" for label, text in pairs)
 
 
+def gap(found: Gap, names: dict[int, str]) -> str:
+    """Return what would prevent a failover, and what to add."""
+    return render.word(render.GAPS, found["why"]).replace("NODES", enumerated([called(names, each) for each in found["nodes"]]))
+
+
 def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
-    if not answer["quorate"]:
-        yield f"{without}, the nodes that are left would have no quorum, and nothing would be started; with quorum:"
+    gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
+    yield from (f"{without}, {gap(each, names)}" for each in gaps)
+    without = "once that is mended" if gaps else without
     rows = [("vm", "from", "to", "left there", "because")]
     for each in answer["placements"]:
         because = render.word(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")

@@ -7,6 +7,7 @@ can explain a past state.
 import argparse
 from collections.abc import Iterator
 from datetime import UTC, datetime
+from itertools import chain
 from typing import NamedTuple
 
 from corolistener.cli.common import database_text, health_text, render, session, vm_text
@@ -34,6 +35,8 @@ class Facts(NamedTuple):
     vm: Vm | None
     database: tuple[str, ...] = ()
     """The state of the database's servers. It changes all the time, so the history does not have it."""
+    alone: tuple[str, ...] = ()
+    """What this node waits for, as one of two nodes. The history does not have it."""
 
 
 def arguments(parser: Parser) -> None:
@@ -65,8 +68,8 @@ def run(args: argparse.Namespace) -> int:
         with session.reader(args.config) as daemon:
             cluster, nodes = overview(status := daemon.status(), session.summary(daemon)["nodes"])
         found = session.vm(args.config, vm) if vm is not None else None
-        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)))
-    for line in {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts):
+        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(render.alone(status)))
+    for line in chain(facts.alone, {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts)):
         print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0
 
@@ -131,7 +134,7 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield render.NO_QUORUM
     elif args.at is None:
         yield from _elsewhere(args.config, found, facts.nodes)
-    if found["why"] == "no-proof":
+    if found["why"] == "no-proof" and not facts.alone:
         yield _confirm(vm_text.called(names, found["node"]), found["node"])
     yield from why_past.last_placement(args.config, args.at, found)
     needs, history = commands.about_vm("show", found["name"]), commands.history_of_vm(found["name"])
@@ -159,6 +162,7 @@ def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[s
             yield f"without {here}, no node could start it: {vm_text.refusals(owed['refusals'])}"
     if not planned["quorate"]:
         yield f"but without {here} there would be no quorum, and nothing would start"
+    yield from (f"but {vm_text.gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
     candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
     for node in nodes:
         if node["id"] != vm["node"]:
@@ -192,7 +196,7 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if missing := _missing(node):
         yield f"{name} {missing}"
         yield from _on_disk(node)
-        yield from _proof(node, name) if facts.cluster["quorate"] else [render.NO_QUORUM]
+        yield from [render.NO_QUORUM] if not facts.cluster["quorate"] else () if facts.alone else _proof(node, name)
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"

@@ -1,4 +1,4 @@
-"""Show, compare, pull, push or revert corosync.conf; generate or rotate the shared key."""
+"""Show, compare, pull, push or revert corosync.conf; add a quorum device; generate or rotate the shared key."""
 
 import argparse
 import base64
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from corolistener.effects.peer.pull import Pull, PullResult
     from corolistener.host.corosync_conf import Version, Versions
 
-ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen")
+ACTIONS = ("show", "diff", "log", "pull", "push", "revert", "keygen", "qdevice")
 PUSHED = "pushed file"
 """Placeholder for the file name in the daemon's errors about `config push`. The daemon gets only the file's content."""
 TOKEN_FILE = "read the token from a file that only its owner can read"
@@ -61,6 +61,18 @@ def arguments(parser: Parser) -> None:
     how.add_argument("--force", action="store_true", help="replace the current key, on this node only")
     how.add_argument("--rotate", action="store_true", help="give all nodes a new key and new certificates while they run")
     how.add_argument("--tls", action="store_true", help="generate this node's live migration certificates from the current key")
+    qdevice = verbs.add_parser("qdevice", help="add a quorum device that decides between two nodes, or remove it")
+    which = qdevice.add_mutually_exclusive_group(required=True)
+    which.add_argument("host", metavar="HOST", nargs="?", help="the machine outside the cluster that runs corosync-qnetd")
+    which.add_argument("--remove", action="store_true", help="remove the device; two nodes get two_node again")
+    qdevice.add_argument("--port", type=_port, metavar="N", help="the TCP port of corosync-qnetd (default: 5403)")
+    qdevice.add_argument("--no-tls", action="store_true", help="use no certificates; only for a trusted network")
+
+
+def _port(text: str) -> int:
+    if not (text.isascii() and text.isdigit() and len(text) <= 5 and 0 < int(text) < 2**16):
+        raise argparse.ArgumentTypeError(f"expected a port from 1 to 65535, found {text!r}")
+    return int(text)
 
 
 def _version(text: str) -> int:
@@ -71,7 +83,7 @@ def _version(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    actions = dict(zip(ACTIONS, (_show, _diff, _log, _pull, _push, _revert, _keygen), strict=True))
+    actions = dict(zip(ACTIONS, (_show, _diff, _log, _pull, _push, _revert, _keygen, _qdevice), strict=True))
     return actions[args.action](args)
 
 
@@ -291,6 +303,12 @@ def _revert(args: argparse.Namespace) -> int:
 def _change(args: argparse.Namespace, verb: str, arguments: dict[str, object]) -> int:
     session.change(args.config, verb, arguments)
     return 0
+
+
+def _qdevice(args: argparse.Namespace) -> int:
+    from corolistener.cli.setup import qdevice
+
+    return qdevice.run(args)
 
 
 def _keygen(args: argparse.Namespace) -> int:

@@ -108,11 +108,14 @@ def objection(daemon: Client, status: Status) -> str:
 
 
 def _warn_of_margin(members: Members, me: NodeId) -> None:
-    """Print a warning if the other nodes, and the quorum device, have no vote to spare."""
+    """Print a warning if the other nodes, and the quorum device, have no vote to spare. Say what two nodes need."""
     rest = [each for each in members["nodes"] if each["id"] != me]
     votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
-    needed = votes // 2 + 1
-    if votes > 1 and here <= needed:
+    needed, nodes = votes // 2 + 1, [each["votes"] for each in rest if each["id"]]
+    device = len(nodes) < len(rest)
+    if told := render.tie(len(nodes), device):
+        print(f"once node {me} is removed, {told}")
+    if votes > 1 and here <= needed and (device or nodes != [1, 1]):  # two such nodes get two_node
         complain(f"{render.narrow(here, needed)} once node {me} is removed")
 
 

@@ -14,7 +14,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Print where the VMs would restart if the given nodes were lost. Return 0 if all VMs would run again, else 1."""
+    """Print where the VMs would restart if the given nodes were lost. Return 0 if all would fail over, else 1."""
     lost = session.node_ids(args.config, args.lose, lost=True)
     names = session.node_names(args.config)
     with session.reader(args.config) as daemon:
@@ -25,4 +25,4 @@ def run(args: argparse.Namespace) -> int:
     else:
         which = " and ".join(vm_text.called(names, node) for node in lost)
         print("\n".join(vm_text.plan(planned, names, f"if {which} were lost")))
-    return 1 if planned["owed"] or planned["frozen"] or not planned["quorate"] else 0
+    return 1 if planned["owed"] or planned["frozen"] or planned["gaps"] or not planned["quorate"] else 0

@@ -5,7 +5,7 @@ import json
 import re
 from typing import Any
 
-from corolistener.cli.common import session, vm_text, waiting
+from corolistener.cli.common import render, session, vm_text, waiting
 from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.cli.vms import progress
 from corolistener.core.protocol import commands
@@ -109,7 +109,9 @@ def _show(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps(found, indent=2))
     else:
-        print("\n".join(vm_text.lines(vm_text.facts(found, names))))
+        with session.reader(args.config) as daemon:
+            waits = [("waits", line) for line in render.alone(daemon.status())]
+        print("\n".join(vm_text.lines([*vm_text.facts(found, names), *waits])))
     return 0
 
 

@@ -162,7 +162,7 @@ def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEn
     """
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
     found = wholes((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))
-    if s.quorum.two_node and len(frozenset[NodeId]().union(*(whole.nodes for whole in found))) <= 2:
+    if s.quorum.two_node and not cluster.device and len(frozenset[NodeId]().union(*(whole.nodes for whole in found))) <= 2:
         return 1, 1
     counts = [(whole.of(s.group.present) + min(s.quorum.device, whole.device), whole.all + whole.device) for whole in found]
     return min(counts, key=lambda count: 2 * count[0] - count[1])

@@ -14,6 +14,8 @@ from corolistener.core.model.rows import Proven
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
+OVERRULE = "corolistener recover --without"
+
 
 def leads(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
@@ -29,7 +31,7 @@ def _complete(s: FencingScope) -> bool:
 
 def proceed(s: FencingScope, now: Instant) -> None:
     """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
-    if not replication.stranded(s) or any(presence.here(s, node) for node in sync.missing(s)):
+    if not replication.stranded(s) or _newcomers(s) or any(presence.here(s, node) for node in sync.missing(s)):
         return
     if not leads(s, now):
         if s.elected.master == s.me and s.mode is Mode.RUNNING and (why := barred(s)):
@@ -48,20 +50,45 @@ def proceed(s: FencingScope, now: Instant) -> None:
 
 
 def obstacle(s: FencingScope) -> str:
-    """Return what a half that has a quorum waits for, before it can commit changes; '' if it is no such half."""
-    return barred(s) or (f"a proof that {_names(s)} runs nothing is missing" if replication.stranded(s) else "")
+    """Return what a half waits for before it goes on alone, and the command that helps; '' if the members are no such half."""
+    nodes = sync.missing(s) if s.quorate else [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
+    if not (replication.stranded(s) or _without_quorum(s)) or not nodes or any(presence.here(s, node) for node in nodes):
+        return ""
+    if not s.quorate:
+        unvoted = s.quorum.exclusive and not s.quorum.device
+        return "the quorum device does not vote for this node, and " * unvoted + _unknown(s, nodes)
+    return barred(s) or _awaited(s, nodes)
 
 
 def barred(s: FencingScope) -> str:
     """Return why no proof lets this half go on; '' if a proof would, as far as this node knows."""
-    if not replication.stranded(s) or (_complete(s) and (sync.current(s) or s.elected.master != s.me)):
+    if not replication.stranded(s) or _newcomers(s) or (_complete(s) and (sync.current(s) or s.elected.master != s.me)):
         return ""
-    remedy = f"corolistener recover --without {','.join(str(node) for node in sync.missing(s))}"
-    return f"{_names(s)} may have gone on alone; start it, or if it is off and stays off, run `{remedy}`"
+    return _unknown(s, sync.missing(s))
 
 
-def _names(s: FencingScope) -> str:
-    return ", ".join(presence.called(s, node) for node in sync.missing(s))
+def _unknown(s: FencingScope, nodes: list[NodeId]) -> str:
+    names, remedy = ", ".join(presence.called(s, node) for node in nodes), ",".join(map(str, nodes))
+    return f"{names} may have gone on alone; start it, or if it is off and stays off, run `{OVERRULE} {remedy}`"
+
+
+def _awaited(s: FencingScope, nodes: list[NodeId]) -> str:
+    node = next((node for node in nodes if s.replica.ledger.proven(node) is None), nodes[0])
+    name = presence.called(s, node)
+    if _newcomers(s):
+        return f"{name} has not joined yet; run `corolistener join` there, or `corolistener node remove {node}` here"
+    return f"no proof yet that {name} runs nothing; if it is certainly off, run `corolistener fence --confirm {node}`"
+
+
+def _without_quorum(s: FencingScope) -> bool:
+    """Return whether the members are a half, but lack the device's vote or are held up by wait_for_all."""
+    wholes, present = s.quorum.wholes, s.group.present
+    return s.matched and not s.quorate and sync.halves(s) and all(2 * each.of(present) == each.all for each in wholes)
+
+
+def _newcomers(s: FencingScope) -> bool:
+    """Return whether all missing nodes have only just been listed. That is the normal course of a `join`."""
+    return s.replica.ledger.known.keys().isdisjoint(sync.missing(s))
 
 
 def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:

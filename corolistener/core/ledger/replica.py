@@ -49,6 +49,8 @@ class Replica:
     """When the lease expired, if this node had no lease in the last pass."""
     resigns_until: Instant | None = None
     """How long this leaving node waits for the term that removes its row (`sync.resign`); None if it has not asked for it."""
+    cancels_at: Instant = Instant(0)
+    """When this node may next ask votequorum to end wait_for_all (core/ledger/lone_start)."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
     """The VM definitions that unwritten ledger rows refer to."""

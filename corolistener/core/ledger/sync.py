@@ -77,10 +77,15 @@ def halves(s: LedgerScope) -> bool:
 # -- whether the others can have gone on without this node
 
 
+def listed(s: LedgerScope, node: NodeId, boot: str) -> bool:
+    """Return whether the ledger records this boot of a node as in sync."""
+    return _text(s.replica.ledger, node) == _in_sync(boot)
+
+
 def current(s: LedgerScope) -> bool:
     """Return whether this node knows that no other part of the cluster has gone on without it."""
-    listed = _text(s.replica.ledger, s.me) == _in_sync(s.config.boot) and not s.replica.doubt and not beats.promised(s)
-    return listed and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
+    intact = listed(s, s.me, s.config.boot) and not s.replica.doubt and not beats.promised(s)
+    return intact and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
 
 
 def may_be_stale(s: LedgerScope) -> bool:

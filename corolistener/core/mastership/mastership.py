@@ -132,7 +132,7 @@ def here(s: MastershipScope) -> bool:
 
     If two partitions can both have quorum, unreachable nodes count too, until this node has gone on without them."""
     others = (node for node in s.holders.possible if node != s.me and not address.cut_off(s, node))
-    return any(s.group.includes(node) or not (s.quorum.exclusive or sync.left_out(s, node)) for node in others)
+    return any(s.group.includes(n) or (possible_holders.may_be_quorate(s, n) and not sync.left_out(s, n)) for n in others)
 
 
 def no_other_holder(s: MastershipScope, now: Instant) -> bool:

@@ -40,7 +40,7 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     known, proof, since = proofs.announced(s, node), _proof(s, node), s.fencing.gone.get(node)
     if proof is not None and (proof in FINAL or not known.stop_ms):
         return Instant(0)
-    needs_proof = node in s.holders.unattended or (node in s.holders.possible and not s.quorum.exclusive)
+    needs_proof = node in s.holders.unattended or (node in s.holders.possible and may_be_quorate(s, node))
     if since is None or s.holders.leased_since is None or (needs_proof and proof is None):
         return None
     since = max(since, s.holders.leased_since)
@@ -48,6 +48,11 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
         since = max(since, s.fencing.grace_until.get(node, since))
     reset_ms = known.watchdog_ms + s.config.timing.margin_ms if needs_proof and proof is ProofKind.WATCHDOG else 0
     return Instant(since + wait_ms(s, node) + reset_ms)
+
+
+def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
+    """Return whether two_node may give a lost node a quorum. That is not so for the node whose removal has set two_node."""
+    return not s.quorum.exclusive and s.entry(node) is not None
 
 
 def wait_ms(s: MastershipScope, node: NodeId) -> int:

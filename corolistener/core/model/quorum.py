@@ -112,6 +112,8 @@ class Quorum:
     said: bool = False
     two_node: bool = False
     offered: int = 0
+    unserved: tuple[NodeId, ...] = ()
+    """The nodes on which the quorum device does not cast its vote."""
     wholes: tuple[Whole, ...] = ()
     weighed: Memo = field(default_factory=Memo)
     """The inputs from which `wholes` was computed."""

@@ -385,6 +385,13 @@ class TellExpected:
 
 
 @dataclass(frozen=True, slots=True)
+class CancelWaitForAll:
+    """End votequorum's wait_for_all in this ring, so that its votes count although a node is missing. Lane `corosync`."""
+
+    ticket: Ticket
+
+
+@dataclass(frozen=True, slots=True)
 class StopCorosync:
     """Stop corosync on this node, and keep it stopped. Lane `corosync`."""
 
@@ -510,6 +517,7 @@ TicketedAction = (
     | PingVms
     | KillNode
     | TellExpected
+    | CancelWaitForAll
     | StopCorosync
     | StartCorosync
     | FeedWatchdog

@@ -62,6 +62,7 @@ class VotesCounted:
     - `quorum`: the votes needed for quorum.
     - `device`, `offered`: the votes that the quorum device casts for this partition, and the votes that it could cast.
     - `own`: the expected votes of the local corosync; 0 if unknown.
+    - `unserved`: the nodes on which a configured quorum device does not cast its vote.
     """
 
     quorum: int
@@ -71,6 +72,7 @@ class VotesCounted:
     two_node: bool = False
     offered: int = 0
     own: int = 0
+    unserved: tuple[NodeId, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ from corolistener.core.protocol.actions import (
     AnnounceAddress,
     BeatDisk,
     CancelFence,
+    CancelWaitForAll,
     DisarmWatchdog,
     DropAddress,
     EditVm,
@@ -71,7 +72,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "fence"
         case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
             return "watchdog"
-        case KillNode() | TellExpected() | StopCorosync() | StartCorosync():
+        case KillNode() | TellExpected() | CancelWaitForAll() | StopCorosync() | StartCorosync():
             return "corosync"
         case BeatDisk():
             return "disk"

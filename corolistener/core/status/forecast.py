@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.placement.planner import Plan
+from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.vms import undecided
 from corolistener.errors import RequestRefused
@@ -18,12 +19,14 @@ class Forecast:
     - `sources`: the current node of each affected VM.
     - `frozen`: the VMs that the plan leaves out because they are frozen.
     - `quorate`: True if the remaining nodes would keep quorum.
+    - `gaps`: what would keep the remaining nodes from carrying out the plan.
     """
 
     plan: Plan
     sources: dict[VmName, NodeId]
     frozen: tuple[Placed, ...]
     quorate: bool
+    gaps: tuple[failover.Gap, ...]
 
 
 def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
@@ -34,5 +37,6 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Fore
     if not s.quorate or not s.replica.open:
         raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
     sources = {name: row.node for name, row in s.replica.ledger.placements.items() if row.node in nodes}
-    quorate = drained or s.quorum.holds(set(s.group.present) - nodes)
-    return Forecast(what_if(s, nodes, drained), sources, undecided(s, nodes), quorate)
+    quorate = drained or failover.keeps_quorum(s, nodes)
+    gaps = () if drained else failover.gaps(s, nodes)
+    return Forecast(what_if(s, nodes, drained), sources, undecided(s, nodes), quorate, gaps)

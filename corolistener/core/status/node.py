@@ -151,6 +151,8 @@ class Status:
     """The members that keep the view's protocol level low, because they support a lower level than some other member."""
     health: HealthStatus = HealthStatus()
     database: DatabaseStatus | None = None
+    alone: str = ""
+    """What half of a cluster waits for before it goes on alone, and the command that helps; '' for other members."""
 
 
 def status_of(s: StatusScope, now: Instant) -> Status:
@@ -187,6 +189,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         held_back_by=group.held_back_by,
         health=health_of(s),
         database=database_of(s),
+        alone=alone.obstacle(s),
     )
 
 
@@ -244,8 +247,8 @@ def _ledger(s: StatusScope) -> LedgerStatus:
         placements=len(replica.ledger.placements),
         doubt=replica.doubt,
         owner=replica.ledger.cluster,
-        waits=alone.obstacle(s) or witnesses.obstacle(s, replication.enough, replication.told)
-        if s.quorate and s.group.settled and s.group.present and not replica.open
+        waits=witnesses.obstacle(s, replication.enough, replication.told)
+        if s.quorate and s.group.settled and s.group.present and not replica.open and not replication.stranded(s)
         else "",
     )
 

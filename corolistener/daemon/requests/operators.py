@@ -37,12 +37,12 @@ from corolistener.ids import VmName
 from corolistener.wire import listing
 from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dumped, JoinToken, Prepared
 from corolistener.wire.answers.status import Status, Table
-from corolistener.wire.answers.vms import Accepted, MayStart, Plan, Vms
+from corolistener.wire.answers.vms import Accepted, Failover, MayStart, Plan, Vms
 from corolistener.wire.control import requests
 from corolistener.wire.control.arguments import Frame, node_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.status import status_frame
-from corolistener.wire.control.vms import plan_frame, vms_frame
+from corolistener.wire.control.vms import failover_frame, plan_frame, vms_frame
 
 Progress = Callable[[Frame], None]
 MAY_S = 1.0
@@ -100,6 +100,11 @@ class Operators:
     async def _plan(self, request: Request) -> Plan:
         """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
         return plan_frame(self.node.core, request.args)
+
+    @verb("failover", CLIENT, cached=True)
+    async def _failover(self, request: Request) -> Failover:
+        """Report what would prevent a failover after the loss of each member, and of half of the members."""
+        return failover_frame(self.node.core)
 
     @verb("may-start", CLIENT)
     async def _may_start(self, request: Request) -> MayStart:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol import events
-from corolistener.core.protocol.actions import KillNode, StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.actions import CancelWaitForAll, KillNode, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import CorosyncReloaded, Outcome, Result
 from corolistener.core.protocol.messages import Message
 from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
@@ -35,6 +35,9 @@ GROUP = "corolistener"
 RECONNECT = Backoff(first_ms=100, most_ms=5000)
 ASK_S = 1.0
 AGAIN_S = 0.01
+RECOUNTS_S = (0.0, 0.1, 0.5, 2.0)
+"""When the votes are read after a reload. votequorum applies the new file in a later message, and reports no change of
+two_node or of the threshold."""
 RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
 RENUMBERED_S = 1.0
 EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
@@ -124,13 +127,15 @@ class _Handles:
         """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
         listed = {int(self.map.get(key)) for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid")}
         each: dict[NodeId, int] = {}
-        info = None
+        info, unserved = None, []
         for node in sorted(listed | set(nodes)):
             try:
                 info = self.votes.getinfo(node)
             except NotExist:
                 continue
             each[NodeId(node)] = info.votes
+            if info.qdevice_votes and not info.flags & votequorum.Flag.QDEVICE_CAST_VOTE:
+                unserved.append(NodeId(node))
         if info is None:
             return events.VotesCounted(0, (), 0)
         # Quorum device flags differ per node, and votequorum uses the flags of the local node (id 0).
@@ -144,6 +149,7 @@ class _Handles:
             bool(info.flags & votequorum.Flag.TWO_NODE),
             info.qdevice_votes if info.flags & votequorum.Flag.QDEVICE_REGISTERED else 0,
             self.votes.getinfo(0).expected_votes,
+            tuple(unserved),
         )
 
 
@@ -164,7 +170,7 @@ class Membership:
         self._time = asyncio.Event()
         self._gone = asyncio.Event()
         self._nodes: set[int] = set()
-        self._quorate = False
+        self._quorate = self._device = False
         self._retired = False
         self._connections = 0
 
@@ -215,7 +221,7 @@ class Membership:
         self._log.say("corosync-connected", group=GROUP)
         self._handles, self._counted, self._ran = handles, None, None
         self._gone.clear()
-        self._told_timers(handles.found)
+        self._tell_timers(handles.found)
         self._tell_running(handles.runs)
         inquiring = asyncio.create_task(self._inquire(handles))
         inquiring.add_done_callback(self._inquired)
@@ -292,6 +298,8 @@ class Membership:
         self._time.set()
         if any(value.key == RELOADING for value in values):
             self._post([CorosyncReloaded()])
+            for delay in RECOUNTS_S:
+                asyncio.get_running_loop().call_later(delay, self._count.set)
 
     def _from_quorum(self, values: list[Any]) -> None:
         found: list[Heard] = []
@@ -311,14 +319,15 @@ class Membership:
         try:
             while True:
                 # Poll while there is no quorum, because corosync does not report every change that causes a loss of quorum.
-                pause = None if self._quorate else ASK_S
+                # It also does not report that a quorum device gives or withdraws a vote on which the quorum does not depend.
+                pause = None if self._quorate and not self._device else ASK_S
                 done, _ = await asyncio.wait(asked, timeout=pause, return_when=asyncio.FIRST_COMPLETED)
                 times, counts = self._time.is_set(), self._count.is_set() or not done
                 self._time.clear()
                 self._count.clear()
                 try:
                     if times:
-                        self._told_timers(await asyncio.to_thread(handles.timers))
+                        self._tell_timers(await asyncio.to_thread(handles.timers))
                         self._tell_running(await asyncio.to_thread(handles.running))
                     if counts:
                         self._tell_votes(await asyncio.to_thread(handles.counted, tuple(self._nodes)))
@@ -341,6 +350,10 @@ class Membership:
         if not task.cancelled() and (error := task.exception()) is not None:
             self._log.say("bug", action="inquire", why=repr(error))
             self._gone.set()
+
+    def _tell_timers(self, timers: Timers) -> None:
+        self._device = timers.device > 0
+        self._told_timers(timers)
 
     def _tell_running(self, runs: events.CorosyncConfigVersion) -> None:
         if runs != self._ran:
@@ -381,7 +394,7 @@ class Membership:
         """Restart the local corosync, or request one reload. Raises CsError or OSError."""
         await detached(systemd.end_corosync if restart else _reload_once)
 
-    async def perform(self, action: KillNode | TellExpected | StopCorosync | StartCorosync) -> Outcome:
+    async def perform(self, action: KillNode | TellExpected | CancelWaitForAll | StopCorosync | StartCorosync) -> Outcome:
         """Perform an action of lane `corosync`. Raises EffectError if the local corosync refuses the action."""
         try:
             match action:
@@ -389,6 +402,8 @@ class Membership:
                     await asyncio.to_thread(kill, action.node, EVICTED)
                 case TellExpected():
                     await asyncio.to_thread(_expect, action.votes)
+                case CancelWaitForAll():
+                    await asyncio.to_thread(_cancel_wait)
                 case StopCorosync():
                     await detached(systemd.stop_corosync)
                 case StartCorosync():
@@ -429,6 +444,11 @@ def _expect(votes: int) -> None:
         if (own := handle.getinfo(0).expected_votes) != votes:
             raise CorolistenerError(f"votequorum now expects {own} votes, not {votes}")
         handle.setexpected(votes)
+
+
+def _cancel_wait() -> None:
+    with cmap.Cmap() as values:
+        values.set("quorum.cancel_wait_for_all", 1, cmap.Type.UINT8)
 
 
 def _renumber(old: int, new: int) -> None:

@@ -46,7 +46,7 @@ class ClaimChecker(Rule):
         world, health, corosync = self.world, self.records.health, self.world.totem.nodes.get(machine.id)
         if corosync is None or corosync.ring is not health.ring or health.steady_ms() < RECOUNTED_MS // 2:
             return None
-        if not isinstance(action, InstallConfig) or world.options.two_node or world.options.quorum.device:
+        if not isinstance(action, InstallConfig) or accounts.two_node(world) or world.options.quorum.device:
             return None
         first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
         votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}
@@ -90,9 +90,9 @@ class ClaimChecker(Rule):
         Clusters with two_node are exempt, because that option makes a single node quorate. In such clusters a timeout does not
         count as proof that the peer has stopped, so a node does not take over merely because the peer is silent.
         """
-        now, every = self.world.heap.now, accounts.voters(self.world)
+        now, every, two_node = self.world.heap.now, accounts.voters(self.world), accounts.two_node(self.world)
         for node, daemon in self.world.daemons.items():
-            if self.world.machines[node].suspended or self.world.options.two_node or accounts.in_most(self.world, node, every):
+            if self.world.machines[node].suspended or two_node or accounts.in_most(self.world, node, every):
                 self.most[node] = now
             lease_ms = daemon.pump.core.state.lease.duration_ms
             ends = daemon.pump.core.state.lease.ends

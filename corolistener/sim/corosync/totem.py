@@ -453,6 +453,14 @@ class Totem:
             self._tell_quorum(other, 1)
         return True
 
+    def cancel_wait(self, node: NodeId) -> None:
+        """End wait_for_all in this node's ring. votequorum waits again if the ring has no quorum even then."""
+        ring = self.nodes[node].ring if node in self.nodes else None
+        if ring is not None and self.lives(ring):
+            for other, each in ring.votes.items():
+                each.waits = each.waits and votequorum.total(ring.votes) < votequorum.needed(ring.votes, other)
+                self._tell_quorum(other, 1)
+
     def _tell_quorum(self, node: NodeId, lag: int) -> None:
         corosync, life = self.nodes[node], self.nodes[node].life
 

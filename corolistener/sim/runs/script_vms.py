@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from corolistener.core.protocol.actions import (
     CancelFence,
+    CancelWaitForAll,
     EditVm,
     Fence,
     KeepDefinitions,
@@ -78,7 +79,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"{type(action).__name__}(n{action.node})"
         case TellExpected():
             return f"TellExpected({action.votes})"
-        case StopCorosync() | StartCorosync():
+        case CancelWaitForAll() | StopCorosync() | StartCorosync():
             return f"{type(action).__name__}()"
         case _:
             pass

@@ -66,6 +66,11 @@ def _valid(newest: Voters, own: Voters) -> Voters:
     return own if apart <= 1 else own._replace(unequal=newest.unequal)
 
 
+def two_node(world: Nodes) -> bool:
+    """Return whether the cluster began with two_node, or a corosync has it now, because a removal has left two nodes."""
+    return world.options.two_node or any(each.file.two_node for each in world.totem.nodes.values())
+
+
 def kept(world: Nodes, nodes: Collection[NodeId]) -> bool:
     """Return whether these nodes have more than half of all nodes' votes."""
     every = voters(world)

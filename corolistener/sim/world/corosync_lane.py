@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from corolistener.core.protocol.actions import KillNode, StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.actions import CancelWaitForAll, KillNode, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
 from corolistener.ids import NodeId
 from corolistener.sim.world.nodes import Nodes
@@ -10,7 +10,7 @@ from corolistener.sim.world.nodes import Nodes
 SURVEY_MS = 1000
 """The interval at which a daemon without a lease polls which nodes can reach each other."""
 
-Asked = KillNode | TellExpected | StopCorosync | StartCorosync
+Asked = KillNode | TellExpected | CancelWaitForAll | StopCorosync | StartCorosync
 
 
 def carry_out(world: Nodes, node: NodeId, action: Asked) -> Outcome:
@@ -25,6 +25,8 @@ def carry_out(world: Nodes, node: NodeId, action: Asked) -> Outcome:
             world.stop_corosync(node)
         case StartCorosync():
             start(world, node)
+        case CancelWaitForAll():
+            world.totem.cancel_wait(node)
         case TellExpected() if not world.totem.expect(node, action.votes):
             return Outcome(Result.FAILED, "the expected votes are too low or too high for this ring")
         case _:

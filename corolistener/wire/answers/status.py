@@ -246,6 +246,7 @@ class Status(TypedDict):
     ledger: Annotated[Ledger, "This node's replica of the ledger."]
     owed: Annotated[list[Debt], "Lost nodes that may still run VMs."]
     proven: Annotated[list[Proven], "Nodes that are proven to run nothing."]
+    alone: Annotated[str | None, "What one of two nodes waits for before it goes on alone, and what to do. Otherwise null."]
     foreign: Annotated[str | None, "Why the running corosync does not match corosync.conf, and what to do. Null if it matches."]
     unusable: Annotated[str | None, "Why the settings file cannot be used. The daemon then uses the last good settings."]
     hook: Annotated[

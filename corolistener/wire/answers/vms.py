@@ -200,6 +200,26 @@ class Frozen(FromNode):
     why: Annotated[str, "Why the cluster makes no decisions about the VM."]
 
 
+class Gap(TypedDict):
+    """What would prevent or spoil a failover."""
+
+    why: Annotated[str, "The obstacle.", "cli.common.render.GAPS"]
+    nodes: Annotated[list[int], "The nodes that it is about, if any."]
+
+
+class Loss(TypedDict):
+    """A loss of nodes that the cluster may have to survive."""
+
+    lose: Annotated[list[int], "One member, or half of the members."]
+    gaps: Annotated[list[Gap], "What would prevent or spoil the failover."]
+
+
+class Failover(TypedDict):
+    """The answer to `failover`."""
+
+    losses: Annotated[list[Loss], "Empty without a quorum, an open ledger, or a second member."]
+
+
 class Plan(TypedDict):
     """The answer to `plan`."""
 
@@ -207,6 +227,7 @@ class Plan(TypedDict):
     owed: Annotated[list[Unplaced], "VMs that no node could take."]
     frozen: Annotated[list[Frozen], "VMs about which the cluster makes no decisions."]
     quorate: Annotated[bool, "Whether the other nodes would have a quorum. Without one, nothing starts."]
+    gaps: Annotated[list[Gap], "What would keep the other nodes from carrying out the plan by themselves."]
 
 
 class Accepted(TypedDict):

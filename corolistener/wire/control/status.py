@@ -59,6 +59,7 @@ def status_frame(
         "ledger": _ledger_frame(status.ledger),
         "owed": [_debt_frame(debt) for debt in status.owed],
         "proven": [{"node": node, "proof": proof} for node, proof in status.proven],
+        "alone": status.alone or None,
         "foreign": status.foreign or None,
         "unusable": unusable or None,
         "hook": _HOOK[silent],

@@ -7,6 +7,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
 from corolistener.core.placement.obstacles import Refusal
 from corolistener.core.questions import Questions
+from corolistener.core.status.failover import Gap
 from corolistener.core.status.vms import IN_DOUBT, CarrierStatus, Selection, VmStatus
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
@@ -195,7 +196,17 @@ def plan_frame(core: Questions, args: Frame) -> answers.Plan:
         ],
         "frozen": [_frozen(row) for row in forecast.frozen],
         "quorate": forecast.quorate,
+        "gaps": _gaps(forecast.gaps),
     }
+
+
+def failover_frame(core: Questions) -> answers.Failover:
+    """Return the answer to `failover`."""
+    return {"losses": [{"lose": list(lost), "gaps": _gaps(gaps)} for lost, gaps in core.failover()]}
+
+
+def _gaps(gaps: tuple[Gap, ...]) -> list[answers.Gap]:
+    return [{"why": each.why.value, "nodes": list(each.nodes)} for each in gaps]
 
 
 def _frozen(row: Placed) -> answers.Frozen:

@@ -1,6 +1,5 @@
 """`leave`: a node takes itself out of a running cluster."""
 
-import json
 import re
 from pathlib import Path
 
@@ -8,11 +7,11 @@ from corolistener.host.systemd import ALONE, UNITS
 from lab.cluster import SEED, Cluster, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.install.test_init import AUTHKEY, KEY, SETTINGS, ended, founded, fresh, typed
-from lab.stories import CALM, CONF, FENCING, everything, in_force, nothing, refused, runtime_versions, settled
+from lab.stories import CALM, CONF, FENCING, everything, in_force, nothing, runtime_versions, settled
 
 
 def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
-    """The master leaves. The others go on, and the machine has no file of the cluster. After that, no node can be spared."""
+    """The master leaves. The others go on, and the machine has no file of the cluster. The two others get two_node."""
     cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
     n2, n4, n8 = cluster.nodes
     settled(cluster, n4)
@@ -20,7 +19,7 @@ def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
     said = n4.cli("leave", "--remove", "--forget")
     assert "node 4 is removed from the cluster" in said.stdout
     assert "`corolistener config keygen --rotate`" in said.stdout
-    assert "2 votes are present and quorum needs 2" in said.stderr
+    assert "two nodes fail over only with fence agents or a quorum device" in said.stdout
     wait_for(lambda: everything(n2), "n2 is master")
     settled(cluster, n2, [n2, n8])
     assert b"nodeid: 4" not in in_force(cluster, n2.config_version(), [n2, n8])
@@ -28,8 +27,8 @@ def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
     assert nothing(n4)
     assert not [path for path in (CONF, SETTINGS, KEY, AUTHKEY, "/var/lib/corolistener") if n4.path(path).exists()]
 
-    assert "without this node, the others have no quorum" in refused(n2, "leave", "--remove")
-    assert json.loads(n2.run(daemon_argv("status", "--json")).stdout)["quorate"]
+    n2.cli("leave")
+    wait_for(lambda: everything(n8), "n8 is master alone")
 
 
 def test_the_second_of_two_nodes_leaves_and_joins_again(make_cluster: MakeCluster) -> None:

@@ -2,14 +2,13 @@
 
 import json
 import signal
-from typing import Any
 
 import pytest
 
-from lab.cluster import plain_conf
 from lab.hypervisor import domain_xml
 from lab.machine import SHARED, LabError, tell
 from lab.membership.test_watched import cut_link_0, two_links
+from lab.pairs import two_node_conf
 from lab.stories import noted, refused, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
@@ -237,11 +236,6 @@ def test_without_the_hook_it_is_seen_suspended_and_frozen_until_it_is_put_right(
         n3.cli("vm", "migrate", "db", "--to", "n2", timeout=300)
         n1.hypervisor.virsh("destroy", "web")
         wait_for(lambda: "frozen" not in n1.cli("vm", "list").stdout, "and frozen no more")
-
-
-def two_node_conf(*words: Any, **timers: Any) -> str:
-    """Return a corosync.conf with `two_node`: one vote is a quorum, so after a cut both sides are quorate."""
-    return plain_conf(*words, **timers).replace("quorum {", "quorum {\n\ttwo_node: 1")
 
 
 def test_two_nodes_and_one_is_cut() -> None:

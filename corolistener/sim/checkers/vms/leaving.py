@@ -19,7 +19,7 @@ def vote_needed(world: World, node: NodeId) -> str | None:
     s, others = daemon.pump.core.state, corosync.group - {node}
     if not world.totem.quorate(node) or not s.lease.valid(daemon.now()) or s.replica.ledger.panic is not None:
         return None
-    if world.options.two_node or world.options.quorum.device or accounts.kept(world, others):
+    if accounts.two_node(world) or world.options.quorum.device or accounts.kept(world, others):
         return None
     for other in sorted(others & s.replica.ledger.maintenance.keys() & world.daemons.keys()):
         leaves = any(at + TOLD_MS < world.heap.now for at in world.daemons[other].asked)

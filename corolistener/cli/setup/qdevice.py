@@ -1,0 +1,69 @@
+"""`config qdevice`: add corosync's quorum device to the running cluster, or remove it."""
+
+import argparse
+import shutil
+import socket
+from pathlib import Path
+
+from corolistener.cli.common import render, session, vm_text
+from corolistener.cli.setup import edits, steps
+from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.rewrite import with_device, without_device
+from corolistener.errors import RequestRefused
+
+PROGRAM = "corosync-qdevice"
+CERTIFICATES = Path("/etc/corosync/qdevice/net/nssdb")
+PORT, CONNECT_S = 5403, 5.0
+START = (f"systemctl add-wants corosync {PROGRAM}", f"systemctl restart {PROGRAM}")
+"""With `add-wants`, every start of corosync starts the device's daemon too, not only the start at boot."""
+STOP = (f"systemctl disable --now {PROGRAM}",)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Change corosync.conf on all nodes, and print what to type there. Raises RequestRefused, ConfigError, ClientError."""
+    facts = read_facts(steps.corosync_conf(args))
+    if args.remove and not facts.qdevice:
+        print("the cluster has no quorum device: no file is changed")
+        return 0
+    _require_all(args.config)
+    if args.remove:
+        answer = edits.everywhere(args.config, without_device)
+    else:
+        port = args.port or PORT
+        if why := _objection(facts, args.host, not args.no_tls) or _unreachable(args.host, port):
+            raise RequestRefused("refused", why)
+        answer = edits.everywhere(args.config, lambda text: with_device(text, args.host, port, not args.no_tls))
+    print(render.done(answer))
+    print("On every node, as root:", *(f"  {line}" for line in (STOP if args.remove else START)), sep="\n")
+    print("Then `corolistener check` shows whether the cluster survives the loss of each node")
+    return 0
+
+
+def _require_all(config: str | None) -> None:
+    """Refuse while a node is absent. It would keep the old file, and so decide a tie by another rule."""
+    with session.reader(config) as daemon:
+        nodes = daemon.status()["nodes"]
+    if absent := [vm_text.names_of(nodes)[each["id"]] for each in nodes if not each["member"]]:
+        why = f"all nodes must be members for this change: first start or remove {vm_text.enumerated(absent)}"
+        raise RequestRefused("refused", why)
+
+
+def _objection(facts: Facts, host: str, tls: bool) -> str:
+    """Return why this cluster cannot use a device on `host`, or ''."""
+    if len(facts.nodes) % 2 or any(node.votes != 1 for node in facts.nodes):
+        return "a quorum device decides between equal halves: the cluster needs an even number of nodes with one vote each"
+    if any(host in (*node.addresses, node.name) for node in facts.nodes):
+        return f"{host} is a node of this cluster: corosync-qnetd must run on another machine"
+    if shutil.which(PROGRAM) is None:
+        return f"{PROGRAM} is not installed: `apt-get install {PROGRAM}` on every node"
+    if tls and not CERTIFICATES.is_dir():
+        return f"{CERTIFICATES} is missing: make the certificates with `{PROGRAM}-net-certutil -Q`, or give --no-tls"
+    return ""
+
+
+def _unreachable(host: str, port: int) -> str:
+    try:
+        socket.create_connection((host, port), CONNECT_S).close()
+    except (OSError, UnicodeError) as error:
+        return f"{host!r}, TCP port {port}: {getattr(error, 'strerror', '') or error}; does corosync-qnetd run there?"
+    return ""

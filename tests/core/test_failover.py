@@ -1,0 +1,79 @@
+"""`plan` promises a failover exactly if it then happens, and a lone node names the command that helps. Simulated clusters."""
+
+import pytest
+
+from corolistener.cli.common import render
+from corolistener.core.status.failover import Lack
+from corolistener.ids import NodeId
+from corolistener.sim.runs.script import Teller
+from corolistener.wire.control.vms import failover_frame, plan_frame, vms_frame
+
+AGENTS, DOG, NOTHING = "agents watchdog=off", "watchdog=10s", "watchdog=off"
+OLD = ("install 3 n2", "daemon-kill n2", "daemon-start n2", "settle")
+
+
+def cluster(nodes: str, fencing: str, *commands: str) -> Teller:
+    teller = Teller()
+    teller.play([f"nodes {nodes}", f"vms boots=never {fencing}", "boot", "settle", "vm create a on n1", "settle", *commands])
+    return teller
+
+
+def core(teller: Teller, node: int):
+    return teller.w.daemons[NodeId(node)].pump.core
+
+
+@pytest.mark.parametrize(
+    ("nodes", "fencing", "before", "lose", "gaps"),
+    [
+        ("2 two_node", AGENTS, (), [1], []),
+        ("2 two_node", DOG, (), [1], ["no-agent"]),
+        ("2 two_node", AGENTS, OLD, [1], ["old-release"]),
+        ("2", AGENTS, (), [1], ["no-quorum"]),
+        ("2 device=1", DOG, (), [1], []),
+        ("2 device=1", AGENTS, (), [1], []),
+        ("2 device=1", NOTHING, (), [1], ["no-proof"]),
+        ("2 device=1", DOG, ("fault device-lost n1", "advance 1s"), [1], ["no-device"]),
+        ("3", DOG, (), [1], []),
+        ("3", NOTHING, (), [1], ["no-proof"]),
+        ("3", AGENTS, ("kill n3", "advance 20s"), [1], ["no-quorum"]),
+        ("3 device=2", AGENTS, (), [1, 2], ["no-ledger"]),
+        ("4", AGENTS, (), [1, 2], ["no-quorum"]),
+        ("4 device=1", AGENTS, (), [1, 2], []),
+    ],
+)
+def test_a_failover_is_promised_exactly_if_it_happens(nodes, fencing, before, lose, gaps) -> None:
+    teller, survivor = cluster(nodes, fencing, *before), max(lose) + 1
+    assert [each["why"] for each in plan_frame(core(teller, survivor), {"lose": lose})["gaps"]] == gaps
+    surveyed = next(each for each in failover_frame(core(teller, survivor))["losses"] if each["lose"] in (lose, [1]))
+    assert len(lose) > 1 or [each["why"] for each in surveyed["gaps"]] == gaps
+    teller.play([f"kill {' '.join(f'n{node}' for node in lose)}", "advance 60s"])
+    (vm,) = vms_frame(core(teller, survivor), {}, [])["vms"]
+    assert (vm["state"] == "running") == (not gaps)
+
+
+def test_the_devices_vote_must_be_on_the_survivor() -> None:
+    asked = core(cluster("2 device=1", DOG), 1)
+    asked.state.quorum.unserved = (NodeId(2),)
+    assert plan_frame(asked, {"lose": [1]})["gaps"] == [{"why": "no-device", "nodes": [2]}]
+    assert plan_frame(asked, {"lose": [2]})["gaps"] == []
+
+
+@pytest.mark.parametrize(
+    ("nodes", "commands", "said"),
+    [
+        ("2 two_node", ("kill n1",), "fence --confirm 1"),
+        ("2 two_node", ("kill n1 n2", "power n2"), "recover --without 1"),
+        ("2 device=1", ("kill n1 n2", "power n2"), "recover --without 1"),
+        ("2 device=1", ("fault device-lost n1", "kill n1"), "the quorum device does not vote"),
+        ("2 two_node", (), ""),
+        ("3", ("kill n1 n3",), ""),
+    ],
+)
+def test_a_lone_node_says_what_helps(nodes, commands, said) -> None:
+    teller = cluster(nodes, NOTHING, *commands, "advance 30s")
+    status = core(teller, 2).status(teller.w.daemons[NodeId(2)].now())
+    assert (said in status.alone, bool(status.alone), status.ledger.waits) == (True, bool(said), "")
+
+
+def test_every_gap_has_a_text() -> None:
+    assert set(render.GAPS) == {each.value for each in Lack}
