@@ -141,6 +141,7 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Confirm: st.builds(messages.Confirm, _ids, _text, _text),
     messages.PingRequest: st.builds(messages.PingRequest, _ids, _counts),
     messages.PingResult: st.builds(messages.PingResult, _ids, _unique(_names, None), _unique(_names, None), _text),
+    messages.VolumeReport: st.builds(messages.VolumeReport, _unique(_text, None), _unique(_text, None), awaits=_nodes),
     messages.Alarm: st.builds(messages.Alarm, st.booleans(), _text, _text),
     messages.OpenLedger: st.builds(messages.OpenLedger, _rings, _text),
     messages.Verdict: st.builds(messages.Verdict, _ids, _text),

@@ -43,14 +43,15 @@ from corolistener.core.protocol.messages import (
     Term,
     Unstored,
     Verdict,
+    VolumeReport,
     Withdrawn,
 )
 from corolistener.core.recovery import relocation
 from corolistener.core.state import State
-from corolistener.core.vms import reconciler
+from corolistener.core.vms import activation, reconciler
 from corolistener.ids import Instant, NodeId
 
-OfVms = Inventory | Definition | DefinitionRequest | RequestForwarded | Granted | PingRequest | PingResult
+OfVms = Inventory | Definition | DefinitionRequest | RequestForwarded | Granted | PingRequest | PingResult | VolumeReport
 
 
 def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
@@ -65,7 +66,16 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
                     s.lease.came_back(count)
                 else:
                     s.lease.heard(sender)
-        case Inventory() | Definition() | DefinitionRequest() | RequestForwarded() | Granted() | PingRequest() | PingResult():
+        case (
+            Inventory()
+            | Definition()
+            | DefinitionRequest()
+            | RequestForwarded()
+            | Granted()
+            | PingRequest()
+            | PingResult()
+            | VolumeReport()
+        ):
             _of_vms(s, sender, message, now)
         case DatabaseReport():
             database.delivered(s, sender, message, now)
@@ -109,6 +119,8 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             vm_requests.answered(s, message)
         case PingRequest() | PingResult():
             vm_witness.delivered(s, sender, message, now)
+        case VolumeReport():
+            activation.delivered(s, sender, message)
         case _:
             assert_never(message)
 

@@ -59,6 +59,7 @@ from corolistener.core.protocol.events import (
     RingLinksChanged,
     SendingLost,
     Speaking,
+    StartAsked,
     TimePassed,
     UplinksChanged,
     VotesCounted,
@@ -174,7 +175,7 @@ class Core(Questions):
                 replication.recalled(s, event)
                 view_changes.recalled(s)
                 service_limits.recalled(s)
-            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen():
+            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
             case Defined():
                 s.definitions.defined(event, s.out)

@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
-from corolistener.core.vms import reconciler, watchdog
+from corolistener.core.vms import activation, reconciler, watchdog
 from corolistener.ids import Instant, Ticket
 
 
@@ -36,6 +36,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.LOCAL_FILE: _local_file,
     Owner.RELOADS: reloads.finished,
     Owner.INSTANCES: reconciler.finished,
+    Owner.VOLUMES: activation.finished,
     Owner.WATCHDOG: watchdog.fed,
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,

@@ -34,7 +34,7 @@ from corolistener.core.membership.facts import (
 from corolistener.core.operators import vm_requests
 from corolistener.core.recovery import adoption, relocation
 from corolistener.core.state import State
-from corolistener.core.vms import reconciler
+from corolistener.core.vms import activation, reconciler
 from corolistener.ids import Instant
 
 Reaction = Callable[[State, Any, Instant], None]
@@ -51,6 +51,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         replication.messages_lost,
         coordinator.messages_lost,
         reconciler.messages_lost,
+        activation.messages_lost,
         mastership.messages_lost,
     ),
     VotesChanged: (replication.votes_changed,),
@@ -65,6 +66,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         adoption.view_formed,
         proofs.view_formed,
         reconciler.view_formed,
+        activation.view_formed,
         possible_holders.view_formed,
         coordinator.view_formed,
         witnesses.view_formed,

@@ -27,7 +27,7 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
-from corolistener.core.vms import departure, poison, reconciler, watchdog
+from corolistener.core.vms import activation, departure, poison, reconciler, watchdog
 from corolistener.ids import Instant
 
 Deadlines = Iterable[Instant | None]
@@ -113,11 +113,12 @@ def _vms(s: State, now: Instant) -> Deadlines:
     """
     poison.obey(s, now)
     reconciler.reconcile(s, now)
+    activation.proceed(s, reconciler.waiting(s, now), now)
     poison.answer(s, now)
     watchdog.feed(s, now)
     if not watchdog.hides_instances(s):
         reconciler.say(s, now)
-    return *reconciler.deadline(s), *poison.deadline(s)
+    return *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s)
 
 
 def _reminders(s: State, now: Instant) -> Deadlines:

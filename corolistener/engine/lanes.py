@@ -41,6 +41,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
     "config": 30_000,
     "store": 30_000,
     "vm": 60_000,
+    "volumes": 120_000,
     "fence": 120_000,
     "watchdog": 5_000,
     "corosync": 5_000,

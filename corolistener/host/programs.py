@@ -19,6 +19,7 @@ DEATH_S = 1.0
 SILENCE_S = 0.2
 """How long to wait for stderr to close after a program has exited. Its background processes may keep stderr open forever."""
 STDERR_BYTES = 4096
+STDOUT_BYTES = 1 << 24
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8"}
 REMEDIES = {
     errno.ENOENT: "does not exist (or the interpreter in its first line does not): install it, or name another",
@@ -60,6 +61,15 @@ class Programs:
         finally:
             if conducting.done() and not conducting.cancelled() and conducting.exception() is None:
                 ended(conducting.result())
+
+    async def output(self, argv: Sequence[str], stdin: bytes) -> "tuple[Program, str]":
+        """Like `run`, but also return the program's standard output, up to STDOUT_BYTES."""
+        descriptor = os.memfd_create("output")
+        try:
+            program = await self.run(argv, {}, stdin, stdout=descriptor)
+            return program, os.pread(descriptor, min(os.fstat(descriptor).st_size, STDOUT_BYTES), 0).decode(errors="replace")
+        finally:
+            os.close(descriptor)
 
     async def _conduct(
         self, argv: Sequence[str], environment: Mapping[str, str], stdin: bytes, stdout: int, given_up: "asyncio.Future[None]"

@@ -888,6 +888,19 @@ CATALOGUE: dict[str, Entry] = {
         "`corolistener vm show NAME` shows what a VM is waiting for.",
         fields=("vms", "names", "why"),
     ),
+    "volume-awaited": Entry(
+        WARNING,
+        "A VM does not start, because another node may have one of its volumes active.",
+        "End the program that uses the volume on that node. If the node is lost, fence it or confirm that it is off.",
+        fields=("vm", "why"),
+    ),
+    "volume-failed": Entry(
+        WARNING,
+        "The storage hook has failed to activate, deactivate or list volumes. The daemon tries again.",
+        "Run the hook by hand to see the whole error: `storage --help` explains it.",
+        fields=("operation", "volume", "why"),
+    ),
+    "volume-set": Entry(INFO, "A volume of a VM was activated or deactivated on this node.", fields=("operation", "volume")),
     "votes-recounted": Entry(
         WARNING,
         "corosync had a wrong vote count after a reload, so the daemon requested a recount.",

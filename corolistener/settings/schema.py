@@ -4,6 +4,7 @@ This module declares each key with its type and default. conf/corolistener.toml 
 wrong type and conflicting values raise ConfigError, which shows the file, the line and the expected value.
 """
 
+import re
 import sys
 import sysconfig
 from collections.abc import Mapping
@@ -29,6 +30,7 @@ LEASE_SLACK_MS = 500
 """Safety margin in ms. The minimum lease duration is the time for one membership change, plus two heartbeat intervals, plus
 this margin (docs/safety.md, "The numbers")."""
 LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
+VOLUME_GROUP = re.compile(r"/dev/(?!(?:mapper|disk|shm)$)[A-Za-z0-9+_.][A-Za-z0-9+_.-]*")
 ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
 
 
@@ -197,6 +199,13 @@ class Vms:
     parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
     on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
     migrate_tls: Annotated[bool, kinds.FLAG] = True
+    activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"
+    storage_hook: Annotated[str, kinds.PATH] = shipped_hook("storage")
+
+    def volume_groups(self) -> tuple[str, ...]:
+        """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""
+        named = (each.rstrip("/") for each in self.shared_storage if self.activation == "lvm" and self.uri is not None)
+        return tuple(each for each in named if VOLUME_GROUP.fullmatch(each))
 
 
 @dataclass(frozen=True, slots=True)
@@ -339,7 +348,8 @@ class Settings:
     def programs(self) -> tuple[str, ...]:
         """Return the programs that the daemon runs as root: the service's hooks, mgrctl and the fence agents."""
         mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
-        return (*self.hooks(), *mgrctl, *(agent.program for agent in self.agents))
+        storage = [self.vms.storage_hook] if self.vms.volume_groups() else []
+        return (*self.hooks(), *mgrctl, *storage, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
         """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""
@@ -522,6 +532,10 @@ class _Reading(Reading):
         first = min(each.line for each in given.values())
         if "uri" not in given:
             self.warn(first, "[vms] has no effect without vms.uri: there is no hypervisor")
+        elif self.made("vms").activation == "lvm" and not self.made("vms").volume_groups():
+            self.refuse(
+                given["activation"].line, 'vms.activation: expected a volume group such as "/dev/vg0" in shared_storage'
+            )
         elif self.made("vms").manage == "shared" and not self.made("vms").shared_storage:
             self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
 

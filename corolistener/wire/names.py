@@ -63,6 +63,7 @@ NAMES: dict[type, str] = {
     messages.Confirm: "node boot by",
     messages.PingRequest: "node left_ms",
     messages.PingResult: "node alive unknown why",
+    messages.VolumeReport: "active coming failed awaits",
     messages.Alarm: "calm reason at",
     messages.Granted: "node request where",
     messages.Definition: "name definition text",

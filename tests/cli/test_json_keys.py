@@ -43,7 +43,7 @@ LINK = ("deaf n2 n1", "advance 8s")
 REPAIR = ("hear", "advance 15s")
 LOSS = ("push n2 token=5000", "advance 3s", "agent n3 fails", "kill n3", "advance 8s")
 PROOF = ("fence --confirm n3 at n2", "advance 10s", "panic n2 smoke", "advance 2s")
-WITNESS = ("nodes 3", "vms agents witness=30s", "boot", "vm create a on n3", "settle", "echo a", "kill n3", "advance 6s")
+WITNESS = ("nodes 3", "vms agents lvm witness=30s", "boot", "vm create a on n3", "settle", "echo a", "kill n3", "advance 6s")
 STORY = "# Two nodes.\n\nnodes 2\nboot\nsettle\nat 0ms power-off n2\nadvance 1s\n"
 
 
@@ -131,7 +131,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), "nodes 3 database postgresql commits=1", "boot", "advance 12s"):
         found |= asked(typed, ("status", "database status"))
     with simulated(str(root / "run"), *WITNESS):
-        found |= asked(typed, ("status",))
+        found |= asked(typed, ("status", "vm show a"))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith("disk")}  # test_disk
     assert found - known == set(), "these keys are missing in the types"

@@ -1,14 +1,22 @@
-"""Checks of the managed VMs from this node: whether the VM witness can ping them."""
+"""Checks of the managed VMs: their definitions, disks and volumes, and whether the VM witness can ping them."""
 
+import contextlib
+import importlib.util
+import os
 import shutil
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
-from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.common import session, vm_text
 from corolistener.client import ClientError, connect_to_read
+from corolistener.effects.ledger.definitions import Definitions
+from corolistener.errors import EffectError
+from corolistener.host.local_node import node_here
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.vm_addresses import located
-from corolistener.wire.answers.vms import Vms
+from corolistener.ids import VmName
+from corolistener.wire.answers.vms import Vm, Vms
 
 DAEMON_S, LOOK_UP_S = 0.8, 0.5
 NAMES_MOST = 5
@@ -16,7 +24,12 @@ NAMES_MOST = 5
 
 def checks(found: Found) -> list[Check]:
     """Return the checks that the settings call for. A node without a hypervisor is a witness too."""
-    return [Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping")
+    vms = found.settings.vms
+    return [
+        *[Check("vms", _definitions, "libvirt or the shared storage")] * (vms.uri is not None),
+        *[Check("volumes", _volumes, "the daemon")] * bool(vms.volume_groups()),
+        *[Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
+    ]
 
 
 def _ask(found: Found) -> Vms | None:
@@ -30,6 +43,65 @@ def _ask(found: Found) -> Vms | None:
 
 def _some(names: Sequence[str]) -> str:
     return f"{vm_text.count(len(names))} ({', '.join(names[:NAMES_MOST])}{', ...' * (len(names) > NAMES_MOST)})"
+
+
+def _definitions(found: Found) -> Iterator[Finding]:
+    """Compare this node with the stored definitions, which only root can read. The daemon checks bridges, networks and CPUs."""
+    if importlib.util.find_spec("libvirt") is None or (told := _ask(found)) is None:
+        return
+    from corolistener.effects.vm.audit import audited
+    from corolistener.effects.vm.connections import Fault
+
+    settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
+    vms, texts = {vm["name"]: vm for vm in told["vms"]}, {}
+    stored = Definitions(Path(settings.paths.state, "definitions"))
+    for name, vm in vms.items():
+        with contextlib.suppress(EffectError):
+            texts[name] = stored.text(VmName(name), vm["definition"])
+    try:
+        audits = audited(str(settings.vms.uri), texts, settings.vms.volume_groups()) if texts else {}
+    except Fault:  # another check reports that libvirt does not answer
+        return
+    for name, audit in audits.items():
+        yield from _of_one(vms[name], me, audit.differs, audit.missing)
+    if copying := [name for name, audit in audits.items() if audit.host_cpu]:
+        text = f"host-passthrough in {_some(copying)}: a live migration needs equal CPUs, and nothing compares them"
+        yield Finding(NOTE, "vms", f"{text}; with host-model, only a suitable node is chosen")
+
+
+def _of_one(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> Iterator[Finding]:
+    name, owner = vm["name"], vm["node_name"] or f"node {vm['node']}"
+    if differs and me not in (vm["node"], vm["to"]):
+        text = f"{name} is defined here with another text than on {owner}, whose text replaces it when the VM comes here"
+        yield Finding(WARNING, "vms", f"{text}: edit it on {owner}, and undefine it here")
+    for what in missing if vm["nodes"] is None or me in vm["nodes"] else ():
+        yield Finding(WARNING, "vms", f"{name} does not start here: there is no {what}")
+
+
+def _volumes(found: Found) -> Iterator[Finding]:
+    """Check the storage hook, and that each member has exactly the volumes of its VMs active."""
+    settings = found.settings.vms
+    if not os.access(settings.storage_hook, os.X_OK):
+        yield Finding(ERROR, "volumes", "no program exists at this path, or it is not executable", settings.storage_hook)
+    if (told := _ask(found)) is None:
+        return
+    names, members = vm_text.names_of(told["nodes"]), [node for node in told["nodes"] if node["storages"] is not None]
+    lost = [(node["id"], each) for node in members for each in settings.volume_groups() if each not in (node["storages"] or ())]
+    wrong = [Finding(WARNING, "volumes", f"{vm_text.called(names, node)} does not reach {group}") for node, group in lost]
+    wrong += [each for vm in told["vms"] if vm["to"] is None for each in _misplaced(vm, names)]
+    yield from wrong or [Finding(OK, "volumes", "each volume is active only where its VM runs")]
+
+
+def _misplaced(vm: Vm, names: dict[int, str]) -> Iterator[Finding]:
+    there = {each["node"] for each in vm["instances"]}
+    allowed = there | ({vm["node"]} if vm["state"] == "starting" else set())
+    for volume in vm["volumes"]:
+        for node in sorted(set(volume["active"]) - allowed):
+            text = f"{volume['path']} is active on {vm_text.called(names, node)}, where {vm['name']} does not run"
+            yield Finding(WARNING, "volumes", f"{text}; if that lasts, the log there has the reason (volume-failed)")
+        for node in sorted(there.difference(volume["active"])):
+            text = f"{vm_text.called(names, node)} has {vm['name']}, but has not reported {volume['path']} as active"
+            yield Finding(WARNING, "volumes", text)
 
 
 def _witness(found: Found) -> Iterator[Finding]:

@@ -206,6 +206,7 @@ class VmConfig:
     - `weak`: why this node's watchdog may stop counting when the node hangs or is paused; '' if the watchdog is reliable.
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
     - `witness_hold_ms`: how long VMs that answer a ping hold back the fence agents of their node; 0 if no VM is pinged.
+    - `activation`: True if the volumes of VMs must be active only where the VMs run.
     """
 
     hypervisor: bool = False
@@ -225,6 +226,7 @@ class VmConfig:
     weak_watchdogs: bool = False
     agents_by_name: tuple[NodeId, ...] = ()
     witness_hold_ms: int = 0
+    activation: bool = False
 
     @property
     def fences(self) -> tuple[NodeId, ...]:

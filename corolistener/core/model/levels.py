@@ -32,3 +32,5 @@ VM_WITNESS_SINCE = 4
 """The first level that knows `PingRequest` and `PingResult` (core/fencing/vm_witness)."""
 DISK_SINCE = 4
 """The first level that knows `DiskReport`, and at which the master sends poison requests (core/disk)."""
+VOLUMES_SINCE = 4
+"""The first level that knows `VolumeReport` (core/vms/activation)."""

@@ -26,6 +26,8 @@ copies this data to the destination.
 LOCAL_DISK, SAVED, NEWEST, LAST_DISKS = "its local disk", "its saved memory", "its newest definition", "its last disks"
 """How some needs of kind OWN begin. LAST_DISKS: the VM's instance had other disks than its definition, so not even the VM's own
 node starts the VM (safety rule 15)."""
+VOLUME = "volume "
+"""How the need for a volume begins. Only with `[vms] activation` does a VM have such needs (core/vms/activation)."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
 these limits are ignored, so the VM may be placed on a node where it cannot start.
@@ -76,6 +78,16 @@ def own(vm: Vm, beginning: str = OWN + " ") -> tuple[str, ...]:
 @lru_cache(maxsize=1 << 14)
 def _beginning(needs: frozenset[str], beginning: str) -> tuple[str, ...]:
     return tuple(sorted(each for each in needs if each.startswith(beginning)))
+
+
+def volumes_of(vm: Vm) -> frozenset[str]:
+    """Return the paths of the volumes that must be active on the VM's node, and on no other node."""
+    return _volumes(needs_of(vm))
+
+
+@lru_cache(maxsize=1 << 14)
+def _volumes(needs: frozenset[str]) -> frozenset[str]:
+    return frozenset(each.removeprefix(VOLUME) for each in needs if each.startswith(VOLUME))
 
 
 def extended(vm: Vm, more: Collection[str]) -> Vm:

@@ -290,6 +290,21 @@ class EditVm:
     uuid: str = ""
 
 
+ACTIVE = "active"
+
+
+@dataclass(frozen=True, slots=True)
+class SetVolumes:
+    """Deactivate and activate volumes, then list them. DONE means that the listing has succeeded. Lane `volumes`.
+
+    The outcome has a fact (ACTIVE, volume) for each active volume, and (volume, error message) for failed changes.
+    """
+
+    ticket: Ticket
+    activate: tuple[str, ...] = ()
+    deactivate: tuple[str, ...] = ()
+
+
 @dataclass(frozen=True, slots=True)
 class KeepDefinitions:
     """Write definitions of VMs to disk, so that they survive a loss of power. Lane `store`."""
@@ -508,6 +523,7 @@ TicketedAction = (
     | Fence
     | CancelFence
     | PingVms
+    | SetVolumes
     | KillNode
     | TellExpected
     | StopCorosync

@@ -372,6 +372,14 @@ class AddressesSeen:
 
 
 @dataclass(frozen=True, slots=True)
+class StartAsked:
+    """The hypervisor is about to start a VM here, and waits for permission. Sent only if volumes need activation."""
+
+    name: VmName
+    uuid: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class DefinitionsListed:
     """The VM definitions on this node's disk, by VM name and SHA-256. Sent once, together with `LedgerRecalled`."""
 
@@ -493,6 +501,7 @@ Event = (
     | Defined
     | DefinitionSeen
     | AddressesSeen
+    | StartAsked
     | DefinitionsListed
     | HypervisorLost
     | WatchdogArmed

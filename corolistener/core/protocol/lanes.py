@@ -29,6 +29,7 @@ from corolistener.core.protocol.actions import (
     ReloadConfig,
     RelocateVms,
     ResumeVm,
+    SetVolumes,
     ShutDownVm,
     StartCorosync,
     StartService,
@@ -46,7 +47,7 @@ from corolistener.core.protocol.actions import (
     WithdrawConfig,
 )
 
-LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "fence", "watchdog", "corosync", "disk"]
+LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "volumes", "fence", "watchdog", "corosync", "disk"]
 """Kinds of lanes. One effect carries out all actions of a kind."""
 
 
@@ -67,6 +68,8 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "store"
         case StartVm() | ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
             return "vm"
+        case SetVolumes():
+            return "volumes"
         case Fence() | CancelFence() | PingVms():
             return "fence"
         case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():

@@ -239,6 +239,21 @@ class PingResult:
 
 
 @dataclass(frozen=True, slots=True)
+class VolumeReport:
+    """The sender's volumes (core/vms/activation).
+
+    - `coming`: the volumes that the sender is activating.
+    - `failed`: the volumes that the sender could not activate or deactivate, each with the reason.
+    - `awaits`: the lost nodes that may have a volume active which the sender needs for a start.
+    """
+
+    active: tuple[str, ...] = ()
+    coming: tuple[str, ...] = ()
+    failed: tuple[tuple[str, str], ...] = ()
+    awaits: tuple[NodeId, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class Alarm:
     """An operator asks to start a panic, or to end the panic if `calm` is True."""
 
@@ -402,6 +417,7 @@ Message = (
     | Confirm
     | PingRequest
     | PingResult
+    | VolumeReport
     | Alarm
     | OpenLedger
     | Verdict

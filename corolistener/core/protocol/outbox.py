@@ -21,6 +21,7 @@ class Owner(Enum):
     LOCAL_FILE = "local-file"
     RELOADS = "reloads"
     INSTANCES = "instances"
+    VOLUMES = "volumes"
     WATCHDOG = "watchdog"
     DUTIES = "duties"
     STANDBY = "standby"

@@ -15,6 +15,7 @@ from corolistener.core.model.vm import Capacity
 from corolistener.core.placement import holds, inputs
 from corolistener.core.placement.obstacles import Refusal
 from corolistener.core.status.scope import StatusScope
+from corolistener.core.vms import activation
 from corolistener.ids import NodeId, VmName
 
 IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
@@ -51,6 +52,7 @@ class VmStatus:
     - `unkept`: why the VM's definition cannot be stored. Without a stored definition, the VM cannot start on another node.
     - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
     - `witness`: why the VM witness holds back the fence agents of the VM's node.
+    - `volumes`: the VM's volumes that need activation, each with the members that have it active.
     - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
     - `bound`: the first requirement in `lacks`; set only if no other member could start the VM.
     - `advice`: which data keeps the VM from starting, and what an operator can type (core/placement/holds).
@@ -72,6 +74,7 @@ class VmStatus:
     bound: str = ""
     advice: str = ""
     witness: str = ""
+    volumes: tuple[tuple[str, tuple[NodeId, ...]], ...] = ()
 
     @property
     def owed(self) -> bool:
@@ -195,7 +198,8 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
         *(row, state, tuple(reports), tuple(troubles), why, refusals, local, shown, unmanaged, others, unkept, said),
         lacks=lacks,
         bound=_bound(row, members, lacks),
-        advice=_advice(s, row, why),
+        advice=_advice(s, row, why) or _blocked(s, row, state),
+        volumes=activation.active_on(s, row),
         witness=vm_witness.finding(s, row.node),
     )
 
@@ -204,6 +208,11 @@ def _advice(s: StatusScope, row: Placed, why: str) -> str:
     """Return the advice for a VM that waits for its data, or that would wait at its next start."""
     waits = why == "given-up" or not presence.here(s, row.node) or own(row.vm, LAST_DISKS) or own(row.vm, SAVED)
     return holds.advice(row.vm, presence.called(s, row.node)) if waits else ""
+
+
+def _blocked(s: StatusScope, row: Placed, state: str) -> str:
+    """Return which other node keeps a VM from starting by an active volume, or ''."""
+    return next((f"it waits: {each.why}" for each in activation.blockers(s, row)), "") if state == "starting" else ""
 
 
 def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:

@@ -247,6 +247,11 @@ class Instance:
             case _:
                 self._failed(outcome, now, timing)
 
+    def refused(self, why: str, now: Instant, timing: Timing) -> None:
+        """Count a start that has failed before the hypervisor was asked."""
+        self.failures = self.failures + 1 if self.operation is Operation.START else 1
+        self.operation, self.why, self.retry_at = Operation.START, why, Instant(now + timing.pause_ms(self.failures))
+
     def _failed(self, outcome: Outcome, now: Instant, timing: Timing) -> None:
         self.why = outcome.why or outcome.result.value
         self.doubt = self.doubt or self.operation in (Operation.START, Operation.RESUME)

@@ -1,8 +1,11 @@
 """The state of this node's watchdog and of its graceful leave."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from corolistener.ids import Instant, Ticket
+from corolistener.core.model.memo import Memo
+from corolistener.core.protocol.actions import SetVolumes
+from corolistener.core.protocol.messages import VolumeReport
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
 @dataclass(slots=True)
@@ -43,3 +46,32 @@ class Leaving:
     """The earliest time at which this leaving node repeats its request to enter maintenance."""
     adoption_until: Instant | None = None
     """Until when this node delays its farewell, because the master may be adopting one of its VMs."""
+
+
+@dataclass(slots=True)
+class Volumes:
+    """The volumes on this node, and the members' reports about theirs (core/vms/activation).
+
+    - `active`: the active volumes at the last listing; None before the first.
+    - `coming`: the volumes whose activation has begun since that listing.
+    - `failed`: the volumes whose last change has failed, each with the reason.
+    - `asked`: the action in flight. `look_at`: when the next one is due even if nothing changes.
+    - `managed`: the volumes of the VMs in the ledger, for the version in `listed`.
+    - `claims`: the VMs that a user is starting here, each with the time until which its volumes are kept.
+    - `moves`: the VMs whose migration waits for the target's volumes, each with the end of the wait.
+    - `reports`: the last report of each node, also of lost nodes. `current`: the nodes that have reported in this view.
+    - `told`: this node's last report.
+    """
+
+    active: frozenset[str] | None = None
+    coming: frozenset[str] = frozenset()
+    failed: dict[str, str] = field(default_factory=dict)
+    asked: SetVolumes | None = None
+    look_at: Instant = Instant(0)
+    managed: frozenset[str] = frozenset()
+    listed: Memo = field(default_factory=Memo)
+    claims: dict[VmName, Instant] = field(default_factory=dict)
+    moves: dict[VmName, Instant] = field(default_factory=dict)
+    reports: dict[NodeId, VolumeReport] = field(default_factory=dict)
+    current: set[NodeId] = field(default_factory=set)
+    told: VolumeReport | None = None

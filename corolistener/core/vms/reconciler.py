@@ -33,11 +33,23 @@ from corolistener.core.protocol.events import (
     Listed,
     Outcome,
     Result,
+    StartAsked,
 )
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import arrivals, failures, image_locks, inventory, pauses, rogues, start_order, targets, unlisted
+from corolistener.core.vms import (
+    activation,
+    arrivals,
+    failures,
+    image_locks,
+    inventory,
+    pauses,
+    rogues,
+    start_order,
+    targets,
+    unlisted,
+)
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
@@ -72,7 +84,9 @@ def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     s.instances.compared.clear()
 
 
-def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen, now: Instant) -> None:
+def seen(
+    s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked, now: Instant
+) -> None:
     """Process a report of the hypervisor."""
     rows = s.replica.ledger.placements
     coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
@@ -92,6 +106,8 @@ def seen(s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | Definit
             rogues.seen(s, event)
         case AddressesSeen(addresses):
             s.instances.addressed(addresses)
+        case StartAsked():
+            activation.start_asked(s, event, now)
     rogues.judge(s, sure=False)
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
         s.standing.hold(unlisted.responsible(s))
@@ -138,7 +154,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
     others = (s.group.news, upto, s.replica.version) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
-    if changed or any(now >= at for at in _due(instances)):
+    if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
         _reconcile_all(s, may_run, upto, ready and not instances.held, now)
 
 
@@ -199,6 +215,8 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
     if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NO_NODE):
         s.instances.waiting.add(name)
     operation = instance.next(target, row.generation if row is not None else 0, now)
+    if operation is not None and s.instances.known and not activation.permits(s, instance, operation, row, now):
+        return
     # While the hypervisor does not respond, attempt only the safety-critical operations: suspend and destroy.
     if operation is not None and (s.instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)):
         _carry_out(s, name, instance, operation, row, now)

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.local_state import Leaving, Watchdog
+from corolistener.core.vms.local_state import Leaving, Volumes, Watchdog
 
 
 @dataclass(slots=True, kw_only=True)
@@ -14,3 +14,4 @@ class VmsScope(ConfigurationScope):
     instances: Instances = field(default_factory=Instances)
     watchdog: Watchdog = field(default_factory=Watchdog)
     departure: Leaving = field(default_factory=Leaving)
+    volumes: Volumes = field(default_factory=Volumes)

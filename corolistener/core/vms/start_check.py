@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.model.rows import Placed
+from corolistener.core.vms import activation
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
@@ -36,7 +37,7 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
             # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
             # the start was requested.
             return ""
-        if why := _displaced(s, row, instance):
+        if why := _displaced(s, row, instance) or activation.obstacle(s, row):
             return why
     others = [other for other in map(rows.get, sharing) if other is not None and other is not row]
     return next(filter(None, (_writes(s, other) for other in others)), "")

@@ -8,6 +8,7 @@ from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import planner
 from corolistener.core.placement.planner import Placement
+from corolistener.core.vms import activation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import NodeId, VmName
 
@@ -18,11 +19,17 @@ def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
     ready = {name for name in mine if _is_ready(s, rows[name], upto)}
     if not any(instances[name].state is None and rows[name].node == s.me for name in ready):
         return frozenset()
-    retried = {name for name in ready if instances[name].failures or instances[name].crashes}
+    retried = {name for name in ready if _out_of_turn(s, rows[name])}
     # VMs of other nodes matter only if VMs have different start orders.
     idle, busy = _not_running(s, rows if s.replica.ledger.ordered else mine)
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
+
+
+def _out_of_turn(s: VmsScope, row: Placed) -> bool:
+    """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
+    instance = s.instances.vms[row.vm.name]
+    return bool(instance.failures or instance.crashes) or activation.stalled(s, row)
 
 
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
@@ -44,7 +51,7 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
             continue
         instance = _there(row, inventories)
         if instance is None:
-            idle.append(Placement(row.vm, row.node))
+            idle += [] if activation.stalled(s, row) else [Placement(row.vm, row.node)]
         elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):
             busy.append(Placement(row.vm, row.node))
     return idle, busy

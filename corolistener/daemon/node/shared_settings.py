@@ -18,7 +18,7 @@ KEYS = {
     "disk": ("beat_ms", "stale_ms"),
     "service": ("unit", "timeout_s", "max_restarts"),
     "database": ("directory", "port", "user", "max_lag"),
-    "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
+    "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls", "activation"),
 }
 
 

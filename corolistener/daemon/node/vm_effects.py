@@ -37,6 +37,7 @@ from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.peer.links import linked
+from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.weak_watchdog import weakness
 from corolistener.ids import NodeId, Ticket, VmName
@@ -89,6 +90,10 @@ class VmEffects:
             keep=lambda descriptor: notifier.keep(WATCHDOG, descriptor),
             forget=lambda: self._let_go(notifier),
         )
+        self._found: Capacity | None = None
+        self._needs: frozenset[str] = frozenset()
+        groups = settings.vms.volume_groups()
+        self.volumes = StorageHook(settings.vms.storage_hook, groups, lambda: self._measured(self._found)) if groups else None
         self._addresses: GuestAddresses | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         self.guarded = Guarded(self._state, self.definitions.text, log)
@@ -110,6 +115,7 @@ class VmEffects:
             max_per_node=vms.max_per_node,
             migrate_uri=vms.migrate_uri,
             migrate_tls=vms.migrate_tls,
+            volume_groups=vms.volume_groups(),
         )
         self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
@@ -124,7 +130,9 @@ class VmEffects:
         self._log.say(code, **dict(fields))
 
     def _measured(self, capacity: Capacity | None) -> None:
-        capacity = None if self._barred else capacity
+        capacity = self._found = None if self._barred else capacity
+        if capacity is not None and self.volumes is not None:
+            capacity = self.volumes.completed(capacity, self._needs)
         if capacity != self.capacity:
             self.capacity = capacity
             self._changed()
@@ -132,6 +140,8 @@ class VmEffects:
     def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
         found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch}
+        if self.volumes is not None:
+            found["volumes"] = self.volumes.perform
         return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
 
     async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
@@ -183,6 +193,7 @@ class VmEffects:
             disallowed=EvictionPolicy(self.settings.fencing.disallowed),
             weak=self.weak,
             weak_watchdogs=self.settings.fencing.weak_watchdogs,
+            activation=self.volumes is not None,
             witness_hold_ms=self.settings.fencing.witness_hold_ms if self.settings.fencing.witness == "ping" else 0,
         )
 
@@ -240,7 +251,8 @@ class VmEffects:
             if version != self._told:
                 self._told = version
                 needs = {each(row.vm) for row in rows.values() for each in (needs_of, live_needs)}
-                self.hypervisor.need(frozenset[str]().union(*needs))
+                self._needs = frozenset[str]().union(*needs)
+                self.hypervisor.need(self._needs)
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
                 self._follow_addresses(rows)
 

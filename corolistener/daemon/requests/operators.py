@@ -8,7 +8,7 @@ from functools import partial
 
 from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
 from corolistener.core.protocol.actions import Answer
-from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade
+from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade, StartAsked
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
     FenceRequest,
@@ -48,6 +48,8 @@ Progress = Callable[[Frame], None]
 MAY_S = 1.0
 """Seconds that a `may-start` request waits for permission before it is refused. The wait is needed because the ledger change
 that allows the start may still be in flight."""
+ACTIVATION_S = 4.0
+"""Replaces MAY_S if volumes must be activated first. A client waits 5 s for its answer."""
 WAIT_MOST_MS = 10**9
 WAITING_S = 1.0
 """Seconds between two progress reports `waiting`. They show a waiting client that the daemon is alive."""
@@ -106,6 +108,7 @@ class Operators:
         """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`.
 
         With `[service] relocate`, root's question about a VM that waits for a new node also places the VM on this node.
+        With `[vms] activation`, root's question on the VM's own node also activates its volumes.
         """
         name, uuid, disks = requests.start_in(request.args)
         sharing = tuple[VmName, ...]()
@@ -119,7 +122,10 @@ class Operators:
             except RequestRefused as refused:
                 return {"may": False, "why": refused.why}
         reason = partial(self.node.reason_not_to_start, name, uuid, sharing)
-        why = "" if await until(self.node.stepped, lambda: not reason(), MAY_S) else reason()
+        activates = self.node.config.vms.activation and request.session.peer.uid == 0
+        if activates:
+            self.node.take([StartAsked(name, uuid)])
+        why = "" if await until(self.node.stepped, lambda: not reason(), ACTIVATION_S if activates else MAY_S) else reason()
         return {"may": not why, "why": why}
 
     # VMs and their nodes (core/operators/vm_requests)

@@ -1,7 +1,6 @@
 """The effect of lanes `ping:NODE`: asks the VMs of a lost node for a sign of life, with one call of fping."""
 
 import asyncio
-import os
 from collections.abc import Collection
 from functools import partial
 
@@ -29,15 +28,13 @@ async def ping(action: PingVms) -> Outcome:
 
 
 async def _answering(targets: Collection[str]) -> set[str]:
-    with open(os.memfd_create("fping"), "rb") as output:  # noqa: ASYNC230 - a file in memory
-        try:
-            async with asyncio.timeout(LIMIT_S):
-                ended = await Programs().run(FPING, {}, "\n".join([*sorted(targets), ""]).encode(), stdout=output.fileno())
-        except TimeoutError:
-            raise EffectError("PingVms", f"fping has not ended after {LIMIT_S:.0f} s") from None
-        except OSError as error:
-            raise EffectError("PingVms", f"fping cannot be run: {error.strerror}; install the package fping") from None
-        if ended.code not in (ALL_ALIVE, SOME_SILENT):
-            raise EffectError("PingVms", f"fping: {how(ended.code)}: {ended.last_line()}")
-        output.seek(0)
-        return set(output.read().decode(errors="replace").splitlines()).intersection(targets)
+    try:
+        async with asyncio.timeout(LIMIT_S):
+            ended, output = await Programs().output(FPING, "\n".join([*sorted(targets), ""]).encode())
+    except TimeoutError:
+        raise EffectError("PingVms", f"fping has not ended after {LIMIT_S:.0f} s") from None
+    except OSError as error:
+        raise EffectError("PingVms", f"fping cannot be run: {error.strerror}; install the package fping") from None
+    if ended.code not in (ALL_ALIVE, SOME_SILENT):
+        raise EffectError("PingVms", f"fping: {how(ended.code)}: {ended.last_line()}")
+    return set(output.splitlines()).intersection(targets)

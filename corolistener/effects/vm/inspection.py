@@ -8,14 +8,14 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import origin
-from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, OWN, stored
+from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, OWN, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
-from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint
+from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
 from corolistener.effects.vm.settings import Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
 from corolistener.ids import NodeId, VmName
@@ -131,6 +131,7 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
         if defined or (state, reason) not in UNSETTLED:
             text = canonical(secure)
         vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
+        vm = extended(vm, _volumes((secure, now), rules.settings.volume_groups))
         if text:
             vm = replace(vm, later=origin.seen(vm.later, fingerprint(written.data)))
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
@@ -159,6 +160,12 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
         defined=defined,
         written=None if active else Report(vm, None, unmanaged=why, let_go=released),
     )
+
+
+def _volumes(texts: tuple[str, ...], groups: tuple[str, ...]) -> list[str]:
+    """Return the needs for the logical volumes to which only this VM writes."""
+    places = (place for text in texts if groups for place in writable(text.encode()))
+    return [VOLUME + place for place in places if place.rpartition("/")[0] in groups]
 
 
 def _autostart(domain: Domain) -> bool:

@@ -30,6 +30,7 @@ class VmSettings:
       that the disks are shared or uncached. This parameter is our own, and is removed before libvirt gets the URI.
     - `migrate_tls`: True if QEMU encrypts the VM's memory in transit. TLS in `migrate_uri` encrypts only the traffic between
       the libvirt daemons.
+    - `volume_groups`: the shared storages that the storage hook activates and watches (effects/vm/volumes).
     """
 
     uri: str = "qemu:///system"
@@ -39,6 +40,7 @@ class VmSettings:
     max_per_node: int | None = None
     migrate_uri: str = ""
     migrate_tls: bool = False
+    volume_groups: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 
+from corolistener.core.model.needs import volumes_of
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
@@ -39,6 +40,7 @@ class Hypervisor(EventSource):
         self.reach = reach
         self.locked: Callable[[Vm], bool] = lambda vm: False
         self.storages: set[str] = set()  # the storages that this machine can access
+        self.volumes: set[str] = set()  # the active volumes
         self.frozen = False
         self.full = False
         """True if the storage is full, so that an I/O error pauses every running VM at once."""
@@ -111,6 +113,8 @@ class Hypervisor(EventSource):
         """Return why the start of the VM must be refused (hidden VM, name or UUID conflict); '' if there is no reason."""
         if vm.name in self.hidden:
             return "it would not be ours: the settings say so"
+        if not volumes_of(vm) <= self.volumes:
+            return f"cannot access {min(volumes_of(vm) - self.volumes)}"
         if self.defined.get(vm.name, vm.uuid) != vm.uuid:
             return "another VM of this name is defined here"
         if any(each.vm.uuid == vm.uuid != "" and each.vm.name != vm.name for each in self.instances.values()):
@@ -238,6 +242,8 @@ class Hypervisor(EventSource):
         if instance is None or not instance.running or other is None or action.name in other.instances or other.frozen:
             return False
         if not instance.vm.storages <= other.storages:
+            return False
+        if not volumes_of(instance.vm) <= other.volumes:
             return False
         other.instances[action.name] = Instance(instance.vm, generation=instance.generation, arriving=True)
         other.changed(action.name)

@@ -13,6 +13,7 @@ from corolistener.core.protocol.actions import (
     PingVms,
     ReadDefinition,
     ResumeVm,
+    SetVolumes,
     ShutDownVm,
     StartCorosync,
     StartVm,
@@ -22,6 +23,7 @@ from corolistener.core.protocol.actions import (
     TellExpected,
     TicketedAction,
 )
+from corolistener.core.protocol.events import StartAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import (
     FenceRequest,
@@ -70,7 +72,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"ShutDownVm({action.name}, {action.reason.value})"
         case EditVm():
             return f"EditVm({action.name})"
-        case MarkVm() | KeepDefinitions() | ReadDefinition() | PingVms():
+        case MarkVm() | KeepDefinitions() | ReadDefinition() | PingVms() | SetVolumes():
             return None
         case Fence():
             return f"Fence(n{action.node})"
@@ -169,6 +171,22 @@ class VmVerbs:
         owed = world.daemons[node].pump.core.status(Instant(world.clock(node))).owed
         held = [f"{each.witness} ({each.witness_ms // 1000} s left)" for each in owed if each.witness]
         self.extra.append(f"{name}: {'; '.join(held) or 'no fence is held back'}")
+
+    def do_hooked_start(self, vm: str, name: str) -> None:
+        """Start a VM as `virsh start` does with libvirt's hook, which asks the daemon first: `hooked-start a n3`."""
+        world, node = self.vm_world.world, _node(name)
+        world.observe(node, StartAsked(VmName(vm)))
+        world.pass_time(LATE_MS)
+        if why := world.daemons[node].pump.core.reason_not_to_start(VmName(vm), Instant(world.clock(node))):
+            self.extra.append(f"{name}: {vm} does not start here: {why}")
+        else:
+            self.vm_world.start(VmName(vm), node)
+
+    def do_volumes(self) -> None:
+        """Show the active volumes of each machine that is on."""
+        for node, at in self.vm_world.nodes.items():
+            if self.vm_world.world.machines[node].powered:
+                self.extra.append(f"n{node}: {' '.join(sorted(at.hypervisor.volumes)) or 'no volume is active'}")
 
     def do_watchdog(self, name: str, state: str) -> None:
         """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the

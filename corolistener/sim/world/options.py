@@ -36,6 +36,7 @@ class VmOptions:
     - `weak`: the reason why a pause of a node also pauses its watchdog, or '' if the watchdogs keep running.
     - `weak_watchdogs`: True if the settings accept watchdogs that can be paused.
     - `witness_hold_ms`: the longest hold of the VM witness; 0 without a witness.
+    - `lvm`: True if each VM has a logical volume that needs activation.
     """
 
     watchdog_ms: int = 10_000
@@ -54,6 +55,7 @@ class VmOptions:
     weak: str = ""
     weak_watchdogs: bool = False
     witness_hold_ms: int = 0
+    lvm: bool = False
 
     def memory_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
@@ -80,11 +82,11 @@ def read_options(words: Sequence[str]) -> VmOptions:
     """Parse the options of the command `vms`. Raises ValueError.
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
-    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s]`
+    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s] [lvm]`
     """
     named = dict(word.partition("=")[::2] for word in words)
     known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
-    known |= {"witness"}
+    known |= {"witness", "lvm"}
     if unknown := sorted(named.keys() - known):
         raise ValueError(f"no option named {unknown[0]!r}")
     usual = VmOptions()
@@ -103,6 +105,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         locks="locks" in named,
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
+        lvm="lvm" in named,
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
     )
 

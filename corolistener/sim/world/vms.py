@@ -10,6 +10,7 @@ from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.needs import volumes_of
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import (
@@ -22,6 +23,7 @@ from corolistener.core.protocol.actions import (
     MigrateVm,
     PingVms,
     ResumeVm,
+    SetVolumes,
     ShutDownVm,
     StartVm,
     StopVm,
@@ -42,6 +44,7 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import FenceRequest, MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
+from corolistener.core.vms import activation
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.machine.agents import Agent, Manner
@@ -57,8 +60,9 @@ from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
 from corolistener.sim.world.users import Down, Rest, Users
+from corolistener.sim.world.volumes import Volumes
 
-VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "fence", "watchdog")
+VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "volumes", "fence", "watchdog")
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
 KNOWN_MS, LOOK_MS = 4000, 200
@@ -82,6 +86,7 @@ class VmWorld:
         self.world, self.options = world, options
         self.executions = Executions()
         self.users = Users()
+        self.volumes = Volumes(world, lambda node: self.nodes[node].hypervisor)
         self.pings = Pings(world.heap, self.executions)
         self.nodes = {node: self._node(node) for node in world.machines}
         self.off_since: dict[NodeId, int] = {}
@@ -142,11 +147,18 @@ class VmWorld:
         capacity = None if node in self.unmeasured | self.blind else measured
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
         vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
-        vms = replace(vms, weak=o.weak, weak_watchdogs=o.weak_watchdogs, witness_hold_ms=o.witness_hold_ms)
+        vms = replace(
+            vms,
+            weak=o.weak,
+            weak_watchdogs=o.weak_watchdogs,
+            witness_hold_ms=o.witness_hold_ms,
+            activation=o.lvm and node not in self.blind,
+        )
         return replace(vms, **settings.vm_config_of(self.other_settings.get(node, ())))
 
     def configured(self, config: Config) -> Config:
-        return replace(config, vms=self.vm_config_of(config.me), relied_on=self.other_settings.get(config.me, settings.USUAL))
+        vms, said = self.vm_config_of(config.me), self.other_settings.get(config.me, settings.USUAL)
+        return replace(config, vms=vms, relied_on=said + (activation.SETTING,) * vms.activation)
 
     def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
         return {kind: Port(partial(self._begin, daemon), self.world.heap) for kind in VM_LANE_KINDS}
@@ -163,6 +175,7 @@ class VmWorld:
 
     def power_off(self, node: NodeId) -> None:
         self.nodes[node].hypervisor.power_off()
+        self.volumes.power_off(node)
         self.nodes[node].watchdog.disarm()
         self.off_since[node] = self.world.heap.now
 
@@ -201,6 +214,8 @@ class VmWorld:
             case Fence(node=target):
                 boot = machine.boot
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
+            case SetVolumes():
+                self.volumes.start(machine.id, action, answer)
             case PingVms():
                 self.pings.start(action, machine.hung, answer)
             case CancelFence():
@@ -216,6 +231,7 @@ class VmWorld:
 
     def create(self, vm: Vm, node: NodeId) -> None:
         """Simulate a user who creates and starts a VM directly on a node, bypassing the cluster."""
+        vm = self.volumes.created(vm) if self.options.lvm else vm
         self.users.vms[vm.name] = known_as(vm)
         self.users.wanted[vm.name] = True
         self.start(vm.name, node)
@@ -234,6 +250,7 @@ class VmWorld:
         self.users.wanted[name] = True
         if (rest := self.users.paused.get(name)) is not None and rest.node == node:
             del self.users.paused[name]  # only a start on the same node resumes the instance that the user paused
+        hypervisor.volumes |= volumes_of(vm)  # without libvirt's hook, the user must activate the volumes
         hypervisor.begin_by_hand(vm, rogue)
         self.users.began[name] = node, self.world.heap.now
         _started(self, name)

@@ -82,6 +82,13 @@ class Copy(Instance):
     stray: Annotated[bool, "The same as instances[].rogue."]
 
 
+class Volume(TypedDict):
+    """A volume that is active only where its VM runs."""
+
+    path: Annotated[str, "Path of the volume."]
+    active: Annotated[list[int], "Ids of the members that have it active."]
+
+
 class Vm(TypedDict):
     """A managed VM."""
 
@@ -111,6 +118,7 @@ class Vm(TypedDict):
     memory_mib: Annotated[int, "Memory that the VM needs, in MiB."]
     cpus: Annotated[int, "CPUs that the VM needs."]
     storages: Annotated[list[str], "Storage that the VM needs."]
+    volumes: Annotated[list[Volume], "With `[vms] activation`: the volumes of the VM."]
     local: Annotated[list[str], "Storage of the VM that no other member can access."]
     together: Annotated[list[str], "Groups whose VMs must be on the same node."]
     apart: Annotated[list[str], "Groups whose VMs must be on different nodes."]

@@ -110,6 +110,7 @@ def _vm(status: VmStatus, node_name: str) -> answers.Vm:
         "unkept": status.unkept,
         "agent_said": status.agent_said,
         "witness": status.witness,
+        "volumes": [{"path": path, "active": list(nodes)} for path, nodes in status.volumes],
         "addresses": list(addresses.of(vm)),
         "bound": status.bound,
         "advice": status.advice,

@@ -18,7 +18,7 @@ from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.checkers.allowances import Allowance
 from corolistener.sim.checkers.health import controls_vms
 from corolistener.sim.checkers.rule import Records, VmRule
-from corolistener.sim.checkers.vms import changes, identity, witness
+from corolistener.sim.checkers.vms import changes, identity, volumes, witness
 from corolistener.sim.checkers.vms.ends import started_again
 from corolistener.sim.checkers.vms.leaving import locked_at_farewell, vote_needed
 from corolistener.sim.machine.executions import Interval
@@ -204,6 +204,7 @@ class VmChecker(VmRule):
 
     def before(self, machine: Machine, action: TicketedAction) -> None:
         """Check an action before an external system receives it."""
+        self.found(volumes.out_of_place(self.vm_world, machine.id, action))
         self.found(identity.touches(self.vm_world, machine.id, action))
         self.found(identity.destroys_a_users(self.vm_world, self.records.health, machine.id, action))
         match action:

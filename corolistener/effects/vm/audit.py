@@ -1,0 +1,67 @@
+"""Compares what this node has with the definitions of managed VMs, for `corolistener check`. Blocks, and changes nothing."""
+
+import contextlib
+import os
+from collections.abc import Collection, Iterator, Mapping
+from typing import NamedTuple
+from xml.etree import ElementTree
+
+import libvirt
+
+from corolistener.effects.vm.connections import Connection, plainly
+from corolistener.effects.vm.domain_xml import canonical
+from corolistener.effects.vm.inspection import DEFINITION
+
+
+class Audit(NamedTuple):
+    """The findings about one VM.
+
+    - `differs`: True if libvirt has a definition of the VM with another text.
+    - `missing`: the pools, volumes and images of the VM that this node lacks.
+    - `host_cpu`: True if the VM gets the CPU of its node as it is, which libvirt does not compare before a migration.
+    """
+
+    differs: bool
+    missing: tuple[str, ...]
+    host_cpu: bool
+
+
+def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> dict[str, Audit]:
+    """Audit the VMs with these stored definitions. Volumes in `groups` may be inactive, and are skipped. Raises Fault."""
+
+    def work() -> dict[str, Audit]:
+        libvirt.registerErrorHandler(lambda *_: None, None)
+        with contextlib.closing(libvirt.open(uri)) as connection:
+            defined = {each.UUIDString(): each for each in connection.listAllDomains() if each.isPersistent()}
+            found = {}
+            for name, text in texts.items():
+                top = ElementTree.fromstring(text)
+                here = defined.get(top.findtext("uuid"))
+                differs = here is not None and canonical(here.XMLDesc(DEFINITION)) != text
+                host_cpu = top.get("type") == "kvm" and top.find("cpu[@mode='host-passthrough']") is not None
+                found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu)
+            return found
+
+    return plainly(work)()
+
+
+def _missing(connection: Connection, top: ElementTree.Element, groups: Collection[str]) -> Iterator[str]:
+    for source in top.iterfind("devices/disk[@device='disk']/source"):
+        path, pool = source.get("file") or source.get("dev"), source.get("pool")
+        if source.get("startupPolicy") == "optional":
+            continue
+        if path and os.path.dirname(path) not in groups and not os.path.exists(path):
+            yield f"disk {path}"
+        elif pool and (lack := _lack(connection, pool, source.get("volume", ""))):
+            yield lack
+
+
+def _lack(connection: Connection, name: str, volume: str) -> str:
+    """Return what is missing of a pool and its volume, or ''."""
+    lack = f"active pool {name}"
+    with contextlib.suppress(libvirt.libvirtError):
+        if (pool := connection.storagePoolLookupByName(name)).isActive():
+            lack = f"volume {volume} in pool {name}"
+            pool.storageVolLookupByName(volume)
+            return ""
+    return lack

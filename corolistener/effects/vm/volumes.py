@@ -1,0 +1,77 @@
+"""The effect of lane `volumes`: runs the storage hook. vmmgr_hooks/storage describes the contract."""
+
+import asyncio
+import os
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+
+from corolistener.core.model.needs import VOLUME, bounded
+from corolistener.core.model.vm import Capacity
+from corolistener.core.protocol.actions import ACTIVE, SetVolumes
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.errors import EffectError
+from corolistener.host.programs import Program, Programs, how, remedy
+
+CHANGE_S, STATUS_S = 45.0, 15.0
+
+
+class StorageHook:
+    """Changes and lists the volumes in `groups`. `listed` is called after each attempt to list them."""
+
+    def __init__(self, hook: str, groups: Sequence[str], listed: Callable[[], None]) -> None:
+        self._hook, self._groups, self._listed = hook, tuple(groups), listed
+        self._programs = Programs()
+        self._reached: frozenset[str] = frozenset()
+        self._volumes: frozenset[str] = frozenset()
+
+    async def perform(self, action: SetVolumes) -> Outcome:
+        """Carry out the action. Raises EffectError if the volumes cannot be listed; this node then reaches no group."""
+        errors = await self._change("deactivate", action.deactivate) + await self._change("activate", action.activate)
+        lines: list[tuple[str, str]] = []
+        try:
+            lines = await self._status()
+        finally:
+            self._record(lines)
+        return Outcome(Result.DONE, facts=(*((word, path) for word, path in lines if word == ACTIVE), *errors))
+
+    def completed(self, capacity: Capacity, needs: Iterable[str]) -> Capacity:
+        """Add the groups that this node reaches, and the needed volumes that they lack. An inactive volume is not missing."""
+        wanted = (each.removeprefix(VOLUME) for each in needs if each.startswith(VOLUME))
+        missing = [VOLUME + each for each in wanted if os.path.dirname(each) in self._reached and each not in self._volumes]
+        storages = capacity.storages.difference(self._groups) | self._reached
+        return replace(capacity, storages=storages, lacks=bounded([*capacity.lacks, *missing]))
+
+    def _record(self, lines: list[tuple[str, str]]) -> None:
+        self._reached = frozenset(path for word, path in lines if word == "reached" and path in self._groups)
+        self._volumes = frozenset(path for word, path in lines if word in (ACTIVE, "inactive"))
+        self._listed()
+
+    async def _change(self, verb: str, volumes: Sequence[str]) -> list[tuple[str, str]]:
+        """Return an error message for each volume if the hook fails. The listing shows which volumes that concerns."""
+        try:
+            ended = await self._run(verb, volumes, CHANGE_S) if volumes else None
+        except EffectError as error:
+            return [(each, error.why) for each in volumes]
+        if ended is None or not ended[0].code:
+            return []
+        said = dict(line.partition(": ")[::2] for line in ended[0].lines())
+        return [(each, said.get(each) or _why(ended[0])) for each in volumes]
+
+    async def _status(self) -> list[tuple[str, str]]:
+        ended, output = await self._run("status", self._groups, STATUS_S)
+        if ended.code:
+            raise EffectError("SetVolumes", f"{self._hook} status: {_why(ended)}")
+        return [line.strip().partition(" ")[::2] for line in output.splitlines()]
+
+    async def _run(self, verb: str, paths: Sequence[str], limit_s: float) -> tuple[Program, str]:
+        try:
+            async with asyncio.timeout(limit_s):
+                return await self._programs.output([self._hook, verb, *paths], b"")
+        except TimeoutError:
+            raise EffectError("SetVolumes", f"{self._hook} {verb} has not ended after {limit_s:.0f} s") from None
+        except OSError as error:
+            raise EffectError("SetVolumes", f"{self._hook} {remedy(error, '[vms]')}") from None
+
+
+def _why(ended: Program) -> str:
+    return ": ".join(filter(None, (how(ended.code), ended.last_line())))

@@ -1,0 +1,22 @@
+"""Checks that a VM starts only with a volume that no other member has active, and migrates only to an active volume."""
+
+from corolistener.core.model.needs import volumes_of
+from corolistener.core.protocol.actions import MigrateVm, StartVm, TicketedAction
+from corolistener.ids import NodeId
+from corolistener.sim.world.vms import VmWorld
+
+
+def out_of_place(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
+    """Return a violation, or None. The cluster cannot know of a volume that a user or a boot has just activated."""
+    if not vm_world.options.lvm or not isinstance(action, StartVm | MigrateVm):
+        return None
+    world, name = vm_world.world, action.vm.name if isinstance(action, StartVm) else action.name
+    vm, members = vm_world.users.vms.get(name), world.daemons[node].pump.core.state.group.present
+    if vm is None or name in vm_world.users.doubled:
+        return None
+    active = {each for each, at in vm_world.nodes.items() if volumes_of(vm) & at.hypervisor.volumes}
+    if isinstance(action, MigrateVm):
+        return None if action.to in active else f"{name} migrates to node {action.to}, where its volume is not active"
+    others = [each for each in members if each != node and each in active and world.totem.hears(node, each)]
+    others = [each for each in others if each in world.daemons and world.daemons[each].pump.core.state.volumes.told]
+    return f"{name} starts on node {node} while its volume is active on node {others[0]}" if others else None
