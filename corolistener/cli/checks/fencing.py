@@ -15,7 +15,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
 from corolistener.wire.answers.status import Node
-from corolistener.wire.answers.vms import Failover, Gap
+from corolistener.wire.answers.vms import Failover, Gap, Loss
 
 TOPIC = "fence agent"
 DAEMON_S = 0.8
@@ -38,20 +38,25 @@ def failover(found: Found) -> Iterator[Finding]:
             answer: Failover = daemon.request("failover", {})
     except (ClientError, RequestRefused):  # another check reports a silent daemon, and an older daemon lacks the verb
         return
-    names = vm_text.names_of(status["nodes"])
+    names, losses = vm_text.names_of(status["nodes"]), answer["losses"]
     yield from (Finding(ERROR, "failover", line) for line in render.alone(status))
-    singles = defaultdict[str, list[tuple[int, Gap]]](list)
-    for loss in answer["losses"]:
-        for gap in loss["gaps"] if len(loss["lose"]) == 1 else ():
-            singles[gap["why"]].append((loss["lose"][0], gap))
-    for why, losses in singles.items():
-        which = " or ".join(vm_text.called(names, node) for node, _ in losses) if len(losses) < len(names) else "any node"
-        about = Gap(why=why, nodes=sorted({node for _, gap in losses for node in gap["nodes"]}))
-        yield Finding(WARNING, "failover", f"if {which} were lost, {vm_text.gap(about, names)}")
-    if answer["losses"] and not singles:
+    yield from (warnings := list(_unsurvived([loss for loss in losses if len(loss["lose"]) == 1], names)))
+    if losses and not warnings:
         yield Finding(OK, "failover", "the votes and proofs are enough for the loss of any one node")
-        if halves := [gap for loss in answer["losses"] for gap in loss["gaps"]]:
+        if halves := [gap for loss in losses for gap in loss["gaps"]]:
             yield Finding(NOTE, "failover", f"if half of the nodes were lost, {vm_text.gap(halves[0], names)}")
+
+
+def _unsurvived(losses: list[Loss], names: dict[int, str]) -> Iterator[Finding]:
+    """Yield one warning for each kind of gap in these losses of single nodes."""
+    kinds = defaultdict[str, list[tuple[int, Gap]]](list)
+    for loss in losses:
+        for gap in loss["gaps"]:
+            kinds[gap["why"]].append((loss["lose"][0], gap))
+    for why, found in kinds.items():
+        which = " or ".join(vm_text.called(names, node) for node, _ in found) if len(found) < len(names) else "any node"
+        about = Gap(why=why, nodes=sorted({node for _, gap in found for node in gap["nodes"]}))
+        yield Finding(WARNING, "failover", f"if {which} were lost, {vm_text.gap(about, names)}")
 
 
 def _fencers(rows: Sequence[Node], node: int) -> tuple[list[int], list[int]]:

@@ -19,7 +19,7 @@ from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
 from corolistener.history.overview import ClusterFacts, NodeFacts, overview
-from corolistener.wire.answers.vms import Candidate, Vm
+from corolistener.wire.answers.vms import Candidate, Plan, Vm
 from corolistener.wire.control import older
 from corolistener.wire.control.arguments import one_line
 
@@ -160,15 +160,19 @@ def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[s
     for owed in planned["owed"]:
         if owed["vm"] == vm["name"]:
             yield f"without {here}, no node could start it: {vm_text.refusals(owed['refusals'])}"
-    if not planned["quorate"]:
-        yield f"but without {here} there would be no quorum, and nothing would start"
-    yield from (f"but {vm_text.gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
+    yield from _buts(planned, here, names)
     candidates = {each["node"]: each for each in asked.get("candidates", ())}  # an older daemon does not send this key
     for node in nodes:
         if node["id"] != vm["node"]:
             yield f"  {names[node['id']]} {_takes(candidates[node['id']]) if node['id'] in candidates else _carries(node)}"
     if vm["state"] == "running" and any(not each["obstacle"] for each in candidates.values()):
         yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
+
+
+def _buts(planned: Plan, here: str, names: dict[int, str]) -> Iterator[str]:
+    if not planned["quorate"]:
+        yield f"but without {here} there would be no quorum, and nothing would start"
+    yield from (f"but {vm_text.gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
 
 
 def _takes(candidate: Candidate) -> str:

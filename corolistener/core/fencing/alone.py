@@ -33,10 +33,13 @@ def proceed(s: FencingScope, now: Instant) -> None:
     """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
     if not replication.stranded(s) or _newcomers(s) or any(presence.here(s, node) for node in sync.missing(s)):
         return
-    if not leads(s, now):
-        if s.elected.master == s.me and s.mode is Mode.RUNNING and (why := barred(s)):
-            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
-        return
+    if leads(s, now):
+        _go_on(s, now)
+    elif s.elected.master == s.me and s.mode is Mode.RUNNING and (why := barred(s)):
+        s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
+
+
+def _go_on(s: FencingScope, now: Instant) -> None:
     found = {node: _proof(s, node, now) for node in sync.missing(s)}
     for node in [node for node, proof in found.items() if proof is None and node in s.fencing.gone]:
         proofs.remind(s, node, now)
@@ -88,7 +91,7 @@ def _without_quorum(s: FencingScope) -> bool:
 
 def _newcomers(s: FencingScope) -> bool:
     """Return whether all missing nodes have only just been listed. That is the normal course of a `join`."""
-    return s.replica.ledger.known.keys().isdisjoint(sync.missing(s))
+    return s.me in s.replica.ledger.known and s.replica.ledger.known.keys().isdisjoint(sync.missing(s))
 
 
 def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:

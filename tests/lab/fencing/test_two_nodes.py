@@ -172,6 +172,15 @@ def test_without_a_proof_nothing_is_promised_and_an_operator_helps() -> None:
         goes_on(made, n2, *BOTH)
 
 
+def test_with_a_device_an_agent_is_enough() -> None:
+    """The node that wins ties is cut off, so the other one gets the vote late. Without a watchdog, its lease must not lapse."""
+    with pair(Kind(qdevice.conf, {"agent"}, prepare=qdevice.Qnetd)) as made:
+        n1, n2 = one_on_each(made)
+        n1.cut()
+        goes_on(made, n2, *BOTH)
+        assert made.proofs(n1) == {"agent"}
+
+
 def test_a_slave_whose_master_cannot_fence_it_wins() -> None:
     with pair(KINDS["agents"]) as made:
         n1, n2 = one_on_each(made)

@@ -126,10 +126,9 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
         assert f"setting the votes of node {node.nodeid} to 0" in node.cli("leave", "--remove").stdout
         wait_for(lambda node=node: noted(n1, "node-dismissed", node=node.nodeid), "the ledger counts it no more")  # type: ignore[misc]
     assert "only the lower id may remove the other" in refused(n2, "kill", "1")
-    assert "the others have no quorum: first `corolistener votes 2 --node 1`" in refused(n2, "leave", "--remove")
-    assert n2.cli("votes", "3", "--node", "1").stdout.count("is offered") == 2
+    assert "with two_node, each node has one vote" in refused(n2, "votes", "3", "--node", "1")
     n2.cli("leave", "--remove")
-    wait_for(lambda: counted(n1) == [3, 3, 2] and column(n1, "votes") == "3", "one node is the cluster")
+    wait_for(lambda: counted(n1) == [1, 1, 1] and column(n1, "votes") == "1", "one node is the cluster")
     assert status(n1)["acting"]
     assert not noted(n1, "lease-ended") + noted(n1, "quorum-lost") + noted(n1, "config-rollback")
 
