@@ -1,6 +1,5 @@
 """Finds the IP addresses at which the VM witness pings a VM. Names and addresses come from users and guests."""
 
-import ipaddress
 import re
 import socket
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +15,7 @@ def usable(texts: Iterable[str]) -> tuple[str, ...]:
     """Return the texts that are IP addresses and can belong to a single other machine, IPv4 first."""
     found = {address for text in texts if (address := resolver.address_of(text)) is not None}
     kept = (it for it in found if not (it.is_loopback or it.is_link_local or it.is_multicast or it.is_reserved))
-    return tuple(str(each) for each in sorted(kept, key=ipaddress.get_mixed_type_key) if not each.is_unspecified)[:MOST]
+    return tuple(str(each) for each in sorted(kept, key=lambda it: (it.version, int(it))) if not each.is_unspecified)[:MOST]
 
 
 def located(told: Mapping[str, Sequence[str]], within_s: float = resolver.LOOK_UP_S) -> dict[str, tuple[str, ...]]:

@@ -30,7 +30,7 @@ losetup /dev/loop0 /run/disk
 lvm vgcreate vg-0 /dev/loop0
 lvm lvcreate -n web-1 -l 1 -Zn vg-0
 lvm lvcreate -n db -l 1 -Zn vg-0
-lvm lvcreate -n zero -l 1 -Zn -an --type zero vg-0
+lvm lvcreate -n zero -l 1 -Zn -an --driverloaded n --type zero vg-0
 """
 
 
