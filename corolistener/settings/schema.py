@@ -204,7 +204,7 @@ class Vms:
 
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""
-        named = (each.rstrip("/") for each in self.shared_storage if self.activation == "lvm" and self.uri is not None)
+        named = self.shared_storage if self.activation == "lvm" and self.uri is not None else ()
         return tuple(each for each in named if VOLUME_GROUP.fullmatch(each))
 
 

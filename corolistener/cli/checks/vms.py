@@ -30,7 +30,8 @@ def checks(found: Found) -> list[Check]:
     """
     if found.settings.vms.uri is None:
         return []
-    declared = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
+    groups = found.settings.vms.volume_groups()  # their directories exist only while a volume is active
+    declared = [each for each in found.settings.vms.shared_storage if each.startswith("/") and each not in groups]
     return [
         Check("vms", _libvirt, found.settings.vms.uri, grave=True),
         *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),
