@@ -25,7 +25,7 @@ def proceed(s: DiskScope, now: Instant) -> None:
         return
     known = bool(disk.why) or disk.read_at is not None
     heard = s.group.settled and s.me in s.group.peers and s.group.level >= DISK_SINCE and s.role.farewell_at is None
-    if known and heard and disk.reported.changed(not disk.why, s.group.epoch):
+    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(not disk.why, s.group.epoch):
         s.out.do(Multicast(DiskReport(not disk.why)))
     disk.works = {node: works for node, works in disk.works.items() if node in s.group.peers}
     without = [node for node, works in sorted(disk.works.items()) if not works]

@@ -46,8 +46,8 @@ class DiskChecker(VmRule):
         if lane is None:
             return None
         states = {node: daemon.pump.core.state for node, daemon in world.daemons.items()}
-        idle = [world.daemons[n] for n, s in able.items() if s.lease.ends is None and lane.paths[n] == Path()]
-        if idle != self.idle[0] or any(each.poisoned or each.asked for each in idle):
+        idle = [world.daemons[n] for n, s in states.items() if s.lease.ends is None and lane.paths[n] == Path()]
+        if idle != self.idle[0] or any(each.poisoned or each.asked or each.paused for each in idle):
             self.idle = idle, world.heap.now
         for node, s in states.items():
             term, promise = _term(s.replica.version), s.disk.promise
@@ -57,7 +57,7 @@ class DiskChecker(VmRule):
             self.seen[node] = promise.token if promise.since is not None else "", term
             if promise.since is not None and promise.token != token and self.asked[node, promise.token] < min(before, term):
                 return f"node {node} gives its VMs up for a request of an earlier absence"
-            if promise.since is not None and s.lease.valid(world.clock(node)) and node in able:
+            if promise.since is not None and s.lease.valid(world.clock(node)):
                 return f"node {node} gives its VMs up although it has a lease"
         return None
 
