@@ -42,6 +42,10 @@ The margin is needed because nodes detect a failure at different times.
 """
 SAME_MS = 100
 """Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""
+STANDING = {
+    "lease-gained": "is in a quorum again",
+    "poisoned": "gives its VMs up: the heartbeat disk shows that the cluster goes on without it",
+}
 DUTIES = {"address-held": "holds the cloud IP", "database-taken": "has the database", "service-started": "runs the service"}
 NAMED_MOST = 3
 """The number of failures that the heading of an incident names."""
@@ -207,12 +211,10 @@ def _summary(incident: Incident, steps: list[Step], names: dict[int, str]) -> It
         elif code == "proven":
             by = f" ({fields['by']})" if fields["proof"] == "operator" else ""
             yield ms, f"{vm_text.called(names, fields['node'])} runs nothing: {render.word(render.PROOF, fields['proof'])}{by}"
-        elif code == "poisoned":
-            yield ms, f"{who} gives its VMs up: the heartbeat disk shows that the cluster goes on without it"
         elif code == "lease-ended":
             yield ms, f"{who} stops acting: {render.word(render.REASON, fields['reason'])}"
-        elif code == "lease-gained":
-            yield ms, f"{who} is in a quorum again"
+        elif code in STANDING:
+            yield ms, f"{who} {STANDING[code]}"
         elif code == "role" and fields["role"] == "master":
             yield ms, f"{who} is master"
         elif code in DUTIES and fields != {"moved": "no moved hook"}:  # "no moved hook" means that no database is configured

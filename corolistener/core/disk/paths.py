@@ -23,14 +23,19 @@ def proceed(s: DiskScope, now: Instant) -> None:
     disk = s.disk
     if s.config.disk is None:
         return
-    known = bool(disk.why) or disk.read_at is not None
-    heard = s.group.settled and s.me in s.group.peers and s.group.level >= DISK_SINCE and s.role.farewell_at is None
-    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(not disk.why, s.group.epoch):
-        s.out.do(Multicast(DiskReport(not disk.why)))
+    _report(s)
     disk.works = {node: works for node, works in disk.works.items() if node in s.group.peers}
     without = [node for node, works in sorted(disk.works.items()) if not works]
     disk.apart = {node: disk.apart.get(node, now) for node in without} if len(without) < len(disk.works) else {}
     _log(s, [node for node in without if lost_alone(s, node, now)], len(without) == len(s.group.peers) > 1)
+
+
+def _report(s: DiskScope) -> None:
+    disk = s.disk
+    known = bool(disk.why) or disk.read_at is not None
+    heard = s.group.settled and s.me in s.group.peers and s.group.level >= DISK_SINCE and s.role.farewell_at is None
+    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(not disk.why, s.group.epoch):
+        s.out.do(Multicast(DiskReport(not disk.why)))
 
 
 def _log(s: DiskScope, alone: list[NodeId], gone: bool) -> None:

@@ -20,7 +20,7 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
     leased = admission.may_run_vms(s, now) and (not s.instances.held or all_exempt(s, now))
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
-    if service_overruns(s, now) or poison.overdue(s, now) or (until is None and not suspended(s) and not all_exempt(s, now)):
+    if _starves(s, until is not None, now):
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
         if now >= s.watchdog.starving + s.config.timing.grace_ms:
             s.tell("starving", NoteCode.STARVING, timeout_ms=s.watchdog.timeout_ms)
@@ -29,6 +29,10 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.out.told.pop("starving", None)
     s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
     s.out.do(FeedWatchdog(s.watchdog.feeding, until))
+
+
+def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
+    return service_overruns(s, now) or poison.overdue(s, now) or not (leased or suspended(s) or all_exempt(s, now))
 
 
 def service_overruns(s: VmsScope, now: Instant) -> bool:

@@ -49,16 +49,19 @@ class DiskChecker(VmRule):
         idle = [world.daemons[n] for n, s in states.items() if s.lease.ends is None and lane.paths[n] == Path()]
         if idle != self.idle[0] or any(each.poisoned or each.asked or each.paused for each in idle):
             self.idle = idle, world.heap.now
-        for node, s in states.items():
-            term, promise = _term(s.replica.version), s.disk.promise
-            if s.lease.ends is not None and term > self.promises.get(node, term):
-                del self.promises[node]
-            token, before = self.seen.get(node, ("", term))
-            self.seen[node] = promise.token if promise.since is not None else "", term
-            if promise.since is not None and promise.token != token and self.asked[node, promise.token] < min(before, term):
-                return f"node {node} gives its VMs up for a request of an earlier absence"
-            if promise.since is not None and s.lease.valid(world.clock(node)):
-                return f"node {node} gives its VMs up although it has a lease"
+        return next(filter(None, (self._obeys(node, s) for node, s in states.items())), None)
+
+    def _obeys(self, node: NodeId, s: State) -> str | None:
+        """Check that the node gives its VMs up only for a request of its current absence."""
+        term, promise = _term(s.replica.version), s.disk.promise
+        if s.lease.ends is not None and term > self.promises.get(node, term):
+            del self.promises[node]
+        token, before = self.seen.get(node, ("", term))
+        self.seen[node] = promise.token if promise.since is not None else "", term
+        if promise.since is not None and promise.token != token and self.asked[node, promise.token] < min(before, term):
+            return f"node {node} gives its VMs up for a request of an earlier absence"
+        if promise.since is not None and s.lease.valid(self.world.clock(node)):
+            return f"node {node} gives its VMs up although it has a lease"
         return None
 
     def begins(self, machine: Machine, action: TicketedAction) -> str | None:
