@@ -43,14 +43,21 @@ def padded(text: bytes) -> bytes:
 
 
 def seal(payload: bytes) -> bytes:
-    """Return a cell with this payload and its checksum, which `strings` shows too. Raises ValueError if it does not fit."""
-    return padded(b"%s%s%08x" % (payload, CHECKSUM, zlib.crc32(payload)))
+    """Return a cell with this payload and its checksum, which `strings` shows too. Raises ValueError if it does not fit.
+
+    The payload must not begin with NUL, nor contain CHECKSUM.
+    """
+    return padded(_summed(payload))
 
 
 def unseal(cell: bytes) -> bytes | None:
-    """Return the payload of a cell; None unless every byte of the cell is as `seal` made it."""
-    end = cell.find(CHECKSUM, 0, CELL - 8)
-    return cell[:end] if end >= 0 and seal(cell[:end]) == cell else None
+    """Return the payload of a cell; None unless it is as `seal` made it. The padding does not count, and may be missing."""
+    payload = cell.partition(CHECKSUM)[0]
+    return payload if cell.startswith(_summed(payload)) else None
+
+
+def _summed(payload: bytes) -> bytes:
+    return b"%s%s%08x" % (payload, CHECKSUM, zlib.crc32(payload))
 
 
 class Image:
@@ -64,6 +71,14 @@ class Image:
 
     def __getitem__(self, index: int) -> bytes:
         return self._memory[index * CELL : (index + 1) * CELL]
+
+    def sealed(self, index: int) -> bytes:
+        """Return a cell for `unseal`, without its padding, which is costly to touch; b'' if the cell begins with NUL."""
+        start = index * CELL
+        if not self._memory[start]:
+            return b""
+        found = self._memory.find(CHECKSUM, start, start + CELL - 8)
+        return self[index] if found < 0 else self._memory[start : found + len(CHECKSUM) + 8]
 
 
 class RawDevice:

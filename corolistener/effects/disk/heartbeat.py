@@ -81,12 +81,12 @@ def reading(image: Image, layout: Layout, table: Table) -> Reading:
     """Return what the slots contain."""
     cells, unreadable, mail = [], [], []
     for slot, node in sorted(table.used(), key=lambda each: each[1]):
-        cell, damaged = newest(map(image.__getitem__, layout.record(slot)), node, table)
+        cell, damaged = newest(map(image.sealed, layout.record(slot)), node, table)
         if cell is not None:
             cells.append(cell)
         elif damaged:
             unreadable.append(node)
-        request = decode(MAILS, image[layout.mail(slot)])
+        request = decode(MAILS, image.sealed(layout.mail(slot)))
         if request is not None and request.token and request.node == node:
             mail.append(request)
     return Reading(tuple(cells), tuple(unreadable), tuple(mail))

@@ -1,4 +1,4 @@
-"""Where each cell lies on the heartbeat disk, and what it contains (docs/disk.md, "Layout").
+"""The position and the content of each cell of the heartbeat disk (docs/disk.md, "Layout").
 
 A write that has failed can land at any later time, and a write can be torn. So a node's record, and the table of slots, have
 COPIES cells. The writer updates them one after the other and stops at the first failure. Readers take the newest intact copy.
@@ -15,7 +15,7 @@ import msgspec
 
 from corolistener.core.model.disk import Cell, Mail
 from corolistener.errors import EffectError
-from corolistener.host.rawdevice import EMPTY, Image, RawDevice, padded, seal, unseal
+from corolistener.host.rawdevice import Image, RawDevice, padded, seal, unseal
 from corolistener.ids import NodeId
 from corolistener.wire.codec import Codec
 from corolistener.wire.names import NAMES
@@ -103,7 +103,7 @@ def encode(codec: Codec[T], value: T, now_s: float) -> bytes:
 
 def decode(codec: Codec[T], cell: bytes) -> T | None:
     """Return the record in a cell; None if the cell is empty, damaged, or holds something else."""
-    payload = None if cell == EMPTY else unseal(cell)
+    payload = unseal(cell) if cell else None
     try:
         return None if payload is None else codec.decode(payload.partition(b"\0")[2])
     except (ValueError, RecursionError):
@@ -136,24 +136,24 @@ async def located(device: RawDevice, expected: Layout | None = None) -> tuple[La
 
 def table_in(image: Image, layout: Layout, path: str) -> Table:
     """Return the newest table of slots. Raises EffectError."""
-    table = _table_of(tuple(image[index] for index in layout.table))
+    table = _table_of(tuple(map(image.sealed, layout.table)))
     if table is None or len(table.nodes) > layout.slots:
         raise EffectError(path, "its table of slots is damaged: `corolistener disk format --force` makes a new one")
     return table
 
 
 def newest(copies: Iterable[bytes], node: NodeId, table: Table) -> tuple[Cell | None, int]:
-    """Return a node's newest record, and the number of copies that are damaged or foreign.
+    """Return a node's newest record, and the number of copies that are damaged or foreign. `copies`: from `Image.sealed`.
 
     If most copies are damaged, the last one may be a late write, so there is no record.
     """
     found: Cell | None = None
-    damaged, before, intact = 0, EMPTY, True
+    damaged, before, intact = 0, b"", True
     for copy in copies:
         if copy != before:  # usually all copies are equal
             cell, before = decode(CELLS, copy), copy
             if cell is None or cell.node != node or (table.cluster and cell.cluster not in ("", table.cluster)):
-                intact = copy == EMPTY
+                intact = not copy
             else:
                 intact, found = True, cell if found is None or _replaces(cell, found) else found
         damaged += not intact

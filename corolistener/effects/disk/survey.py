@@ -92,7 +92,7 @@ def _whole(device: RawDevice) -> tuple[Layout, Image]:
 
 
 def _slot(image: Image, layout: Layout, table: Table, number: int, node: NodeId) -> Slot:
-    copies = [image[index] for index in layout.record(number)]
+    copies = [image.sealed(index) for index in layout.record(number)]
     cell, damaged = newest(copies, node, table)
     stamps = (copy.partition(b"\0")[0] for copy in copies if cell is not None and newest([copy], node, table)[0] == cell)
     stamp = next((int(each) for each in stamps if each.isdigit() and len(each) < 12), None)
