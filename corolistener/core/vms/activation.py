@@ -170,11 +170,7 @@ def _next(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVol
     """Return the next action, and record it as in flight."""
     volumes, on, off = s.volumes, set[str](), set[str]()
     if volumes.active is not None:
-        upto = replication.committed(s)
-        sure = leased and admission.admitted(s, upto) and not s.instances.held
-        missing = [row for row in rows if sure and not volumes_of(row.vm) <= volumes.active]
-        free = [row for row in missing if replication.is_committed(s, row.vm.name, upto) and not any(blockers(s, row))]
-        on = {each for row in free for each in volumes_of(row.vm)} - volumes.active
+        on = _due(s, rows, volumes.active) if leased else set()
         off = _unused(s, rows, volumes.active | volumes.coming)
     volumes.failed = {volume: why for volume, why in volumes.failed.items() if volume in on or volume in off}
     if now < volumes.look_at and not (on | off) - volumes.failed.keys():
@@ -182,6 +178,15 @@ def _next(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVol
     volumes.coming |= on
     volumes.asked = SetVolumes(s.out.ticket(Owner.VOLUMES), tuple(sorted(on)), tuple(sorted(off)))
     return volumes.asked
+
+
+def _due(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
+    """Return the inactive volumes that these VMs need, and that this node may activate now."""
+    upto = replication.committed(s)
+    if s.instances.held or not admission.admitted(s, upto):
+        return set()
+    missing = (row for row in rows if not volumes_of(row.vm) <= active and replication.is_committed(s, row.vm.name, upto))
+    return {each for row in missing if not any(blockers(s, row)) for each in volumes_of(row.vm)} - active
 
 
 def _unused(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:

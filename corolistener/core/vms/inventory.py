@@ -29,9 +29,11 @@ def inventory(
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
-    reports = (written.described(_report(each, store.refused), ledger.row_of(each.vm), me) for each in said)
+    reports = (
+        written.described(_addressed(_report(each, store.refused), instances), ledger.row_of(each.vm), me) for each in said
+    )
     return Inventory(
-        instances=tuple(_addressed(each, instances) for each in reports),
+        instances=tuple(reports),
         ended=tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended))),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,

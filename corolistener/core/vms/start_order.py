@@ -21,7 +21,7 @@ def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
         return frozenset()
     retried = {name for name in ready if _out_of_turn(s, rows[name])}
     # VMs of other nodes matter only if VMs have different start orders.
-    idle, busy = _not_running(s, rows if s.replica.ledger.ordered else mine)
+    idle, busy = _not_running(s, _unblocked(s, rows if s.replica.ledger.ordered else mine))
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
 
@@ -30,6 +30,11 @@ def _out_of_turn(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
     instance = s.instances.vms[row.vm.name]
     return bool(instance.failures or instance.crashes) or activation.stalled(s, row)
+
+
+def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
+    rows = s.replica.ledger.placements
+    return [name for name in names if not activation.stalled(s, rows[name])] if s.config.vms.activation else names
 
 
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
@@ -51,7 +56,7 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
             continue
         instance = _there(row, inventories)
         if instance is None:
-            idle += [] if activation.stalled(s, row) else [Placement(row.vm, row.node)]
+            idle.append(Placement(row.vm, row.node))
         elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):
             busy.append(Placement(row.vm, row.node))
     return idle, busy

@@ -17,6 +17,10 @@ def out_of_place(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str
     active = {each for each, at in vm_world.nodes.items() if volumes_of(vm) & at.hypervisor.volumes}
     if isinstance(action, MigrateVm):
         return None if action.to in active else f"{name} migrates to node {action.to}, where its volume is not active"
-    others = [each for each in members if each != node and each in active and world.totem.hears(node, each)]
-    others = [each for each in others if each in world.daemons and world.daemons[each].pump.core.state.volumes.told]
+    others = [each for each in members if each != node and each in active and _has_told(vm_world, node, each)]
     return f"{name} starts on node {node} while its volume is active on node {others[0]}" if others else None
+
+
+def _has_told(vm_world: VmWorld, node: NodeId, other: NodeId) -> bool:
+    daemon = vm_world.world.daemons.get(other)
+    return daemon is not None and vm_world.world.totem.hears(node, other) and daemon.pump.core.state.volumes.told is not None
