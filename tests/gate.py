@@ -29,6 +29,7 @@ STORIES = {
         "backup a_restored_state_directory_makes_no_vm_forgotten",
     ],
     "fence agents": ["fence", "fence_ipmi a_node_with_two_power_supplies_is_off_only_when_both_are"],
+    "the disk as arbiter": ["arbiter a_split_has_one_winner_that_suspends_nothing"],
     "watchdog of an idle node": ["idle_node"],
     "definitions of VMs": [
         "vms_definitions an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not",

@@ -16,7 +16,7 @@ from corolistener.core.state import State
 CORE = Path(__file__).resolve().parent.parent / "corolistener" / "core"
 OWNERS = {
     "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "bad"},
-    "disk": {"disk"},
+    "disk": {"disk", "arbiter"},
     "ledger": {"replica", "definitions"},
     "fencing": {"fencing", "hearings"},
     "configuration": {"in_force", "changes", "transaction", "local_file"},

@@ -68,6 +68,7 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
         yield "settings", f"using the last good settings: {status['unusable']}"
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
     yield from (("disk", line) for line in _disk(status))
+    yield from (("arbiter", line) for line in _arbiter(status))
     yield "role", _role(status)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
     if status["mode"] != "running":
@@ -100,6 +101,17 @@ def _disk(status: Status) -> Iterator[str]:
         joined, code = each["status"] == "joined", each["disk"]
         if code != "unknown" and "disk_error" not in each and not (joined and code == "moves"):
             yield f"{names[each['id']]} is {'in' if joined else 'not in'} the ring; {render.word(render.ON_DISK, code)}"
+
+
+def _arbiter(status: Status) -> Iterator[str]:
+    """Yield the state of the arbiter, and who has its vote."""
+    if "arbiter" not in status:
+        return
+    arbiter, names = status["arbiter"], vm_text.names_of(status["nodes"])
+    yield ": ".join(filter(None, (render.word(render.ARBITER, arbiter["state"]), arbiter["why"])))
+    holders, without = (", ".join(names.get(n, f"node {n}") for n in each) for each in (arbiter["holders"], arbiter["without"]))
+    if holders:
+        yield f"held by {holders}, without {without}"
 
 
 def _cloud_ip(address: Address | None) -> Iterator[tuple[str, str]]:

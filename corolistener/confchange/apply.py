@@ -22,6 +22,7 @@ from corolistener.core.model.edits import (
     PushText,
     RemoveNode,
     RevertTo,
+    SetArbiter,
     SetPriorities,
 )
 from corolistener.core.protocol import commands
@@ -31,6 +32,7 @@ from corolistener.coroconf import rekey
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.rewrite import (
     NodeSpec,
+    with_arbiter,
     with_node_added,
     with_node_edited,
     with_node_removed,
@@ -156,6 +158,8 @@ def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) ->
     match change:
         case PushText():
             return Draft(change.text, PUSHED, max(action.version, _pushed_version(change.text, action.base.version)))
+        case SetArbiter():
+            return Draft(with_arbiter(text, change.on, path), path, action.version)
         case RevertTo():
             return Draft(store.kept(change.version), f"{store.path.name}.{change.version}", action.version)
         case AddNode() | AddNodes() | EditNode() | RemoveNode() | SetPriorities() | BumpVersion():
@@ -297,6 +301,7 @@ def cluster_facts(facts: Facts, text: bytes) -> Cluster:
         nodes=tuple(sorted((_entry(node) for node in facts.nodes), key=lambda node: node.id)),
         ports=facts.ports,
         device=facts.device_votes,
+        arbiter=facts.arbiter,
     )
 
 

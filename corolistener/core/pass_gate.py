@@ -119,7 +119,7 @@ def looked_at(s: State) -> tuple[int, ...]:
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     mattering = (
         upto
-        if _reads_every_change(s) or holders or s.requests.uncommitted or _awaits_start_order(s)
+        if _reads_every_change(s) or s.arbiter.unerased or holders or s.requests.uncommitted or _awaits_start_order(s)
         else min(upto, s.instances.upto)
     )
     return mattering, s.instances.turn, s.replica.concerned, s.disk.turn

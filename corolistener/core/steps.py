@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
-from corolistener.core.disk import beats, paths
+from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, vm_witness
 from corolistener.core.ledger import lone_start, replication, sync
 from corolistener.core.mastership import (
@@ -37,6 +37,15 @@ def _departure(s: State, now: Instant) -> Deadlines:
     """Advance a graceful leave. This step runs first, because every later step depends on whether this node is leaving."""
     departure.proceed(s, now)
     return departure.deadline(s)
+
+
+def _arbiter(s: State, now: Instant) -> Deadlines:
+    """Decide between two halves. This step runs before membership, because the quorum depends on it."""
+    before = s.arbiter.won, s.arbiter.refusal
+    arbiter.proceed(s, sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
+    if before != (s.arbiter.won, s.arbiter.refusal):
+        reactions.take(s, view_changes.weigh(s), now)
+    return arbiter.deadline(s)
 
 
 def _membership(s: State, now: Instant) -> Deadlines:
@@ -161,6 +170,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _departure,
+    _arbiter,
     _membership,
     _mastership,
     _configuration,

@@ -13,6 +13,8 @@ from corolistener.coroconf.addresses import parsed
 from corolistener.coroconf.tree import Document, Entry, Section, integer
 from corolistener.ids import NodeId
 
+ARBITER = "corolistener"
+"""The model and the name of the quorum device that the daemon itself serves."""
 TOKEN_MS = 3000
 """corosync's default for totem.token since 3.1.0."""
 TOKEN_COEFFICIENT_MS = 650
@@ -63,6 +65,8 @@ class Facts(NamedTuple):
     last_man_standing: bool = False
     auto_tie_breaker: bool = False
     allow_downscale: bool = False
+    arbiter: bool = False
+    """True if the quorum device is the arbiter on the heartbeat disk."""
 
     def node(self, nodeid: int) -> NodeFacts | None:
         """The node with this id; None if it is not in the nodelist."""
@@ -84,6 +88,7 @@ def read_facts(document: Document) -> Facts:
         expected_votes=document.integer("quorum.expected_votes") or None,
         two_node=bool(document.integer("quorum.two_node", 0, 255)),
         qdevice=bool(document.get("quorum.device.model")),
+        arbiter=document.get("quorum.device.model") == ARBITER,
         ports=_ports(document),
         transport=document.get("totem.transport") or "knet",
         token_ms=document.integer("totem.token") or TOKEN_MS,

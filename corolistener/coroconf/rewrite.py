@@ -9,13 +9,15 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from corolistener.coroconf.edit import add_section, remove, remove_section, replace_value, set_value, set_values
-from corolistener.coroconf.facts import LINKS, VERSION_MAX, Facts, read_facts
+from corolistener.coroconf.facts import ARBITER, LINKS, VERSION_MAX, Facts, read_facts
 from corolistener.coroconf.tree import Document, Section, parse
 from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
 
 DEVICE_MS, DEVICE_SYNC_MS = 1500, 4000
 """A quorum device's `timeout` and `sync_timeout`. corosync's defaults are 10 s and 30 s, and the lease contains the latter."""
+ARBITER_MS, ARBITER_SYNC_MS = 10_000, 2000
+"""The same for the arbiter. The first outlasts a restart of the daemon. The second makes the lease outlast the ballot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +127,18 @@ def _without_votes(document: Document) -> Document:
     while (entry := document.entry("quorum.expected_votes")) is not None:
         document = remove(document, entry)
     return document
+
+
+def with_arbiter(data: bytes, on: bool, path: str = "corosync.conf") -> bytes:
+    """Return the file with the heartbeat disk as its quorum device, or without a device. One or two nodes then get two_node."""
+    document = _without_votes(parse(data, path))
+    facts = read_facts(document)
+    if not on:
+        return (with_setting(document, "quorum", "two_node", "1") if len(facts.nodes) <= 2 else document).to_bytes()
+    if facts.two_node:
+        document = with_setting(document, "quorum", "two_node", "0")
+    device = {"model": ARBITER, "votes": "1", "timeout": str(ARBITER_MS), "sync_timeout": str(ARBITER_SYNC_MS)}
+    return add_section(document, document.sections("quorum")[-1], "device", device.items()).to_bytes()
 
 
 def with_node_edited(data: bytes, nodeid: int, changes: Mapping[str, str | None], path: str = "corosync.conf") -> bytes:

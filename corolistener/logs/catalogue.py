@@ -280,6 +280,24 @@ CATALOGUE: dict[str, Entry] = {
         "No action is needed if `admitted` follows. Otherwise, `corolistener status` shows what is outdated on that node.",
         fields=("node", "epoch"),
     ),
+    "arbiter-cannot-vote": Entry(
+        ERROR,
+        "corosync refuses the daemon as this node's quorum device. This node has no quorum in half of the cluster.",
+        "Stop any other quorum device, such as corosync-qdevice, and restart corosync on this node.",
+        fields=("why",),
+    ),
+    "arbiter-free": Entry(INFO, "The nodes that this node had left out are in sync again. Either half can win the next split."),
+    "arbiter-refused": Entry(
+        WARNING,
+        "The members are half of the cluster, and the heartbeat disk does not give them its vote. They have no quorum.",
+        "Bring the other nodes back. If they are off and stay off, run `corolistener recover --without NODE`.",
+        fields=("why",),
+    ),
+    "arbiter-won": Entry(
+        INFO,
+        "The members are half of the cluster, and have won the heartbeat disk's vote. The other half cannot go on alone.",
+        fields=("without",),
+    ),
     "disk-back": Entry(INFO, "This node can write and read the heartbeat disk again."),
     "disk-gone": Entry(
         WARNING,

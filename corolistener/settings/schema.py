@@ -215,10 +215,12 @@ class Disk:
     device: Annotated[str | None, kinds.PATH] = None
     beat_ms: Annotated[int, kinds.milliseconds(100, 60_000)] = DiskConfig().beat_ms
     stale_ms: Annotated[int, kinds.milliseconds(300, 600_000)] = DiskConfig().stale_ms
+    arbiter: Annotated[bool, kinds.FLAG] = True
+    prefer: Annotated[str, kinds.PREFERRED] = DiskConfig().prefer
 
     def config(self) -> DiskConfig | None:
         """Return the core's settings for the disk."""
-        return None if self.device is None else DiskConfig(self.beat_ms, self.stale_ms)
+        return None if self.device is None else DiskConfig(self.beat_ms, self.stale_ms, self.arbiter, self.prefer)
 
 
 @dataclass(frozen=True, slots=True)

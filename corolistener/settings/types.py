@@ -189,6 +189,13 @@ def one_of(*words: str) -> Kind:
     return Kind("one of " + ", ".join(f"'{word}'" for word in words), accept)
 
 
+def _preferred(value: object) -> str:
+    text = str(value) if type(value) is int else value
+    if not isinstance(text, str) or not re.fullmatch("master|lowest|[1-9][0-9]{0,9}", text):
+        raise ValueError
+    return text
+
+
 def _flag(value: object) -> bool:
     if not isinstance(value, bool):
         raise ValueError
@@ -246,6 +253,7 @@ def _lag(value: object) -> str:
 
 LAG = Kind("a time such as '30s' or '5min' (at most an hour), a size such as '16MB' (B, kB, MB, GB), or 'off'", _lag)
 FLAG = Kind("true or false", _flag)
+PREFERRED = Kind("'master', 'lowest', or the id of a node", _preferred)
 PATH = Kind("an absolute path", _path)
 RUN_DIRECTORY = Kind(f"an absolute path of at most {SOCKET_DIRECTORY_MOST} bytes", _run_directory)
 ADDRESS = Kind("an IPv4 or IPv6 address that a node can have, without mask", _address)

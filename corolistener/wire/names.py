@@ -9,7 +9,8 @@ from corolistener.core.protocol import messages, requests
 NAMES: dict[type, str] = {
     config.ConfigId: "version sha256",
     config.NodeEntry: "id name address priority replication votes",
-    disk.Cell: "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered",
+    disk.Cell: "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered claim",
+    disk.Claim: "ballot mark marked",
     disk.Mail: "node token by incarnation cluster ledger",
     edits.PushText: "text",
     edits.RevertTo: "version",

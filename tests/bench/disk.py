@@ -1,13 +1,14 @@
 """The figures about the heartbeat disk: the time until the VM of a node that is cut off runs elsewhere, and the processor time
 for 64 slots."""
 
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 
 from lab import disk as lab_disk
-from lab import texts
+from lab import pairs, qdevice, texts
 from lab.cluster import Cluster
 from lab.stories import status
 from lab.waiting import wait_for
@@ -23,6 +24,11 @@ from corolistener.effects.disk.layout import CELLS, SLOTS, Layout, encode
 ROUNDS = 5
 GOAL_MS = 2000
 """One beat and one second."""
+ARBITER_GOAL_MS = 3000
+SURVIVOR_NOTE = (
+    "Two nodes: corosync-quorumtool is called in a loop on the survivor. n1 is master, and wins ties with both devices."
+    " corosync-qdevice has the timeouts of `config qdevice`. corosync reports the new ring only after that device has polled."
+)
 CUT_NOTE = (
     "Network cut: three nodes with a heartbeat disk (loop devices over one file), without fence agents and watchdogs. The"
     " points are the master's log lines `view` and `proven`, and QEMU's timestamp of the first instruction."
@@ -39,6 +45,7 @@ Progress = Callable[[str], None]
 def figures(rounds: int | None, quick: bool, progress: Progress) -> Iterator[Figure]:
     """Yield each figure as soon as it is measured."""
     yield from cut(rounds or (1 if quick else ROUNDS), progress)
+    yield from survivor(rounds or (1 if quick else ROUNDS), progress)
     yield from processor(QUICK_IDLE_S if quick else IDLE_S, progress)
 
 
@@ -69,6 +76,51 @@ def cut(rounds: int, progress: Progress) -> Iterator[Figure]:
     )
     for (name, goal), values in zip(parts, zip(*found, strict=True), strict=True):
         yield Figure(name, "ms", tuple(each / MS for each in values), median=goal, note=CUT_NOTE)
+
+
+def survivor(rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure from the death of one of two nodes until the other is quorate, with the disk and with corosync-qdevice."""
+    kinds = (
+        ("the disk", pairs.two_node_conf, {"disk": lab_disk.USUAL}, ARBITER_GOAL_MS),
+        ("corosync-qdevice", qdevice.conf, {}, None),
+    )
+    for kind, conf, settings, goal in kinds:
+        settings = settings | {"cluster": {"on_takeover": "keep"}}
+        with Cluster(2, conf, settings=settings, disk_faults=False, **pairs.TIMERS) as cluster:
+            device = None if goal else qdevice.Qnetd(cluster)
+            for node in cluster.nodes:
+                node.start_all(pull=False)
+            for victim, which in zip(cluster.nodes, ("the preferred node", "the other node"), strict=True):
+                found = []
+                for number in range(1, rounds + 1):
+                    device.await_votes() if device else wait_for(lambda: _ready(cluster), "the arbiter is ready")
+                    found.append(_kill(victim, *cluster.others(victim)))
+                    progress(f"disk: two nodes with {kind}, {which} {number}/{rounds}: {sum(found[-1]):.0f} ms")
+                    victim.power_on(start=True)
+                name = f"two nodes with {kind}, token 1000: {which} is killed → the survivor is quorate"
+                yield Figure(name, "ms", tuple(map(sum, found)), note=SURVIVOR_NOTE)
+                yield Figure(
+                    "  after corosync's new ring", "ms", tuple(rest for _, rest in found), median=goal, note=SURVIVOR_NOTE
+                )
+
+
+def _ready(cluster: Cluster) -> bool:
+    seen = [status(node) for node in cluster.nodes]
+    return all(each.get("arbiter", {}).get("state") == "ready" and each["master"] == 1 for each in seen)
+
+
+def _kill(victim, other) -> tuple[float, float]:
+    """Return the time in ms until the survivor's corosync has a new ring, and from then until it is quorate in that ring."""
+    time.sleep(REST_S)
+    began, ring = time.monotonic(), None
+    victim.power_off()
+    while time.monotonic() < began + 60:
+        said = other.run(["corosync-quorumtool", "-s"], check=False).stdout
+        if re.search(r"^Nodes: +1$", said, re.MULTILINE):
+            ring = ring or time.monotonic()
+            if re.search(r"^Quorate: +Yes", said, re.MULTILINE):
+                return (ring - began) * 1000, (time.monotonic() - ring) * 1000
+    raise TimeoutError("the survivor has no quorum")
 
 
 def processor(seconds: float, progress: Progress) -> Iterator[Figure]:

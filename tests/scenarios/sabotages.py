@@ -42,6 +42,7 @@ from corolistener.sim.runs import aimed, script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger
+from .sabotages_arbiter import ARBITER
 from .sabotages_disk import DISK
 from .sabotages_doubles import DOUBLES
 from .sabotages_duties import DUTIES
@@ -279,6 +280,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **IDENTITY,
     **VOTES,
     **HALVES,
+    **ARBITER,
     **sabotages_care.SABOTAGES,
     **SERVICE,
     **DUTIES,

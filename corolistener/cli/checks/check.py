@@ -338,6 +338,7 @@ def _daemon(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "daemon", "it has stopped making decisions because an invariant was violated; see its log")
     else:
         yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
+    yield from disk.arbiter(status)
     if status["unusable"]:
         yield Finding(WARNING, "daemon", "it still runs with the last good settings: systemctl reload corolistener")
     for node in status["nodes"]:

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.cli.common import render
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Versions
@@ -12,6 +13,7 @@ from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
     from corolistener.effects.disk.layout import Table
+    from corolistener.wire.answers.status import Status
 
 TOPIC = "disk"
 LIMIT_S, DAEMON_S = 1.0, 0.4
@@ -46,6 +48,14 @@ def look(found: Found) -> Iterator[Finding]:
         elif slot.cell is None and slot.damaged:
             wrong.append(Finding(WARNING, TOPIC, f"the record of node {slot.node} is unreadable until it writes again", path))
     yield from wrong or [Finding(OK, TOPIC, f"{path}: every node has a slot, {layout.slots - len(slots)} slots are free")]
+
+
+def arbiter(status: "Status") -> Iterator[Finding]:
+    """Yield whether the heartbeat disk would decide a split into halves now."""
+    if "arbiter" in status:
+        state, why = status["arbiter"]["state"], status["arbiter"]["why"]
+        text = ": ".join(filter(None, (render.word(render.ARBITER, state), why)))
+        yield Finding({"ready": OK, "refused": ERROR}.get(state, WARNING), TOPIC, f"arbiter: {text}")
 
 
 def unstable(path: str) -> str:

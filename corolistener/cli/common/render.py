@@ -89,6 +89,15 @@ ON_DISK = {
     "unknown": "this node has not read its heartbeat",
 }
 """The text for what the heartbeat disk shows about a node (core/status/disk)."""
+ARBITER = {
+    "off": "not yet in corosync.conf",
+    "ready": "either half can win a split",
+    "not-ready": "not every half can win a split",
+    "bidding": "this half is bidding for the vote",
+    "won": "this half has the vote",
+    "refused": "this half does not get the vote",
+}
+"""The text for each state of the arbiter on the heartbeat disk (core/status/disk)."""
 CHOICE = {"most-memory-left": "that node has the most free memory", "together": "it must run on the same node as"}
 """The text for each reason why the planner chose a node for a VM (core/placement/planner.Choice)."""
 NOT_STARTED = {
@@ -114,6 +123,7 @@ GAPS = {
     "an even number of nodes a quorum device (`corolistener config qdevice`)",
     "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES: start "
     "corosync-qdevice there, and check that it reaches corosync-qnetd",
+    "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote: `corolistener status` says why",
     "no-ledger": "the nodes that are left could not change the ledger, so no VM would start: start or add more nodes",
     "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
     "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",

@@ -81,7 +81,8 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     before, after = map(read_facts, files) if files else (None, None)
     if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
         complain(render.narrow(answer["votes"], answer["needed"]))
-    if before and after and len(before.nodes) != len(after.nodes) and (told := render.tie(len(after.nodes), after.qdevice)):
+    counted = before and after and len(before.nodes) != len(after.nodes) and not after.arbiter  # the master adjusts an arbiter
+    if after and counted and (told := render.tie(len(after.nodes), after.qdevice)):
         print(told, flush=True)
     if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))

@@ -11,6 +11,7 @@ from corolistener.cli.checks import disk as disk_checks
 from corolistener.cli.common import outputs, render, session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.setup import steps
+from corolistener.core.model.disk import holders
 from corolistener.effects.disk import survey
 from corolistener.effects.disk.formatting import LOOK_S, Formatting
 from corolistener.effects.disk.layout import SLOTS, SLOTS_MOST, Layout
@@ -124,14 +125,26 @@ def _status(args: argparse.Namespace, settings: Settings) -> int:
         found, moved = survey.watched(raw, BEATS * settings.disk.beat_ms / 1000)
     nodes = [_slot(each, each.node in moved) for each in found.slots]
     table, problem = found.table, disk_checks.foreign(settings, found.table)
+    cells = [each.cell for each in found.slots if each.cell is not None]
+    winners, without = holders(cells)
     if args.json:
         shown = outputs.Disk(
-            device=path, cluster=table.name, cluster_id=table.cluster, slots=found.layout.slots, problem=problem, nodes=nodes
+            device=path,
+            cluster=table.name,
+            cluster_id=table.cluster,
+            slots=found.layout.slots,
+            problem=problem,
+            nodes=nodes,
+            holders=list(winners),
+            without=list(without),
         )
         print(json.dumps(shown, indent=2))
     else:
         print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
         print("\n".join(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *map(_row, nodes)])))
+        if any(cell.claim is not None for cell in cells):
+            held = f"held by node {','.join(map(str, winners))}, without node {','.join(map(str, without))}"
+            print(f"arbiter: {held if winners else 'no half has the vote'}")
     if problem:
         complain(f"{path}: {problem}")
     return int(bool(problem))

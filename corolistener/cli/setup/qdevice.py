@@ -25,6 +25,8 @@ def run(args: argparse.Namespace) -> int:
     if args.remove and not facts.qdevice:
         print("the cluster has no quorum device: no file is changed")
         return 0
+    if args.remove and facts.arbiter:
+        raise RequestRefused("refused", "the quorum device is the heartbeat disk: set [disk] arbiter = false on all nodes")
     _require_all(args.config)
     if args.remove:
         answer = edits.everywhere(args.config, without_device)

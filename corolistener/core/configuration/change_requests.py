@@ -1,5 +1,7 @@
 """Handles operator requests to change corosync.conf: sends them to the master, checks them, and answers them."""
 
+from dataclasses import replace
+
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.fencing import proofs
@@ -164,7 +166,8 @@ def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEn
     found = wholes((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))
     if s.quorum.two_node and not cluster.device and len(frozenset[NodeId]().union(*(whole.nodes for whole in found))) <= 2:
         return 1, 1
-    counts = [(whole.of(s.group.present) + min(s.quorum.device, whole.device), whole.all + whole.device) for whole in found]
+    device = replace(s.quorum, wholes=found).cast(s.group.present)
+    counts = [(whole.of(s.group.present) + min(device, whole.device), whole.all + whole.device) for whole in found]
     return min(counts, key=lambda count: 2 * count[0] - count[1])
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from corolistener.core.configuration import change_requests
+from corolistener.core.configuration import change_requests, tie_break
 from corolistener.core.configuration.changes import InForce, Probation, Rollback, WithdrawnFile
 from corolistener.core.configuration.local_file import Meaning, meaning
 from corolistener.core.configuration.scope import ConfigurationScope
@@ -10,7 +10,7 @@ from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
-from corolistener.core.model.edits import BumpVersion, RevertTo, SetPriorities
+from corolistener.core.model.edits import BumpVersion, RevertTo, SetArbiter, SetPriorities
 from corolistener.core.model.priorities import swapped
 from corolistener.core.protocol.actions import Multicast, ReloadConfig
 from corolistener.core.protocol.events import Outcome
@@ -241,6 +241,8 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
             _begin(s, Request(Cause.DIVERGED, BumpVersion()))
         case Meaning.IN_FORCE:
             _swap_priorities(s)
+            if s.transaction.idle and not s.transaction.queue and tie_break.due(s, now):
+                _begin(s, Request(Cause.ARBITER, SetArbiter(not s.local_file.cluster.arbiter)))
         case Meaning.OUTDATED:
             pass
 

@@ -11,7 +11,7 @@ from enum import Enum
 
 from corolistener.core.configuration.local_file import LocalFile
 from corolistener.core.model.config import Cluster, ConfigId, Timing
-from corolistener.core.model.edits import Change
+from corolistener.core.model.edits import Change, SetArbiter
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.protocol.actions import Multicast, PrepareConfig, ReloadConfig
 from corolistener.core.protocol.events import Outcome, Result
@@ -33,6 +33,7 @@ class Cause(Enum):
     NODE_EDITED = "node-edited"
     NODE_REMOVED = "node-removed"
     FOUND_NEWER = "found-newer"
+    ARBITER = "arbiter"
     DIVERGED = "diverged"
     ROLLED_BACK = "rolled-back"
 
@@ -57,7 +58,7 @@ class Request:
     """
 
     cause: Cause
-    change: Change | None
+    change: Change | SetArbiter | None
     asked_by: NodeId = NodeId(0)
     number: int = 0
     harmless: bool = False

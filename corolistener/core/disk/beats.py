@@ -26,9 +26,18 @@ def proceed(s: DiskScope, now: Instant) -> None:
     if disk.ticket is None and now >= disk.beat_at:
         disk.ticket, disk.began = s.out.ticket(Owner.DISK), now
         disk.beat_at = Instant(now + (min(HURRY_MS, config.beat_ms) if now < disk.hurry_until else config.beat_ms))
-        disk.sequence += 1
+        disk.sequence = disk.sequence + 1 if life_landed(s) else 1
         disk.writing = _cell(s, now) if disk.life else None
         s.out.do(BeatDisk(disk.ticket, disk.writing, config.stale_ms, _mail(s) if disk.life else ()))
+
+
+def life_landed(s: DiskScope) -> bool:
+    """Return whether a cell of this life is on the disk. Until then, the next process may choose the same life.
+
+    So the sequence waits at 1. Otherwise a late write of this process could outrank all cells of the next one.
+    """
+    own = s.disk.cells.get(s.me)
+    return s.disk.sequence > 1 or (own is not None and (own.incarnation, own.life) == (s.config.incarnation, s.disk.life))
 
 
 def notice_hang(s: DiskScope, now: Instant) -> None:
@@ -83,6 +92,7 @@ def _cell(s: DiskScope, now: Instant) -> Cell:
         watchdog_ms=0 if s.watchdog.declared_off else s.watchdog.timeout_ms,
         promised=disk.promise.token,
         answered=disk.promise.token if disk.promise.kept else "",
+        claim=s.arbiter.claim,
     )
 
 
@@ -127,6 +137,7 @@ def _read(s: DiskScope, reading: Reading, now: Instant) -> None:
         if cell.rank > disk.ranks.setdefault(node, cell.rank) or _reborn(disk.before.get(node), cell):
             disk.ranks[node], disk.moved[node] = cell.rank, now
         disk.turn += bool(cell.answered)
+    disk.turn += s.arbiter.undecided
     if not s.lease.valid(now) and _no_quorum_elsewhere(s, now):
         disk.idle_at = disk.began
 
@@ -160,8 +171,10 @@ def _own_cell(s: DiskScope, now: Instant) -> None:
         disk.beat_at, disk.turn = now, disk.turn + 1
     if not disk.life:
         disk.promise.inherit(own.promised if own is not None else UNKNOWN * (s.me in disk.unreadable))
+        s.arbiter.inherit(own.claim if own is not None else None)
     later = 1 if own is None else own.life + (own.incarnation != s.config.incarnation)
-    disk.life = max(disk.life, later)
+    if later > disk.life:
+        disk.life, disk.sequence = later, 0
 
 
 def _failed(s: DiskScope, why: str) -> None:

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from corolistener.core.disk.state import DiskState
+from corolistener.core.disk.state import Arbiter, DiskState
 from corolistener.core.membership.scope import MembershipScope
 
 
@@ -11,3 +11,4 @@ class DiskScope(MembershipScope):
     """The data that `disk` can access: `MembershipScope`, plus the heartbeat disk."""
 
     disk: DiskState = field(default_factory=DiskState)
+    arbiter: Arbiter = field(default_factory=Arbiter)

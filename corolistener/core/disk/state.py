@@ -2,8 +2,9 @@
 
 from dataclasses import dataclass, field
 
-from corolistener.core.model.disk import Cell, Mail
+from corolistener.core.model.disk import Cell, Claim, Mail
 from corolistener.core.model.memo import Memo
+from corolistener.core.model.quorum import Whole
 from corolistener.ids import Instant, NodeId, Ticket
 
 
@@ -44,6 +45,50 @@ class Promise:
         """Record whether the cell may answer the request. Return True if that has changed."""
         was, self.kept = self.kept, kept
         return was != kept
+
+
+@dataclass(slots=True)
+class Arbiter:
+    """This node's part in the decision between two halves (core/disk/arbiter).
+
+    - `claim`: what this node's cell must say.
+    - `won`: the nodes without which this node has the vote; empty if it has not won.
+    - `absent`: the other half, while the members are one half; else empty.
+    - `bid`: the nodes for whose exclusion this process has begun its ballot.
+    - `bid_at`: the earliest time of the next ballot. `tries` counts the ballots that another node has outbid.
+    - `refusal`: why this half cannot have the vote, or ''.
+    - `master`: the last master of a majority.
+    - `told`: the last vote that was handed to corosync.
+    """
+
+    claim: Claim | None = None
+    won: frozenset[NodeId] = frozenset()
+    absent: frozenset[NodeId] = frozenset()
+    bid: frozenset[NodeId] = frozenset()
+    bid_at: Instant = Instant(0)
+    tries: int = 0
+    refusal: str = ""
+    master: NodeId | None = None
+    told: tuple[Whole, frozenset[NodeId]] | None = None
+
+    def inherit(self, claim: Claim | None) -> None:
+        """Continue the claim that the former process has left on the disk."""
+        self.claim = claim
+
+    @property
+    def undecided(self) -> bool:
+        """True if the members are a half that does not have the vote."""
+        return not self.absent <= self.won
+
+    @property
+    def registered(self) -> bool:
+        """True while this process is the quorum device."""
+        return self.told is not None
+
+    @property
+    def unerased(self) -> bool:
+        """True if a commit may change the claim."""
+        return self.registered and (self.claim is None or bool(self.claim.mark))
 
 
 @dataclass(slots=True)

@@ -20,7 +20,12 @@ OVERRULE = "corolistener recover --without"
 def leads(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
     running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
-    return running and s.elected.master == s.me and replication.stranded(s) and _complete(s) and sync.current(s)
+    return running and s.elected.master == s.me and replication.stranded(s) and _complete(s) and sync.current(s) and voted(s)
+
+
+def voted(s: FencingScope) -> bool:
+    """Return whether the members have a quorum by themselves. The ring may owe its quorum to a node without a daemon."""
+    return s.quorum.holds(s.group.present)
 
 
 def _complete(s: FencingScope) -> bool:
@@ -34,7 +39,7 @@ def proceed(s: FencingScope, now: Instant) -> None:
     if not replication.stranded(s) or _newcomers(s) or any(presence.here(s, node) for node in sync.missing(s)):
         return
     if not leads(s, now):
-        if s.elected.master == s.me and s.mode is Mode.RUNNING and (why := barred(s)):
+        if s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided and (why := barred(s)):
             s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
         return
     found = {node: _proof(s, node, now) for node in sync.missing(s)}

@@ -15,6 +15,8 @@ no proof can have existed (`current`):
 | agent, operator | its boot id differs from the one in its row |
 | a timeout | its lease has lapsed for too long, or this process cannot know for how long (`watch`) |
 | farewell | the same; with two_node, where timeouts prove nothing, it has removed its row before (`resign`) |
+
+With the arbiter on the heartbeat disk, a node also knows it while it has the vote (core/disk/arbiter).
 | disk | it has given the promise itself, and its cell keeps that (`beats.promised`) |
 """
 
@@ -84,6 +86,8 @@ def listed(s: LedgerScope, node: NodeId, boot: str) -> bool:
 
 def current(s: LedgerScope) -> bool:
     """Return whether this node knows that no other part of the cluster has gone on without it."""
+    if s.arbiter.won and s.quorum.exclusive and s.quorum.holds(s.group.present) and not s.replica.doubt:
+        return True
     intact = listed(s, s.me, s.config.boot) and not s.replica.doubt and not beats.promised(s)
     return intact and s.replica.resigns_until is None and (s.replica.unproven or not s.quorum.exclusive)
 

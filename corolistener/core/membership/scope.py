@@ -58,6 +58,7 @@ class MembershipScope:
     replica: inputs.ReplicaInput
     in_force: inputs.InForceInput
     local_file: inputs.LocalFileInput
+    arbiter: inputs.ArbiterInput
     instances: inputs.InstancesInput
     watchdog: inputs.WatchdogInput
     elected: inputs.ElectedInput
@@ -71,8 +72,13 @@ class MembershipScope:
 
     @property
     def matched(self) -> bool:
-        """Return whether corosync's last quorum report is about the current ring."""
-        return self.quorum.ring == self.group.ring and self.group.joined
+        """Return whether corosync's last quorum report is about the current ring, and does not wait for the arbiter."""
+        return self.quorum.ring == self.group.ring and self.group.joined and not self.quorum.deciding
+
+    @property
+    def arbitrated(self) -> bool:
+        """Return whether the heartbeat disk is the quorum device: in this node's file, or still in its corosync."""
+        return self.local_file.cluster.arbiter or self.arbiter.registered
 
     @property
     def quorate(self) -> bool:

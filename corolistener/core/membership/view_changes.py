@@ -20,6 +20,7 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
 from corolistener.core.model.view import NO_RING, Epoch
 from corolistener.core.protocol.actions import Multicast
@@ -66,15 +67,23 @@ def tell_lost(
     if not nodes:
         return
     yield NodesLost(nodes, frozenset(alive), pending or {})
-    if s.quorum.needed and not s.quorum.holds({*s.group.present, *s.group.pending}):
+    rest = {*s.group.present, *s.group.pending}
+    if s.quorum.needed and not s.quorum.holds(rest) and not _may_win(s, rest):
         yield from end_lease(s, Reason.QUORUM_LOST)
 
 
 def quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
     s.quorum.ring, s.quorum.said = event.ring, event.quorate
-    if not event.quorate and not s.quorum.quorate:
+    if not event.quorate and not s.quorum.quorate and not _may_win(s, s.group.ring_nodes):
         yield from end_lease(s, Reason.QUORUM_LOST)
         yield QuorumLost(had=False)
+
+
+def _may_win(s: MembershipScope, nodes: Collection[NodeId]) -> bool:
+    """Return whether the arbiter may yet vote for these nodes. The lease then runs on, but nothing renews it meanwhile."""
+    if not s.arbitrated or s.arbiter.refusal or (s.lease.ends is None and s.mode is not Mode.ADOPTING):
+        return False
+    return all(whole.met(nodes) for whole in s.quorum.wholes)
 
 
 def weigh(s: MembershipScope) -> Facts:
@@ -82,22 +91,33 @@ def weigh(s: MembershipScope) -> Facts:
     (core/model/quorum), and if this corosync belongs to the cluster in corosync.conf (core/membership/cluster_identity)."""
     quorum = s.quorum
     yield from _weigh_all(s)
-    enough = not s.matched or not quorum.needed or quorum.most(s.group.ring_nodes, quorum.device)
+    _follow_arbiter(s)
+    enough = not s.matched or not quorum.needed or quorum.most(s.group.ring_nodes, quorum.cast(s.group.ring_nodes))
     if why := cluster_identity.foreign(s):
         s.tell("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
     else:
         s.out.told.pop("foreign", None)
-    if quorum.said and not enough:
+    granted = quorum.said and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0))
+    quorum.deciding = not granted and not why and _may_win(s, s.group.ring_nodes)
+    if quorum.said and not enough and not quorum.deciding:
         here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
         s.tell("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
     else:
         s.out.told.pop("claim", None)
-    was, quorum.quorate = quorum.quorate, quorum.said and enough and not why
+    was = quorum.quorate
+    quorum.quorate = was if quorum.deciding else granted and not why
     if quorum.quorate != was:
         s.out.note(NoteCode.QUORUM_GAINED if quorum.quorate else NoteCode.QUORUM_LOST, ring=quorum.ring)
         if was:
             yield from end_lease(s, Reason.QUORUM_LOST)
             yield QuorumLost(had=True)
+
+
+def _follow_arbiter(s: MembershipScope) -> None:
+    """Take over the arbiter's decision. Until the end of `weigh`, `matched` says only whether corosync has reported."""
+    left_out = s.arbiter.won if s.arbitrated else None
+    s.lease.stirred = s.lease.stirred or left_out != s.quorum.left_out
+    s.quorum.left_out, s.quorum.deciding = left_out, False
 
 
 def _weigh_all(s: MembershipScope) -> Facts:

@@ -44,6 +44,7 @@ class Cluster:
     - `nodes`: the nodelist, sorted by id.
     - `ports`: the ports of ihttpd, in the order in which the file lists them.
     - `device`: the votes of the quorum device; 0 if there is no quorum device.
+    - `arbiter`: True if that device is the arbiter on the heartbeat disk.
     """
 
     id: ConfigId
@@ -51,6 +52,7 @@ class Cluster:
     nodes: tuple[NodeEntry, ...]
     ports: tuple[int, ...] = ()
     device: int = 0
+    arbiter: bool = False
 
     def node(self, node: NodeId) -> NodeEntry | None:
         """The entry with this id, or None."""
@@ -236,10 +238,16 @@ class VmConfig:
 
 @dataclass(frozen=True, slots=True)
 class DiskConfig:
-    """The timing of the heartbeat disk: a node writes every `beat_ms`, and a cell that stands still for `stale_ms` is stale."""
+    """The timing of the heartbeat disk: a node writes every `beat_ms`, and a cell that stands still for `stale_ms` is stale.
+
+    - `arbiter`: True if the master makes the disk the quorum device of a cluster with an even number of nodes.
+    - `prefer`: the half that should win a split: that of the "master", of the "lowest" id, or of the node with this id.
+    """
 
     beat_ms: int = 1000
     stale_ms: int = 9000
+    arbiter: bool = False
+    prefer: str = "master"
 
 
 @dataclass(frozen=True, slots=True)

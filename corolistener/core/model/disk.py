@@ -1,10 +1,24 @@
 """What nodes write on the heartbeat disk, and what they read there (safety rule 26)."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from corolistener.core.model.rows import Version
 from corolistener.core.model.view import NO_RING, RingId
 from corolistener.ids import NodeId
+
+
+@dataclass(frozen=True, slots=True)
+class Claim:
+    """A node's part of the arbiter (core/disk/arbiter). Each process continues the claim of the former one.
+
+    - `ballot`: the last ballot that the node has begun.
+    - `mark`: the nodes that its half leaves out, until they are in sync again. `marked`: the ballot that wrote the mark.
+    """
+
+    ballot: int = 0
+    mark: tuple[NodeId, ...] = ()
+    marked: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,6 +33,7 @@ class Cell:
     - `watchdog_ms`: the timeout of the armed watchdog; 0 if none is armed.
     - `promised`: the token of the last poison request that the node has obeyed, until the node is admitted again; or ''.
     - `answered`: the same token, once `promised` was read back and nothing runs on the node; else ''.
+    - `claim`: None if the node does not use the arbiter, or has not been in sync since it lost its claim.
     """
 
     node: NodeId
@@ -34,6 +49,7 @@ class Cell:
     watchdog_ms: int = 0
     promised: str = ""
     answered: str = ""
+    claim: Claim | None = None
 
     @property
     def rank(self) -> tuple[int, int]:
@@ -69,3 +85,10 @@ class Reading:
     cells: tuple[Cell, ...] = ()
     unreadable: tuple[NodeId, ...] = ()
     mail: tuple[Mail, ...] = ()
+
+
+def holders(cells: Iterable[Cell]) -> tuple[tuple[NodeId, ...], tuple[NodeId, ...]]:
+    """Return the nodes that have the arbiter's highest mark, and the nodes that it leaves out."""
+    claims = {cell.node: cell.claim for cell in cells if cell.claim is not None and cell.claim.mark}
+    mark = claims[max(claims, key=lambda node: (claims[node].marked, node))].mark if claims else ()
+    return tuple(sorted(node for node, claim in claims.items() if claim.mark == mark)), mark

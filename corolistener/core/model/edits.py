@@ -66,4 +66,11 @@ class BumpVersion:
     """Give the current file a new version, for example because two files had the same version."""
 
 
+@dataclass(frozen=True, slots=True)
+class SetArbiter:
+    """Make the heartbeat disk the quorum device, or remove that device. Only the master asks for this, so it is no `Change`."""
+
+    on: bool
+
+
 Change = PushText | RevertTo | AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | BumpVersion

@@ -43,6 +43,10 @@ class Whole:
         """Return whether every majority of nodes includes one of `nodes`. Half of all votes is enough for that."""
         return 2 * self.of(nodes) >= self.all
 
+    def backed(self, nodes: Collection[NodeId], left_out: frozenset[NodeId]) -> bool:
+        """Return whether the arbiter votes for `nodes`: they are a majority, or it has left all other nodes out."""
+        return self.kept(nodes) or self.nodes <= left_out.union(nodes)
+
     def of(self, nodes: Collection[NodeId]) -> int:
         return sum(votes for node, votes in self.votes if node in nodes)
 
@@ -114,6 +118,10 @@ class Quorum:
     offered: int = 0
     unserved: tuple[NodeId, ...] = ()
     """The nodes on which the quorum device does not cast its vote."""
+    left_out: frozenset[NodeId] | None = None
+    """With the arbiter on the heartbeat disk: the nodes without which this node has won its vote. Otherwise None."""
+    deciding: bool = False
+    """True while the arbiter may still give this ring its quorum. That counts as part of the ring change."""
     wholes: tuple[Whole, ...] = ()
     weighed: Memo = field(default_factory=Memo)
     """The inputs from which `wholes` was computed."""
@@ -122,7 +130,18 @@ class Quorum:
         """Return whether `nodes` have quorum and also a majority of all votes, which rules out a second quorate partition (see
         `most`). The quorum device counts if it votes for this partition."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
-        return bool(self.needed) and self._of(nodes) + self.device >= self.needed and self.most(nodes, self.device)
+        device = self.cast(nodes)
+        return bool(self.needed) and self._of(nodes) + device >= self.needed and self.most(nodes, device)
+
+    def cast(self, nodes: Collection[NodeId]) -> int:
+        """Return the votes that the quorum device casts for these nodes.
+
+        The arbiter votes for every majority, and for a half that has won. corosync's report is not used for that, because
+        votequorum keeps a vote for a while after it was withdrawn.
+        """
+        if self.left_out is None:
+            return self.device
+        return int(all(whole.backed(nodes, self.left_out) for whole in self.wholes))
 
     def trusts(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether `nodes` have quorum without the quorum device. If so, they overlap with every earlier primary view."""

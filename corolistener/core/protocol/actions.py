@@ -9,12 +9,14 @@ The engine guarantees the following to every effect:
 - Actions on a VM carry its `uuid`, if known: another VM with the same name is left alone (safety rule 9).
 - The permit `until` (ring, not_after) is checked again just before the call. A superseded action ends as SUPERSEDED."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.model.config import CloudAddress, ConfigId, NodeEntry
 from corolistener.core.model.disk import Cell, Mail
-from corolistener.core.model.edits import Change
+from corolistener.core.model.edits import Change, SetArbiter
+from corolistener.core.model.quorum import Whole
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
@@ -151,7 +153,7 @@ class PrepareConfig:
     ticket: Ticket
     base: ConfigId
     version: int
-    change: Change
+    change: Change | SetArbiter
     members: tuple[NodeId, ...]
 
 
@@ -407,6 +409,19 @@ class CancelWaitForAll:
 
 
 @dataclass(frozen=True, slots=True)
+class CastVote:
+    """Act as this node's quorum device from now on, or unregister it if `nodes` is None. Lane `corosync`."""
+
+    ticket: Ticket
+    nodes: Whole | None
+    left_out: frozenset[NodeId] = frozenset()
+
+    def votes_for(self, ring: Collection[NodeId]) -> bool:
+        """Return whether the device votes for this ring. The answer needs no step of the core, so a ring change never waits."""
+        return self.nodes is not None and self.nodes.backed(ring, self.left_out)
+
+
+@dataclass(frozen=True, slots=True)
 class StopCorosync:
     """Stop corosync on this node, and keep it stopped. Lane `corosync`."""
 
@@ -534,6 +549,7 @@ TicketedAction = (
     | KillNode
     | TellExpected
     | CancelWaitForAll
+    | CastVote
     | StopCorosync
     | StartCorosync
     | FeedWatchdog

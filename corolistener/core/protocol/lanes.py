@@ -7,6 +7,7 @@ from corolistener.core.protocol.actions import (
     BeatDisk,
     CancelFence,
     CancelWaitForAll,
+    CastVote,
     DisarmWatchdog,
     DropAddress,
     EditVm,
@@ -75,7 +76,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "fence"
         case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
             return "watchdog"
-        case KillNode() | TellExpected() | CancelWaitForAll() | StopCorosync() | StartCorosync():
+        case KillNode() | TellExpected() | CancelWaitForAll() | CastVote() | StopCorosync() | StartCorosync():
             return "corosync"
         case BeatDisk():
             return "disk"

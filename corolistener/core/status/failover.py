@@ -6,6 +6,7 @@ The votes, the commits and the proofs are judged by the functions that decide af
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from corolistener.core.disk import arbiter
 from corolistener.core.fencing import evidence, proofs
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import election, mastership
@@ -21,6 +22,7 @@ class Lack(Enum):
 
     QUORUM = "no-quorum"
     DEVICE = "no-device"
+    ARBITER = "no-arbiter"
     LEDGER = "no-ledger"
     LEVEL = "old-release"
     SYNC = "not-in-sync"
@@ -53,6 +55,8 @@ def survey(s: StatusScope) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
 def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     """Return whether the other members would have a quorum. The device's vote counts only if each of them has it."""
     rest, quorum = frozenset(s.group.present) - lost, s.quorum
+    if s.arbitrated:
+        return replace(quorum, left_out=arbiter.NOBODY if arbiter.unready(s) else arbiter.every(s) - rest).holds(rest)
     votes = _device_votes(s) if quorum.device or quorum.unserved else 0
     return replace(quorum, device=votes if rest.isdisjoint(quorum.unserved) else 0).holds(rest)
 
@@ -61,7 +65,9 @@ def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> tup
     """Return what would prevent or spoil the failover after the loss of these nodes. `any_time`: see `survey`."""
     rest = frozenset(s.group.present) - lost
     if not keeps_quorum(s, lost):
-        helps = replace(s.quorum, device=_device_votes(s)).holds(rest)
+        helps = replace(s.quorum, device=_device_votes(s), left_out=None).holds(rest)
+        if helps and s.arbitrated:
+            return (Gap(Lack.ARBITER),)
         return (Gap(Lack.DEVICE, tuple(sorted(rest.intersection(s.quorum.unserved) or rest))) if helps else Gap(Lack.QUORUM),)
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
     if awaited and not replication.enough(s, rest):

@@ -12,7 +12,7 @@ from corolistener.core.model.config import ConfigId, ProofKind
 from corolistener.core.model.rows import Panic, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.status.database import DatabaseStatus, database_of
-from corolistener.core.status.disk import on_disk
+from corolistener.core.status.disk import ArbiterStatus, arbiter_of, on_disk
 from corolistener.core.status.health import HealthStatus, health_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
@@ -153,6 +153,7 @@ class Status:
     database: DatabaseStatus | None = None
     alone: str = ""
     """What half of a cluster waits for before it goes on alone, and the command that helps; '' for other members."""
+    arbiter: ArbiterStatus | None = None
 
 
 def status_of(s: StatusScope, now: Instant) -> Status:
@@ -190,6 +191,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         health=health_of(s),
         database=database_of(s),
         alone=alone.obstacle(s),
+        arbiter=arbiter_of(s, now),
     )
 
 

@@ -15,7 +15,7 @@ KEYS = {
         *("proofs", "heartbeat_ms", "lease_ms", "grace_ms", "margin_ms", "restart_ms", "hello_ms", "start_grace_s"),
         *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed", "witness", "witness_hold_ms"),
     ),
-    "disk": ("beat_ms", "stale_ms"),
+    "disk": ("beat_ms", "stale_ms", "arbiter", "prefer"),
     "service": ("unit", "timeout_s", "max_restarts"),
     "database": ("directory", "port", "user", "max_lag"),
     "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls", "activation"),

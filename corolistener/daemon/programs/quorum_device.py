@@ -1,14 +1,17 @@
 """Requests that let a program act as this node's quorum device, through votequorum's qdevice calls (docs/client.md)."""
 
 import asyncio
+import contextlib
 import select
 import time
 from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
+from corolistener.coroconf.facts import ARBITER
 from corolistener.corosync import votequorum
-from corolistener.corosync.errors import Access, CsError, Exist, MessageError, TryAgain
+from corolistener.corosync.cmap import Cmap
+from corolistener.corosync.errors import Access, CsError, Exist, MessageError, NotExist, TryAgain
 from corolistener.corosync.values import RingId
 from corolistener.corosync.votequorum import Flag, NodelistChanged, VoteQuorum
 from corolistener.daemon.control.sessions import Request, Sessions
@@ -58,6 +61,7 @@ class QuorumDevice:
         name, votes = device_in(request.args)
 
         def register(handle: VoteQuorum) -> None:
+            _refuse_for_arbiter()
             info = handle.getinfo(0)
             if not info.qdevice_votes:
                 raise _not_configured()
@@ -137,7 +141,16 @@ def _nodelist(handle: VoteQuorum) -> NodelistChanged:
     raise RequestRefused("no-corosync", "corosync does not report its ring")
 
 
+def _refuse_for_arbiter() -> None:
+    """A node has one quorum device, and a program's vote would replace the arbiter's."""
+    with Cmap() as values, contextlib.suppress(NotExist):
+        if values.get("quorum.device.model") == ARBITER:
+            why = "the heartbeat disk is this cluster's quorum device: set [disk] arbiter = false on all nodes to use another"
+            raise RequestRefused("address-in-use", why)
+
+
 def _name(handle: VoteQuorum) -> str:
+    _refuse_for_arbiter()
     info = handle.getinfo(0)
     if Flag.QDEVICE_REGISTERED not in info.flags:
         raise RequestRefused("no-device", "this node has no quorum device: register one first")

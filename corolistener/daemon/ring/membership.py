@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol import events
-from corolistener.core.protocol.actions import CancelWaitForAll, KillNode, StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.actions import CancelWaitForAll, CastVote, KillNode, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import CorosyncReloaded, Outcome, Result
 from corolistener.core.protocol.messages import Message
 from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
@@ -24,6 +24,7 @@ from corolistener.corosync.handle import Handle
 from corolistener.corosync.values import RingId as CorosyncRing
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.ring.sender import Sender
+from corolistener.daemon.ring.voter import Voter
 from corolistener.engine.transport import Heard, heard
 from corolistener.errors import CorolistenerError, EffectError
 from corolistener.host import systemd
@@ -43,6 +44,8 @@ RENUMBERED_S = 1.0
 EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
 TIMERS = ("runtime.config.totem.token", "runtime.config.totem.consensus")
 RELOADING = "config.totemconfig_reload_in_progress"
+
+Asked = KillNode | TellExpected | CancelWaitForAll | CastVote | StopCorosync | StartCorosync
 
 _DEPARTURES = {
     cpg.Reason.LEAVE: events.Departure.LEAVE,
@@ -173,6 +176,7 @@ class Membership:
         self._quorate = self._device = False
         self._retired = False
         self._connections = 0
+        self._voter: Voter | None = None
 
     async def keep_connected(self) -> None:
         """Keep the connection to corosync open until cancelled.
@@ -394,7 +398,18 @@ class Membership:
         """Restart the local corosync, or request one reload. Raises CsError or OSError."""
         await detached(systemd.end_corosync if restart else _reload_once)
 
-    async def perform(self, action: KillNode | TellExpected | CancelWaitForAll | StopCorosync | StartCorosync) -> Outcome:
+    def _vote(self, action: CastVote) -> None:
+        if self._voter is None:
+            loop = asyncio.get_running_loop()
+
+            def failed(why: str) -> None:
+                with contextlib.suppress(RuntimeError):  # the event loop is already closed
+                    loop.call_soon_threadsafe(lambda: self._log.say("arbiter-cannot-vote", why=why))
+
+            self._voter = Voter(failed)
+        self._voter.cast(action)
+
+    async def perform(self, action: Asked) -> Outcome:
         """Perform an action of lane `corosync`. Raises EffectError if the local corosync refuses the action."""
         try:
             match action:
@@ -404,6 +419,8 @@ class Membership:
                     await asyncio.to_thread(_expect, action.votes)
                 case CancelWaitForAll():
                     await asyncio.to_thread(_cancel_wait)
+                case CastVote():
+                    self._vote(action)
                 case StopCorosync():
                     await detached(systemd.stop_corosync)
                 case StartCorosync():

@@ -13,6 +13,7 @@ from corolistener.core.protocol.messages import Message
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.agreement import AgreementChecker
+from corolistener.sim.checkers.arbiter import ArbiterChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.commits import CommitChecker
 from corolistener.sim.checkers.disk import DiskChecker
@@ -53,6 +54,7 @@ RULES: tuple[type[Rule], ...] = (
     DutyChecker,
     CommitChecker,
     AgreementChecker,
+    ArbiterChecker,
     LeaseChecker,
     ClaimChecker,
     RestartChecker,

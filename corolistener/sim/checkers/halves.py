@@ -50,6 +50,8 @@ class HalfChecker(VmRule):
         new = all(machine.protocol >= ALONE_SINCE for machine in world.machines.values())
         if new and whole.steady_ms() > MET_MS and whole.can_commit():
             half.current |= set(whole.members.values())
+        if world.options.quorum.arbiter:  # the disk gives a lease only to a half that is current
+            half.current |= {each for each in world.daemons.values() if each.pump.core.state.lease.ends is not None}
         half.look()
         times = [half.proven_at(node) for node in world.machines if half.members and not half.works(node)]
         if not times or None in times:

@@ -83,8 +83,11 @@ class Health:
 
     def ready_at(self) -> int:
         """Return the time from which nothing delays the working majority. The time may be in the future."""
-        recovered = [self.hindered[each] + RECOVERY_MS for each in self.members.values() if each in self.hindered]
-        return max([self.since, *recovered])
+        return max([self.since, *map(self.recovered_at, self.members.values())])
+
+    def recovered_at(self, daemon: Daemon) -> int:
+        """Return the time from which no past fault of its machine delays this daemon."""
+        return self.hindered[daemon] + RECOVERY_MS if daemon in self.hindered else 0
 
     def look(self) -> None:
         """Update all records."""
@@ -95,7 +98,7 @@ class Health:
         for each in dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()):
             if not world.totem.lives(each):
                 continue
-            there = {node: world.daemons[node] for node in each.nodes if self._attends(node, each)}
+            there = {node: world.daemons[node] for node in each.nodes if self.attends(node, each)}
             if self._majority(there):
                 ring, members = each, there
         if (ring, members) != (self.ring, self.members):
@@ -140,7 +143,7 @@ class Health:
         known = node not in vm_world.blind and node not in vm_world.other_settings
         return known and hypervisor.answers and not hypervisor.full and STORAGE in hypervisor.storages
 
-    def _attends(self, node: NodeId, ring: Ring) -> bool:
+    def attends(self, node: NodeId, ring: Ring) -> bool:
         """Return whether the node's daemon takes part in the ring."""
         daemon = self.world.daemons.get(node)
         carried = not ring.held and ring.lost is None
@@ -159,7 +162,7 @@ class Health:
             return False
         ring, every = world.totem.nodes[first].ring, accounts.voters(world)
         counted = len(there) == len(ring.nodes) or every.votes(there) >= votequorum.needed(ring.votes, first)
-        return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.arbiter.holder is ring, every))
+        return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.has_device(ring), every))
 
     def ledger(self) -> Ledger:
         """Return the newest ledger on the disks of the working majority."""

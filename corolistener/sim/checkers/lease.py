@@ -56,8 +56,10 @@ class LeaseChecker(Rule):
             rings.setdefault(s.group.ring, []).append(s)
         every = accounts.voters(self.world)
         there = max(rings.values(), key=lambda line: every.votes([s.me for s in line]), default=[])
-        holder = self.world.totem.arbiter.holder
-        device = bool(there) and holder is not None and holder.id == there[0].group.ring
+        totem = self.world.totem
+        device = bool(there) and any(
+            each.ring.id == there[0].group.ring and totem.has_device(each.ring) for each in totem.nodes.values()
+        )
         for node in self.world.machines:
             missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)
             if accounts.most(missing, device, every):

@@ -86,7 +86,7 @@ class Arbiter:
         holder, self.holder = self.holder, None
         if holder is not None:
             for each in holder.votes.values():
-                each.casts = False
+                each.casts = each.casts and each.file.arbiter
             self._news(holder)
 
     def work(self, works: bool) -> None:
@@ -95,6 +95,8 @@ class Arbiter:
         self.look() if works else self.take()
 
     def _grant(self, ring: Ring) -> None:
+        if any(each.file.arbiter for each in ring.votes.values()):
+            return  # sim/corosync/disk_votes
         self.holder = ring
         for each in ring.votes.values():
             each.casts = each.file.device > 0

@@ -17,6 +17,7 @@ from corolistener.core.protocol.events import CorosyncConfigVersion, Departure, 
 from corolistener.engine.transport import Heard
 from corolistener.ids import NodeId
 from corolistener.sim.corosync import votequorum
+from corolistener.sim.corosync.disk_votes import DiskVotes
 from corolistener.sim.corosync.process import Corosync
 from corolistener.sim.corosync.qdevice import Arbiter
 from corolistener.sim.corosync.rings import Item, Process, Ring, group_news
@@ -63,6 +64,7 @@ class Totem:
         self.late: dict[NodeId, int] = {}
         """For each node, the delay in ms with which corosync will tell the group about the next disconnect of the daemon."""
         self.arbiter = Arbiter(self.nodes, self.lives, heap, chance, self._recounted)
+        self.disk_votes = DiskVotes(self.nodes, heap, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
         self.crossing = False
@@ -77,6 +79,7 @@ class Totem:
         votes = Counting.begin(node, file)
         self.nodes[node] = Corosync(Ring(RingId(seq, node), (node,), done={node: 0}, votes={node: votes}), votes)
         self.clean.discard(node)
+        self.disk_votes.poll(node)
         self.reconsider()
         self.arbiter.notice(file.device)
 
@@ -244,7 +247,7 @@ class Totem:
         gone = {node for old in former for node in old.nodes} - component
         ring.votes = {node: self.nodes[node].votes for node in nodes}
         for each in ring.votes.values():
-            each.casts = False
+            each.casts = each.casts and each.file.arbiter
         self.arbiter.formed(ring, former)
         votequorum.joined(ring.votes, bool(gone) and gone <= self.clean)
         for side in sides:
@@ -277,6 +280,7 @@ class Totem:
         corosync = self.nodes[node]
         corosync.batch = None
         corosync.ring = ring
+        self.disk_votes.poll(node)
         corosync.alone = corosync.alone and len(ring.nodes) == 1
         self.sequence[node] = ring.id.seq
         events: list[Heard] = []
@@ -428,6 +432,10 @@ class Totem:
 
     def quorate(self, node: NodeId) -> bool:
         return votequorum.quorate(self.nodes[node].ring.votes, node)
+
+    def has_device(self, ring: Ring) -> bool:
+        """Return whether a quorum device of either kind votes for this ring."""
+        return self.arbiter.holder is ring or any(each.casts and each.file.arbiter for each in ring.votes.values())
 
     def _recounted(self, node: NodeId) -> None:
         if node in self.nodes:

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from corolistener.core.protocol.events import VotesCounted
-from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.facts import ARBITER, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.ids import NodeId
 
@@ -34,6 +34,7 @@ class QuorumOptions:
     - `expected`: the value of expected_votes, or 0 if the file does not set it.
     - `device`: the votes of the quorum device, or 0 if there is no device.
     - `flags`: the enabled votequorum options, a subset of FLAGS.
+    - `arbiter`: True if the device is the arbiter on the heartbeat disk.
     - `changing`: True if a random run changes the votes later. This field is not part of the file.
     """
 
@@ -41,6 +42,7 @@ class QuorumOptions:
     expected: int = 0
     device: int = 0
     flags: tuple[str, ...] = ()
+    arbiter: bool = False
     changing: bool = field(default=False, compare=False)
 
     def votes_of(self, number: int) -> int:
@@ -50,7 +52,9 @@ class QuorumOptions:
     def lines(self) -> str:
         """Return the lines for the section `quorum`."""
         found = [f"\texpected_votes: {self.expected}\n"] * bool(self.expected) + [f"\t{flag}: 1\n" for flag in self.flags]
-        if self.device:
+        if self.arbiter:
+            found.append(f"\tdevice {{\n\t\tmodel: {ARBITER}\n\t\tvotes: {self.device}\n\t}}\n")
+        elif self.device:
             found.append(
                 f"\tdevice {{\n\t\tmodel: net\n\t\tvotes: {self.device}\n\t\tnet {{\n\t\t\thost: arbiter\n\t\t}}\n\t}}\n"
             )
@@ -71,7 +75,8 @@ def read_quorum(words: Iterable[str]) -> QuorumOptions:
     named = dict(word.split("=", 1) for word in words if "=" in word)
     votes = tuple(int(text) for text in named["votes"].split(",")) if "votes" in named else ()
     flags = tuple(flag for flag in FLAGS if flag in words)
-    return QuorumOptions(votes, int(named.get("expected", 0)), int(named.get("device", 0)), flags)
+    device = int(named.get("device", 0))
+    return QuorumOptions(votes, int(named.get("expected", 0)), device, flags, bool(device) and "arbiter" in words)
 
 
 class FileRead(NamedTuple):
@@ -88,6 +93,7 @@ class FileRead(NamedTuple):
     auto_tie_breaker: bool = False
     allow_downscale: bool = False
     cluster: str = ""
+    arbiter: bool = False
 
     @property
     def listed(self) -> tuple[NodeId, ...]:
@@ -110,6 +116,7 @@ def file_read(text: bytes, path: str) -> FileRead:
         facts.auto_tie_breaker,
         facts.allow_downscale,
         facts.cluster_name,
+        facts.arbiter,
     )
 
 

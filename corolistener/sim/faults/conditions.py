@@ -3,6 +3,8 @@
 A message "on the wire" has been sent, but corosync has not delivered it to any node yet, including the sender.
 """
 
+from functools import partial
+
 from corolistener.core.protocol.actions import InstallConfig
 from corolistener.core.protocol.messages import Committed, Message, Offer, Stored, Verdict
 from corolistener.core.state import State
@@ -64,6 +66,24 @@ def _installing(world: World) -> NodeId | None:
     return None
 
 
+def _claiming(marks: bool, world: World) -> NodeId | None:
+    """Return a node that is writing the arbiter's ballot, or its mark."""
+    for node, s in sorted(_states(world).items()):
+        claim = s.arbiter.claim
+        if claim is not None and s.arbiter.bid and s.arbiter.undecided and (claim.marked == claim.ballot) == marks:
+            return node
+    return None
+
+
+def _erasing(world: World) -> NodeId | None:
+    """Return a node whose mark is erased, but not yet on the disk."""
+    for node, s in sorted(_states(world).items()):
+        own, claim = s.disk.cells.get(node), s.arbiter.claim
+        if own is not None and own.claim is not None and own.claim.mark and claim is not None and not claim.mark:
+            return node
+    return None
+
+
 CONDITIONS: dict[str, Predicate] = {
     "acting": acting,
     "commit-on-the-wire": _on_the_wire(Committed),
@@ -78,3 +98,8 @@ CONDITIONS: dict[str, Predicate] = {
     "verdict-on-the-wire": _on_the_wire(Verdict),
 }
 """Maps the name of each condition to its predicate. In scenario files and random runs, this name follows the word `when`."""
+ARBITER_CONDITIONS: dict[str, Predicate] = {
+    "bidding": partial(_claiming, False),
+    "marking": partial(_claiming, True),
+    "erasing": _erasing,
+}

@@ -45,6 +45,12 @@ def _foreign(world: World, node: NodeId, words: Sequence[str]) -> None:
         world.shared_disk.content.slots = {each: dict.fromkeys(range(RING), cell) for each, cell in cells.items()}
 
 
+def _blank(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Erase all slots, as a new format does."""
+    if world.shared_disk is not None:
+        world.shared_disk.content.slots = {}
+
+
 def _words(*choices: int) -> partial[tuple[str, ...]]:
     return partial(_draw, choices)
 
@@ -70,6 +76,7 @@ DISK_FAULTS: dict[str, Fault] = {
     "disk-tears": Fault(partial(_path, "tears"), 1, LASTS_MS, _words()),
     "disk-late": Fault(partial(_path, "late_ms"), 3, LASTS_MS, _words(500, 4000, 20_000, 120_000)),
     "disk-relic": Fault(_relic, 2),
+    "disk-blank": Fault(_blank, 0),
     "disk-foreign": Fault(_foreign, 0),
 }
 """Maps the fault names in stories and random runs to their definitions."""

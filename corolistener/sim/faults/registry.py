@@ -12,7 +12,7 @@ from corolistener.ids import NodeId
 from corolistener.sim.faults.basic import BASIC_FAULTS
 from corolistener.sim.faults.clocks import TIME_FAULTS
 from corolistener.sim.faults.cold_start import START_FAULTS
-from corolistener.sim.faults.conditions import CONDITIONS, acting
+from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting
 from corolistener.sim.faults.daemon import CARE_FAULTS
 from corolistener.sim.faults.database import DATABASE_FAULTS
 from corolistener.sim.faults.disk import DISK_CONDITIONS, DISK_FAULTS
@@ -44,7 +44,7 @@ ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS
 """Every fault by its name in stories."""
 CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS
 """The conditions from which a random run with VMs draws. A change of this table changes the plan of every seed."""
-ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS
+ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS | ARBITER_CONDITIONS
 """All conditions by name."""
 
 MASTER, IT = "master", "it"

@@ -39,12 +39,18 @@ class SharedDisk:
     landed: list[Cell] = field(default_factory=list)
 
     def write(self, place: int, cell: Cell, mail: tuple[Mail, ...] = ()) -> None:
-        self.slots.setdefault(cell.node, {})[place % RING] = cell
+        self._put(place, cell.node, cell)
         self.mail.update({each.node: each for each in mail})
         self.landed.append(cell)
 
     def tear(self, place: int, node: NodeId) -> None:
-        self.slots.setdefault(node, {})[place % RING] = None
+        self._put(place, node, None)
+
+    def _put(self, place: int, node: NodeId, cell: Cell | None) -> None:
+        """Overwrite one place. A record has several copies, so neither a torn nor a late write hides the newest one."""
+        slot, newest = self.slots.setdefault(node, {}), self.newest(node)
+        hides = newest is not None and slot.get(place % RING) is newest and (cell is None or cell.rank < newest.rank)
+        slot[(place + hides) % RING] = cell
 
     def newest(self, node: NodeId) -> Cell | None:
         """Return the intact cell of the node with the highest rank."""

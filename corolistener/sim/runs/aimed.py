@@ -25,6 +25,7 @@ FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
 FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
 HALVES = ((2, 0), (2, 0), (2, 1), (2, 1), (4, 1))
 """The clusters in which a half can go on: their nodes, and the votes of their quorum device."""
+ARBITER_FAULTS = ("disk-cut", "disk-hangs", "disk-slow", "disk-tears", "disk-late")
 LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
 LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
 """The durations of a link fault: around the token timeout, the lease and the watchdog's deadline, or until all faults end."""
@@ -180,6 +181,17 @@ def _halves(aim: Aim) -> Iterator[Entry]:
     yield from aimed_halves.losses(aim.dice, aim.nodes, aim.device, BEGIN_MS, BEGIN_MS + max(FAULTS_MS))
 
 
+def _arbiter(aim: Aim) -> Iterator[Entry]:
+    """As `_halves`, but the heartbeat disk decides. It fails, and so do nodes, while a claim is being written."""
+    dice = aim.dice
+    yield from _halves(replace(aim, device=False))
+    for _ in range(dice.randint(0, 8)):
+        name = dice.choice((*ARBITER_FAULTS, *ARBITER_FAULTS, "daemon-killed", "daemon-killed", "daemon-paused", "power-off"))
+        when = dice.choice((None, "bidding", "marking", "marking", "erasing"))
+        entry = aim.fault(BEGIN_MS + dice.randint(0, max(FAULTS_MS) // 2), name, when)
+        yield replace(entry, target=f"n{dice.choice(aim.nodes)}")
+
+
 def _disk(aim: Aim) -> Iterator[Entry]:
     """The victim is cut off again and again, while its daemon, its hypervisor, the disk or the master fail."""
     dice, now = aim.dice, BEGIN_MS
@@ -214,6 +226,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "database": _database,
     "disk": _disk,
     "halves": _halves,
+    "arbiter": _arbiter,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -221,17 +234,21 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
 def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
-    count, device = dice.choice(HALVES) if name == "halves" else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
+    count, device = dice.choice(HALVES) if name in ("halves", "arbiter") else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
     nodes = [NodeId(number) for number in range(1, count + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
-    database = name in ("service", "duties", "halves", "disk") and dice.random() < 0.4
+    database = name in ("service", "duties", "halves", "disk", "arbiter") and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
     options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
     options.two_node, options.quorum = count == 2 and not device, QuorumOptions(device=device)
     options.disk = DiskConfig() if name == "disk" else None
+    if name == "arbiter":
+        options.two_node, options.quorum = False, QuorumOptions(device=1, arbiter=True)
+        options.disk = DiskConfig(arbiter=True, prefer=dice.choice(("master", "lowest", "2")))
+        options.timing = replace(options.timing, lease_ms=dice.choice((5130, 7130)))
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim, bool(device)))]
     ends = BEGIN_MS + dice.choice(FAULTS_MS)
     return Plan(

@@ -84,7 +84,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         commits=int(named["commits"]) if "commits" in named else None,
         two_node="two_node" in words,
         quorum=read_quorum(words),
-        disk=DiskConfig() if "disk" in words else None,
+        disk=DiskConfig(arbiter="arbiter" in words, prefer=named.get("prefer", "master")) if "disk" in words else None,
         serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),
     )
     if options.quorum.votes and len(options.quorum.votes) != int(count):

@@ -133,6 +133,7 @@ class Plan:
             *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
             *["disk"] * (o.disk is not None),
+            *(["arbiter", f"prefer={o.disk.prefer}"] if o.disk is not None and o.disk.arbiter else []),
             *o.quorum.words(),
             *[f"later={','.join(f'n{node}' for node in self.later)}"] * bool(self.later),
         ]

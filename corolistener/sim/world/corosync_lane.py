@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 
-from corolistener.core.protocol.actions import CancelWaitForAll, KillNode, StartCorosync, StopCorosync, TellExpected
+from corolistener.core.protocol.actions import CancelWaitForAll, CastVote, KillNode, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
 from corolistener.ids import NodeId
 from corolistener.sim.world.nodes import Nodes
@@ -10,7 +10,7 @@ from corolistener.sim.world.nodes import Nodes
 SURVEY_MS = 1000
 """The interval at which a daemon without a lease polls which nodes can reach each other."""
 
-Asked = KillNode | TellExpected | CancelWaitForAll | StopCorosync | StartCorosync
+Asked = KillNode | TellExpected | CancelWaitForAll | CastVote | StopCorosync | StartCorosync
 
 
 def carry_out(world: Nodes, node: NodeId, action: Asked) -> Outcome:
@@ -18,6 +18,8 @@ def carry_out(world: Nodes, node: NodeId, action: Asked) -> Outcome:
     match action:
         case KillNode():
             world.kill(node, action.node)
+        case CastVote():
+            world.totem.disk_votes.order(node, action)
         case StopCorosync():
             if not _matters(world):  # resume link polling: the daemon uses it to decide when to restart corosync
                 world.heap.after(SURVEY_MS, lambda: _survey(world))

@@ -426,6 +426,7 @@ class Nodes(ABC):
             return
         del self.daemons[node]
         daemon.alive = False
+        self.totem.disk_votes.daemon_ended(node)
         self._daemon_ended(node)
         if reason is not None and daemon.connected:
             self.totem.disconnect(node, reason)

@@ -214,6 +214,15 @@ class Database(TypedDict):
     overrulable: Annotated[bool, "Whether the promotion waits for a better server, or for an operator who accepts the loss."]
 
 
+class Arbiter(TypedDict):
+    """The arbiter on the heartbeat disk, which decides between two equal halves."""
+
+    state: Annotated[str, "Its state for this node.", "cli.common.render.ARBITER"]
+    why: Annotated[str, "For off, not-ready and refused: the reason, as text. Otherwise empty."]
+    holders: Annotated[list[int], "The nodes that have won its vote."]
+    without: Annotated[list[int], "The nodes that they leave out. These cannot go on alone."]
+
+
 class Status(TypedDict):
     """The state of the cluster, as one node sees it."""
 
@@ -260,6 +269,7 @@ class Status(TypedDict):
     corosync_stopped: Annotated[bool, "Whether this node has stopped corosync until the other node is reachable again."]
     rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
     panic: Annotated[Panic | None, "The panic that stops all decisions about VMs. Null if there is none."]
+    arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
 
 
 class Table(TypedDict):

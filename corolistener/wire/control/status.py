@@ -29,7 +29,7 @@ def status_frame(
     - `silent`: True if libvirt does not call corolistener's hook, or None if that is not known yet.
     """
     duties = dict(status.duties)
-    return {
+    frame: answers.Status = {
         "version": corolistener.__version__,
         "protocol": PROTOCOL,
         "level": status.level,
@@ -71,6 +71,9 @@ def status_frame(
         if status.panic is None
         else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
     }
+    if (it := status.arbiter) is not None:
+        frame["arbiter"] = {"state": it.state, "why": it.why, "holders": list(it.holders), "without": list(it.without)}
+    return frame
 
 
 def _service_state(status: Status) -> str:

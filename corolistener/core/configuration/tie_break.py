@@ -1,0 +1,34 @@
+"""Decides when the master writes the arbiter into corosync.conf, or removes it (docs/disk.md, "The arbiter").
+
+That happens only while all nodes are members. An absent node would keep the old file, and decide a tie by another rule.
+"""
+
+from corolistener.core.configuration.scope import ConfigurationScope
+from corolistener.core.disk import arbiter, beats
+from corolistener.core.ledger import sync
+from corolistener.core.membership import presence
+from corolistener.core.model.levels import DISK_SINCE
+from corolistener.ids import Instant
+
+
+def wanted(s: ConfigurationScope) -> bool:
+    """Return whether the settings ask for the arbiter, and the cluster has equal halves and no other quorum device."""
+    cluster = s.local_file.cluster
+    even = len(cluster.nodes) % 2 == 0 and all(each.votes == 1 for each in cluster.nodes)
+    return s.config.disk is not None and s.config.disk.arbiter and even and (cluster.arbiter or not cluster.device)
+
+
+def obstacle(s: ConfigurationScope, now: Instant) -> str:
+    """Return why corosync.conf cannot follow `wanted` now, or ''."""
+    behind = sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING)
+    for node in sorted(arbiter.every(s)):
+        if node not in s.group.present or node in behind or s.replica.committed < 0:
+            return f"{presence.called(s, node)} is not a member in sync"
+        if wanted(s) and (s.group.peers[node].protocol < DISK_SINCE or not beats.moves(s, node, now)):
+            return f"the heartbeat of {presence.called(s, node)} does not move on the disk"
+    return ""
+
+
+def due(s: ConfigurationScope, now: Instant) -> bool:
+    """Return whether the master must add or remove the arbiter now."""
+    return wanted(s) != s.local_file.cluster.arbiter and not obstacle(s, now)

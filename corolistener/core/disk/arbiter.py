@@ -1,0 +1,206 @@
+"""Decides which of two equal halves gets the quorum device's vote: Disk Paxos on the heartbeat disk (safety rule 29).
+
+A node of a half writes a ballot that is higher than all it has read. If the next reading shows no higher ballot and no *mark*
+against its half, it writes its own mark: the nodes that it leaves out. If the reading after that shows the same, it has won.
+
+The vote never expires, because the loser must not go on even after the winner's death. So no clock takes part in the decision,
+and the winner needs the disk no longer. The winner erases its mark when the nodes that it names are in sync again.
+tests/models/arbiter.pml is the model of this module.
+"""
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+
+from corolistener.core.disk import beats
+from corolistener.core.disk.scope import DiskScope
+from corolistener.core.membership import presence
+from corolistener.core.model.disk import Claim
+from corolistener.core.model.quorum import Whole
+from corolistener.core.protocol.actions import CastVote
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import Instant, NodeId
+
+NOBODY = frozenset[NodeId]()
+YIELD_MS = 1500
+"""How long a half leaves the first ballot to the preferred half. It covers the difference between their ring changes."""
+RETRY_MS = 100
+"""The first back-off of a node that was outbid, for each node with a lower id."""
+
+
+def proceed(s: DiskScope, behind: Collection[NodeId], now: Instant) -> None:
+    """Bid while the members are a half, and erase the mark in a majority. `behind`: the nodes that are not in sync."""
+    arbiter = s.arbiter
+    if not s.local_file.cluster.arbiter:
+        arbiter.claim, arbiter.won, arbiter.absent, arbiter.refusal = None, NOBODY, NOBODY, ""
+    elif s.group.settled and s.me in s.group.peers:
+        side = _side(s)
+        most = all(whole.kept(side) for whole in s.quorum.wholes)
+        half = not most and all(whole.met(side) for whole in s.quorum.wholes)
+        _enter(s, every(s) - side if half else NOBODY, now)
+        if most:
+            arbiter.master = s.elected.master or arbiter.master
+            _erase(s, side.difference(behind), now)
+        elif arbiter.undecided:
+            _contend(s, side, now)
+    _cast(s)
+
+
+def deadline(s: DiskScope) -> list[Instant]:
+    """Return when the next ballot may begin, and when a member's silence shows."""
+    if not s.local_file.cluster.arbiter:
+        return []
+    timing = s.config.timing
+    silent = (Instant(at + timing.lease_ms // 2 + 2 * timing.heartbeat_ms) for at in s.group.seen.values())
+    return [s.arbiter.bid_at, *silent]
+
+
+def every(s: DiskScope) -> frozenset[NodeId]:
+    """Return all nodes whose votes count."""
+    return NOBODY.union(*(whole.nodes for whole in s.quorum.wholes))
+
+
+def _side(s: DiskScope) -> frozenset[NodeId]:
+    """Return the members that confirm heartbeats. One that hangs would cost the lease before it is declared absent."""
+    seen = s.group.seen
+    least = seen.get(s.me, 0) - s.config.timing.lease_ms // 2
+    return frozenset(node for node in s.group.present if seen.get(node, least) >= least)
+
+
+def _enter(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> None:
+    """Begin anew if the other half has changed."""
+    arbiter = s.arbiter
+    if absent != arbiter.absent:
+        arbiter.absent, arbiter.bid, arbiter.tries, arbiter.refusal = absent, NOBODY, 0, ""
+        arbiter.bid_at = Instant(now + YIELD_MS * yields(s, absent))
+        if arbiter.undecided:
+            beats.hurry(s, now)  # the loser must learn soon that it has lost
+
+
+def yields(s: DiskScope, absent: frozenset[NodeId]) -> bool:
+    """Return whether the other half has the preferred node, and that node may be bidding."""
+    prefer, nodes = s.config.disk.prefer if s.config.disk is not None else "", every(s)
+    named = s.arbiter.master if prefer == "master" else NodeId(int(prefer)) if prefer.isdigit() else None
+    node = named if named is not None and named in nodes else min(nodes)
+    marked = s.arbiter.claim is not None and node in s.arbiter.claim.mark
+    return node in absent and not (marked or node in s.group.ring_nodes or s.group.gone.get(node) == "farewell")
+
+
+def _contend(s: DiskScope, side: frozenset[NodeId], now: Instant) -> None:
+    """Take the next step, if the last reading has followed the write of this node's claim."""
+    if why := _no_path(s):
+        if s.lease.ends is None:  # while the lease lasts, the path may come back in time
+            _refuse(s, why)
+    elif read_back(s):
+        claims = _claims(s)
+        _refuse(s, unknown(s, claims) or marked_against(s, claims, side))
+        if not s.arbiter.refusal:
+            _advance(s, claims, now)
+
+
+def unready(s: DiskScope) -> str:
+    """Return why some half could not win a split that came now, or ''."""
+    claims = _claims(s)
+    marked = NOBODY.union(*(claim.mark for claim in claims.values())) & every(s)
+    return _no_path(s) or unknown(s, claims) or (f"{_names(s, marked)} is not yet in sync" if marked else "")
+
+
+def _no_path(s: DiskScope) -> str:
+    if s.config.disk is None:
+        return "the settings of this node have no [disk] device"
+    return s.disk.why and f"this node cannot use the heartbeat disk: {s.disk.why}"
+
+
+def _claims(s: DiskScope) -> dict[NodeId, Claim]:
+    return {node: cell.claim for node, cell in s.disk.cells.items() if cell.claim is not None}
+
+
+def read_back(s: DiskScope) -> bool:
+    """Return whether the last reading has this node's claim, as this process has written it."""
+    own = s.disk.cells.get(s.me)
+    return bool(s.disk.life) and own is not None and (own.incarnation, own.claim) == (s.config.incarnation, s.arbiter.claim)
+
+
+def unknown(s: DiskScope, claims: dict[NodeId, Claim]) -> str:
+    """Return whose claim is missing, or ''. That node may have won on another disk, or before this disk was formatted."""
+    missing = every(s) - claims.keys()
+    return f"the disk does not say whether {_names(s, missing)} went on alone" if missing else ""
+
+
+def marked_against(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[NodeId]) -> str:
+    """Return which mark leaves this half out, or ''. A mark with a lower ballot than one of this half has never won."""
+    marks = [((claim.marked, node), frozenset(claim.mark)) for node, claim in claims.items()]
+    ours = max((rank for rank, mark in marks if mark >= s.arbiter.absent and not mark & side), default=(0, 0))
+    rank, mark = max((each for each in marks if each[1] & side), default=((0, NodeId(0)), NOBODY))
+    if rank <= ours:
+        return ""
+    return f"{_names(s, [rank[1]])} has won the vote without {_names(s, mark & side)}, and may have a newer ledger"
+
+
+def _advance(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
+    arbiter, mine = s.arbiter, claims[s.me]
+    if arbiter.bid and outbid(s, claims):
+        arbiter.bid, arbiter.tries = NOBODY, arbiter.tries + 1
+        lower = sum(node < s.me for node in claims)
+        arbiter.bid_at = Instant(now + lower * s.config.timing.pause_ms(arbiter.tries, RETRY_MS))
+    if not arbiter.bid:
+        if now >= arbiter.bid_at:
+            arbiter.bid = arbiter.absent
+            _write(s, replace(mine, ballot=1 + max(claim.ballot for claim in claims.values())), now)
+    elif mine.marked != mine.ballot:
+        _write(s, Claim(mine.ballot, tuple(sorted(arbiter.bid)), mine.ballot), now)
+    else:
+        arbiter.won = arbiter.bid
+        s.out.note(NoteCode.ARBITER_WON, without=",".join(map(str, mine.mark)))
+
+
+def outbid(s: DiskScope, claims: dict[NodeId, Claim]) -> bool:
+    """Return whether another node has a higher ballot. An ended ballot counts too, because its mark may still land."""
+    return max(claims, key=lambda node: (claims[node].ballot, node)) != s.me
+
+
+def _erase(s: DiskScope, in_sync: frozenset[NodeId], now: Instant) -> None:
+    """Take the members out of the mark, once a majority has stored that they are in sync."""
+    arbiter, claim = s.arbiter, s.arbiter.claim or Claim()
+    if not s.disk.life or not synced(s, in_sync):
+        return
+    mark = tuple(node for node in claim.mark if node not in in_sync and node in every(s))
+    if arbiter.claim is None or mark != claim.mark:
+        if arbiter.won:
+            s.out.note(NoteCode.ARBITER_FREE)
+        _write(s, replace(claim, mark=mark), now)
+
+
+def synced(s: DiskScope, in_sync: frozenset[NodeId]) -> bool:
+    """Return whether the whole ledger is committed in this view, and has a majority in sync that includes this node."""
+    most = s.me in in_sync and all(whole.kept(in_sync) for whole in s.quorum.wholes)
+    return most and s.replica.committed == s.replica.version.index
+
+
+def _write(s: DiskScope, claim: Claim, now: Instant) -> None:
+    """Change the claim. A vote that was won ends first, because it rests on the former claim."""
+    s.arbiter.claim, s.arbiter.won = claim, NOBODY
+    s.disk.beat_at = now
+
+
+def _refuse(s: DiskScope, why: str) -> None:
+    if why and why != s.arbiter.refusal:
+        s.out.note(NoteCode.ARBITER_REFUSED, why=why)
+    s.arbiter.refusal = why
+
+
+def _cast(s: DiskScope) -> None:
+    """Tell corosync for which rings the device votes. A new process leaves the former one's vote alone while it bids."""
+    arbiter, cluster = s.arbiter, s.local_file.cluster
+    bidding = not s.group.formed_once or (arbiter.undecided and not arbiter.refusal)
+    if cluster.arbiter and (arbiter.registered or not bidding):
+        nodes = Whole.of_votes({each.id: each.votes for each in cluster.nodes}, 0)
+        if arbiter.told != (nodes, arbiter.won):
+            arbiter.told = nodes, arbiter.won
+            s.out.do(CastVote(s.out.ticket(), nodes, arbiter.won))
+    elif arbiter.registered and s.local_file.running >= cluster.id.version:  # until its reload, corosync needs the vote
+        arbiter.told = None
+        s.out.do(CastVote(s.out.ticket(), None))
+
+
+def _names(s: DiskScope, nodes: Iterable[NodeId]) -> str:
+    return ", ".join(presence.called(s, node) for node in sorted(nodes))

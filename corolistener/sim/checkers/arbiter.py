@@ -1,0 +1,75 @@
+"""Checks the arbiter on the heartbeat disk: only one half gets a lease, and a half that can win does (safety rule 29)."""
+
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.checkers.progress import LOOK_MS, TASK_MS
+from corolistener.sim.checkers.rule import Records, Rule
+from corolistener.sim.corosync.rings import Ring
+from corolistener.sim.world import accounts
+from corolistener.sim.world.nodes import Daemon
+
+
+class ArbiterChecker(Rule):
+    """Follows the rings and the leases, and reads the disk.
+
+    - `whole_at`: the last time at which a majority of the nodes was in one ring.
+    - `winner`: the half in which a lease was renewed since then. Not even its death lets another half go on.
+    - `able`: for each ring whose daemons all work and reach the disk, these daemons and since when that is so.
+    """
+
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.whole_at = self.next_at = 0
+        self.winner: tuple[NodeId, ...] = ()
+        self.able: dict[Ring, tuple[list[Daemon], int]] = {}
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        world, now = self.world, self.world.heap.now
+        if not world.options.quorum.arbiter or world.shared_disk is None:
+            return None
+        rings = [ring for ring in dict.fromkeys(each.ring for each in world.totem.nodes.values()) if world.totem.lives(ring)]
+        if any(accounts.kept(world, ring.nodes) for ring in rings):
+            self.whole_at, self.winner = now, ()
+        if why := self._two_leases():
+            return why
+        if now < self.next_at:
+            return None
+        self.next_at = now + LOOK_MS
+        self._track(rings)
+        return next(filter(None, (self._idle(ring) for ring, (_, since) in self.able.items() if now > since + TASK_MS)), None)
+
+    def _two_leases(self) -> str | None:
+        for node, daemon in self.world.daemons.items():
+            s = daemon.pump.core.state
+            if s.lease.ends is None or self.world.time_of(node, s.lease.ends) - s.lease.duration_ms <= self.whole_at + LOOK_MS:
+                continue
+            if self.winner and node not in self.winner:
+                return f"node {node} has a new lease, although the nodes {list(self.winner)} have had one without it"
+            self.winner = self.winner or s.group.ring_nodes
+        return None
+
+    def _track(self, rings: list[Ring]) -> None:
+        world, health, before = self.world, self.records.health, self.able
+        assert world.shared_disk is not None
+        disk, self.able = world.options.disk, {}
+        for ring in rings if not world.totem.deaf else ():
+            daemons = [world.daemons[node] for node in ring.nodes if health.attends(node, ring)]
+            if disk is not None and len(daemons) == len(ring.nodes) and all(each in health.on_disk for each in daemons):
+                known, since = before.get(ring, ([], 0))
+                failed = [world.shared_disk.hindered.get(node, 0) + disk.stale_ms for node in ring.nodes]
+                recovered = [health.recovered_at(each) for each in daemons]
+                self.able[ring] = daemons, max(since if known == daemons else world.heap.now, *failed, *recovered)
+
+    def _idle(self, ring: Ring) -> str | None:
+        """Return what the daemons of this ring have failed to do."""
+        world, every = self.world, accounts.voters(self.world)
+        assert world.shared_disk is not None
+        claims = [cell and cell.claim for cell in map(world.shared_disk.content.newest, sorted(every.nodes))]
+        free = all(claim and not claim.mark for claim in claims)
+        if set(ring.nodes) == every.nodes:
+            stuck = not free and self.records.health.can_commit()
+            return "all nodes are members, but the disk would not let every half win" if stuck else None
+        entitled = ring.nodes == self.winner or (free and 2 * every.votes(ring.nodes) == every.votes(every.nodes))
+        if entitled and any(each.pump.core.state.lease.ends is None for each in self.able[ring][0]):
+            return f"the nodes {list(ring.nodes)} have no lease, although no other half has won"
+        return None

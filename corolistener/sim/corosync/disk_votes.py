@@ -1,0 +1,47 @@
+"""The vote of the arbiter on the heartbeat disk, which each daemon casts in its own votequorum."""
+
+from collections.abc import Callable, Mapping
+from functools import partial
+
+from corolistener.core.protocol.actions import CastVote
+from corolistener.ids import NodeId
+from corolistener.sim.corosync.process import Corosync
+from corolistener.sim.heap import Heap
+
+TIMEOUT_MS = 10_000
+"""How long votequorum keeps a vote after the last poll."""
+
+
+class DiskVotes:
+    """Polls the device for each daemon. `orders` has the last action of each daemon that runs.
+
+    A vote that no daemon polls stays cast for TIMEOUT_MS, even in a new ring. That is worse than the real votequorum, which
+    delays the new ring until the vote has ended. So the cores cannot rely on the flag.
+    """
+
+    def __init__(self, nodes: Mapping[NodeId, Corosync], heap: Heap, tell: Callable[[NodeId], None]) -> None:
+        self.nodes, self.heap, self.tell = nodes, heap, tell
+        self.orders: dict[NodeId, CastVote] = {}
+
+    def order(self, node: NodeId, action: CastVote) -> None:
+        self.orders[node] = action
+        self._changed(node)
+
+    def poll(self, node: NodeId) -> None:
+        """Cast or withhold the vote for the node's current ring, if its daemon polls."""
+        if node in self.orders and node in self.nodes:
+            self.nodes[node].votes.casts = self.orders[node].votes_for(self.nodes[node].ring.nodes)
+
+    def daemon_ended(self, node: NodeId) -> None:
+        if self.orders.pop(node, None) is not None:
+            self.heap.after(TIMEOUT_MS, partial(self._expire, node))
+
+    def _expire(self, node: NodeId) -> None:
+        if node not in self.orders and node in self.nodes:
+            self.nodes[node].votes.casts = False
+            self._changed(node)
+
+    def _changed(self, node: NodeId) -> None:
+        self.poll(node)
+        for other in self.nodes[node].ring.nodes if node in self.nodes else ():
+            self.tell(other)

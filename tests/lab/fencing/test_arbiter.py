@@ -1,0 +1,174 @@
+"""Real nodes whose heartbeat disk decides between two halves, with watchdogs and without agents. The witness watches."""
+
+import contextlib
+import json
+
+import pytest
+
+from lab import disk as lab_disk
+from lab.cluster import plain_conf
+from lab.disk import QUICK, Manner
+from lab.stories import FENCING, everything, master_is, noted, nothing, settled, status
+from lab.vm_stories import vms
+from lab.waiting import stays, wait_for
+
+TIMERS = {"token": 1000, "coefficient": 0}
+BOTH = ("web", "own")
+
+
+@pytest.fixture(autouse=True)
+def can(machine_can):
+    if reason := lab_disk.cannot():
+        pytest.skip(f"no shared disk here: {reason}")
+
+
+def two_node_conf(*words, **timers):
+    return plain_conf(*words, quorum="\ttwo_node: 1\n", **timers)
+
+
+def state(node):
+    return status(node).get("arbiter", {}).get("state")
+
+
+def ready(*nodes):
+    """Wait until either half could win, and the ledger has the longer lease. Return the master."""
+
+    def so():
+        seen = [status(node) for node in nodes]
+        return all(each.get("arbiter", {}).get("state") == "ready" and each["ledger"]["committed"] for each in seen) and seen
+
+    master = nodes[0].cluster.node(wait_for(so, "the arbiter is ready", every=0.2)[0]["master"])
+    wait_for(lambda: status(master)["config"]["rewriting"] == "idle" and everything(master), "the master is settled")
+    return master
+
+
+@contextlib.contextmanager
+def pair(**disk):
+    """Provide two nodes with a VM each. They begin with two_node, as `init` and `join` make them."""
+    with vms(2, conf=two_node_conf, timers=TIMERS, dogs=True, fencing={"agent": None}, disk=QUICK | disk) as made:
+        ready(*made.cluster.nodes)
+        for name, node in zip(BOTH, made.cluster.nodes, strict=True):
+            made.start(name, node)
+        yield made
+
+
+def goes_on(made, node):
+    for name in BOTH:
+        made.runs_on(name, node)
+    master_is(made.cluster, node, [node])
+
+
+def is_refused(made, node, seconds=10):
+    wait_for(lambda: state(node) == "refused" and nothing(node), f"{node.name} is refused")
+    runs = lambda: any(node.name in made.witness.running_on(name) for name in BOTH)  # noqa: E731
+    stays(lambda: nothing(node) and not runs() and not node.quorate(), f"{node.name} takes nothing", seconds, every=0.3)
+
+
+def test_a_split_has_one_winner_that_suspends_nothing():
+    with pair() as made:
+        n1, n2 = made.cluster.nodes
+        assert "arbiter: either half can win a split" in n2.cli("check", check=False).stdout
+        n2.cut()
+        goes_on(made, n1)
+        assert (made.proofs(n2), noted(n1, "lease-ended")) == ({"disk"}, [])
+        assert "held by n1, without n2" in n2.cli("status", check=False).stdout
+        assert "held by node 1, without node 2" in n2.cli("disk", "status").stdout
+        assert (n1.quorate(), n2.quorate()) == (True, False)
+        n2.heal()
+        ready(n1, n2)
+        assert json.loads(n2.cli("disk", "status", "--json").stdout)["holders"] == []
+
+
+@pytest.mark.parametrize("fault", ["killed", "cut"])
+def test_either_node_is_lost_and_returns(fault):
+    """With `lowest`, n1 wins every cut. A kill shows that n2 can win too."""
+    with pair(prefer="lowest" if fault == "killed" else 2) as made:
+        n1, n2 = made.cluster.nodes
+        for hit in (n1, n2, n1):
+            won = n2 if fault == "cut" or hit is n1 else n1
+            (lost,), ended = made.cluster.others(won), len(noted(won, "lease-ended"))
+            hit.power_off() if fault == "killed" else hit.cut()
+            goes_on(made, won)
+            assert len(noted(won, "lease-ended")) == ended, "the winner keeps its lease"
+            hit.power_on(start=True) if fault == "killed" else hit.heal()
+            ready(n1, n2)
+            wait_for(lambda it=lost: made.capable(it), "it takes VMs again")
+            won.cli("vm", "migrate", "web", "--to", lost.name)
+            made.runs_on("web", lost)
+            made.cared_for(*BOTH)
+
+
+def test_the_loser_never_goes_on_and_the_winner_always_does():
+    with pair() as made:
+        n1, n2 = made.cluster.nodes
+        n2.cut()
+        goes_on(made, n1)
+        n1.power_off()
+        n2.heal()
+        is_refused(made, n2)
+        n2.power_off()
+        n2.power_on(start=True)
+        is_refused(made, n2, 20)
+        said = n2.cli("status", check=False).stdout
+        assert "n1 has won the vote without n2" in said
+        assert "corolistener recover --without 1" in said
+        n2.power_off()
+        n1.power_on(start=True)
+        goes_on(made, n1)
+        n2.power_on(start=True)
+        ready(n1, n2)
+
+
+def test_after_a_loss_of_all_power_both_start_or_one_alone():
+    with pair() as made:
+        n1, n2 = nodes = made.cluster.nodes
+        for booted in (nodes, [n2]):
+            for node in nodes:
+                node.power_off()
+            for node in booted:
+                node.power_on(start=True)
+            for name in BOTH:
+                made.runs_on(name, *booted)
+            if n1 in booted:
+                ready(n1, n2)
+        assert made.proofs(n1) == {"watchdog"}
+
+
+def test_the_loss_of_the_disk_stops_neither_two_nodes_nor_a_winner():
+    with pair() as made:
+        n1, n2 = made.cluster.nodes
+        disk, seconds = made.cluster.disk, 3 * QUICK["stale_ms"] / 1000
+        disk.set(Manner.FAILS, n1)
+        disk.set(Manner.HANGS, n2)
+        wait_for(lambda: state(n1) == state(n2) == "not-ready", "both say that no half could win")
+        assert "arbiter: not every half can win a split" in n1.cli("check", check=False).stdout
+        stays(lambda: [made.witness.running_on(name) for name in BOTH] == [["n1"], ["n2"]], "the VMs stay", seconds)
+        disk.set(Manner.WORKS, n1, n2)
+        ready(n1, n2)
+        n2.cut()
+        goes_on(made, n1)
+        disk.set(Manner.HANGS, n1)
+        stays(lambda: all(made.witness.running_on(name) == ["n1"] for name in BOTH), "the winner goes on", seconds)
+        assert not noted(n1, "lease-ended")
+        disk.set(Manner.WORKS, n1)
+
+
+def test_the_arbiter_follows_the_number_of_nodes(make_cluster):
+    settings = {**FENCING, "disk": QUICK}
+    cluster = make_cluster(nodes=4, daemons=True, settings=settings, **TIMERS)
+    n1, n2, n3, n4 = cluster.nodes
+    settled(cluster, n1)
+    ready(*cluster.nodes)
+    for gone, rest in ((n4, (n1, n2, n3)), (n3, (n1, n2)), (n2, (n1,))):
+        gone.stop_daemon()
+        gone.power_off()
+        wait_for(lambda it=rest: len(n1.membership().members) == len(it), "it has left the ring")
+        n1.cli("node", "remove", gone.name)
+        if len(rest) == 2:
+            ready(*rest)
+        else:
+            wait_for(lambda: "device" not in n1.run(["corosync-cmapctl", "quorum."]).stdout, "the device is removed")
+            wait_for(lambda: "Qdevice" not in n1.run(["corosync-quorumtool", "-s"]).stdout, "it is unregistered")
+        assert f"Expected votes:   {max(len(rest), 3 * (len(rest) == 2))}" in n1.run(["corosync-quorumtool", "-s"]).stdout
+    assert everything(n1)
+    assert not noted(n1, "lease-ended")
