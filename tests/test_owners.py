@@ -20,7 +20,7 @@ OWNERS = {
     "ledger": {"replica", "definitions"},
     "fencing": {"fencing", "hearings"},
     "configuration": {"in_force", "changes", "transaction", "local_file"},
-    "vms": {"instances", "volumes", "watchdog", "departure"},
+    "vms": {"instances", "storages", "volumes", "watchdog", "departure"},
     "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},
     "recovery": {"planning"},
     "operators": {"requests"},

@@ -60,6 +60,7 @@ from corolistener.core.protocol.events import (
     SendingLost,
     Speaking,
     StartAsked,
+    StoragesChanged,
     TimePassed,
     UplinksChanged,
     VotesCounted,
@@ -69,11 +70,13 @@ from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.state import State
-from corolistener.core.vms import abandonment, departure, reconciler, watchdog
+from corolistener.core.vms import abandonment, departure, outages, reconciler, watchdog
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
-Watched = DatabaseSeen | DataReplaced | DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed
+Watched = (
+    DatabaseSeen | DataReplaced | DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed | StoragesChanged
+)
 
 
 class Core(Questions):
@@ -160,6 +163,7 @@ class Core(Questions):
                 | DatabaseSeen()
                 | DataReplaced()
                 | UplinksChanged()
+                | StoragesChanged()
                 | RingLinksChanged()
                 | KeeperSeen()
                 | KeeperActed()
@@ -224,7 +228,14 @@ class Core(Questions):
 
     def _told(
         self,
-        event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
+        event: HoldingsFound
+        | Probed
+        | CorosyncConfigVersion
+        | WatchdogArmed
+        | Linked
+        | LinksSurveyed
+        | StoragesChanged
+        | Watched,
         now: Instant,
     ) -> None:
         """Handle an event that reports a change on the local machine."""
@@ -252,6 +263,8 @@ class Core(Questions):
                 database.heard(s, event, now)
             case DutyChecked():
                 health.checked(s, event, now)
+            case StoragesChanged():
+                outages.changed(s, event)
             case UplinksChanged():
                 ability.uplinks_changed(s, event, now)
             case RingLinksChanged():

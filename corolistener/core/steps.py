@@ -27,7 +27,7 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
-from corolistener.core.vms import activation, departure, poison, reconciler, watchdog
+from corolistener.core.vms import activation, departure, outages, poison, reconciler, self_fencing, watchdog
 from corolistener.ids import Instant
 
 Deadlines = Iterable[Instant | None]
@@ -46,6 +46,13 @@ def _arbiter(s: State, now: Instant) -> Deadlines:
     if before != (s.arbiter.won, s.arbiter.refusal):
         reactions.take(s, view_changes.weigh(s), now)
     return arbiter.deadline(s)
+
+
+def _storage(s: State, now: Instant) -> Deadlines:
+    """Follow the outages of storage. This step runs before membership, which must know whether this node stays in the view."""
+    outages.track(s, now)
+    self_fencing.proceed(s, now)
+    return *outages.expiries(s), *self_fencing.deadline(s)
 
 
 def _membership(s: State, now: Instant) -> Deadlines:
@@ -171,6 +178,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _departure,
     _arbiter,
+    _storage,
     _membership,
     _mastership,
     _configuration,

@@ -21,6 +21,8 @@ from corolistener.core.status.situation import Failing, Failure, Situation
 from corolistener.history.memory import Memory, Open
 from corolistener.ids import Instant, NodeId
 
+LINKS = (Failing.UPLINK, Failing.RING_LINK, Failing.STORAGE)
+"""The failures that are an incident of their own. The path to a storage counts as a link."""
 BRIEF_MS = 2000
 """A link that is down for a shorter time is no incident. The links of a node that dies or boots do not change all at once."""
 
@@ -141,7 +143,7 @@ class Tracker:
         found, same = _new_failures(old, new), new.epoch == old.epoch
         self._serial = self._serial if same else 0
         for of_links, kept in ((False, self._news), (True, self._links)):
-            if some := [each for each in found if (each.kind in (Failing.UPLINK, Failing.RING_LINK)) is of_links]:
+            if some := [each for each in found if (each.kind in LINKS) is of_links]:
                 self._serial += same
                 if new.leased and old.leased:
                     kept.extend(Reported(f"{new.epoch}.{self._serial}", now, each) for each in some)

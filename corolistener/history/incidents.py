@@ -48,6 +48,7 @@ CAUSES = {
 LEAD_MS = 1000
 """The timeline of an incident begins this many milliseconds before the incident itself."""
 NODES, POWER, DUTY, HANDOVER, UPLINK, RING_LINK = "nodes", "power", "duty", "handover", "uplink", "ring-link"
+STORAGE = "storage"
 """The kinds of failures."""
 Boot = tuple[int, str]
 
@@ -106,7 +107,7 @@ class Mark:
 
     @property
     def of_links(self) -> bool:
-        return self.kind in (UPLINK, RING_LINK)
+        return self.kind in (UPLINK, RING_LINK, STORAGE)
 
 
 def key_of(row: Row) -> tuple[str, int]:

@@ -10,25 +10,21 @@ A write that has failed or timed out may still land, at any later time. Callers 
 
 import asyncio
 import contextlib
-import fcntl
 import mmap
 import os
-import socket
 import subprocess
-import sys
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Literal
 
 from corolistener.errors import EffectError
-from corolistener.host import rawworker, realtime
+from corolistener.host import rawworker, realtime, workers
 from corolistener.host.rawworker import CELL
+from corolistener.host.workers import WORKERS_MOST
 
 EMPTY = bytes(CELL)
 CELLS_MOST = 2048
 """Only the first 8 MiB of a device can be reached."""
-WORKERS_MOST = 4
-"""The number of workers with the same `lock` that may exist on a machine, including those of earlier processes."""
 CHECKSUM = b"\0crc32="
 
 Access = Literal["read", "write", "exclusive"]
@@ -125,24 +121,10 @@ class RawDevice:
 
     def _start(self) -> "_Worker":
         self._left = [each for each in self._left if each.poll() is None]
-        with self._locked() as lock:
+        with workers.free_lock(self._lock) as lock:
+            if lock is None:
+                raise EffectError(self.path, f"no answer: {WORKERS_MOST} earlier calls still wait for the device")
             return _Worker(self.path, self.access, lock)
-
-    @contextlib.contextmanager
-    def _locked(self) -> Iterator[tuple[int, ...]]:
-        """Provide the descriptor of a free lock file. The worker inherits the lock, and so holds it until it is really gone."""
-        if not self._lock:
-            yield ()
-            return
-        for number in range(WORKERS_MOST):
-            with open(os.open(f"{self._lock}.{number}", os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600), "rb") as file:
-                try:
-                    fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                except BlockingIOError:
-                    continue
-                yield (file.fileno(),)
-                return
-        raise EffectError(self.path, f"no answer: {WORKERS_MOST} earlier calls still wait for the device")
 
 
 class _Worker:
@@ -153,18 +135,7 @@ class _Worker:
             shared = stack.enter_context(open(os.memfd_create("cells"), "rb")).fileno()
             os.ftruncate(shared, CELLS_MOST * CELL)
             self.memory = mmap.mmap(shared, 0)
-            self.socket, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
-            self.process = subprocess.Popen(
-                [sys.executable, "-I", "-S", rawworker.__file__, path, access, str(shared)],
-                stdin=stack.enter_context(theirs).fileno(),
-                stdout=subprocess.DEVNULL,  # a reader of our output must not wait for a worker that hangs
-                stderr=subprocess.DEVNULL,
-                pass_fds=(shared, *lock),
-                cwd="/",
-                env={},
-                start_new_session=True,
-            )
-        self.socket.setblocking(False)
+            self.socket, self.process = workers.spawn([rawworker.__file__, path, access, str(shared)], (shared, *lock))
         with contextlib.suppress(OSError):  # a heartbeat must be on time while VMs keep every processor busy
             os.sched_setscheduler(self.process.pid, os.SCHED_RR, os.sched_param(realtime.PRIORITY))
 

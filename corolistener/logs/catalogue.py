@@ -752,6 +752,25 @@ CATALOGUE: dict[str, Entry] = {
         "Fix the reported problem on that node. Until then, another node takes over.",
         fields=("node", "why"),
     ),
+    "storage-back": Entry(INFO, "This node reaches a shared storage again.", fields=("storage",)),
+    "storage-failed": Entry(
+        ERROR,
+        "A shared storage hangs, fails or is not mounted on this node. The node gets no VMs that need it.",
+        "Repair the mount or the path. `corolistener status` lists the affected VMs.",
+        fields=("storage", "why"),
+    ),
+    "storage-fencing": Entry(
+        ERROR,
+        "The processes of VMs do not end, because their storage hangs. This node moves its other VMs away, and is then fenced.",
+        "Repair the storage path before the node gets VMs again.",
+        fields=("vms",),
+    ),
+    "storage-stuck": Entry(
+        ERROR,
+        "The processes of VMs do not end, because their storage hangs. This node cannot be fenced, for the reason shown.",
+        "Repair the storage path, or switch the node off and run `corolistener fence --confirm NODE`.",
+        fields=("vms", "why"),
+    ),
     "uplink-back": Entry(INFO, "A network device reaches the network again, or was removed.", fields=("device",)),
     "uplink-lost": Entry(
         WARNING,

@@ -197,6 +197,7 @@ class Vms:
     reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent")] = 10
     max_per_node: Annotated[int | None, kinds.whole(1, 10_000)] = None
     parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
+    storage_timeout_s: Annotated[int, kinds.STORAGE_TIMEOUT] = VmConfig().storage_ms // 1000
     on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
     migrate_tls: Annotated[bool, kinds.FLAG] = True
     activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"

@@ -165,6 +165,12 @@ def _storage(value: object) -> str:
     return _path(name)
 
 
+def _storage_timeout(value: object) -> int:
+    if type(value) is not int or not (value == 0 or 15 <= value <= 86_400):
+        raise ValueError
+    return value
+
+
 def _store(value: object) -> str:
     """Validate and return the URL of the event store. Rejects a URL with a password, which must not be in the settings."""
     url = _text(value)
@@ -273,6 +279,7 @@ OPTIONS = Kind(
     _options,
     secret=True,
 )
+STORAGE_TIMEOUT = Kind("0 (never), or a whole number from 15 to 86400 (seconds)", _storage_timeout)
 STORAGES = Kind("a list of absolute paths, 'pool:NAME', 'rbd' and 'iscsi', each once", _storages)
 STORE = Kind(
     "'off', sqlite:////PATH, or postgresql+psycopg2://USER@HOST/DATABASE without a password (?passfile=FILE names its file)",

@@ -5,6 +5,7 @@ A Codec gets a table that declares each class with one word for each field:
     term                 the field `term` is written as "term"
     term=era             the field `era` is written as "term": the field was renamed in the code, and no byte has changed
     term|chapter         as the first line; "chapter" is its name at protocol level 1, and is read too
+    term?                left out while it is empty, so that the data of those who do not use the field stays as it was
 
 A class whose fields differ from its declaration is refused when a Codec is built, which is at import.
 """
@@ -27,6 +28,7 @@ class Name(NamedTuple):
     field: str
     written: str
     first: str
+    optional: bool = False
 
 
 class Shape(NamedTuple):
@@ -53,9 +55,9 @@ def _names(kind: type, declared: Names) -> tuple[Name, ...]:
 
 
 def _name(word: str) -> Name:
-    names, _, field = word.partition("=")
+    names, _, field = word.removesuffix("?").partition("=")
     written, _, first = names.partition("|")
-    return Name(field or written, written, first)
+    return Name(field or written, written, first, word.endswith("?"))
 
 
 class Codec(Generic[T]):
@@ -120,7 +122,7 @@ def _tuple(shapes: list[Shape]) -> Shape:
 def _record(kind: type, declared: Names) -> Shape | None:
     names, hints = _names(kind, declared), get_type_hints(kind)
     inner = {name.field: shape for name in names if (shape := _shape(hints[name.field], declared)) is not None}
-    if not inner and all(name.written == name.field and not name.first for name in names):
+    if not inner and all(name.written == name.field and not name.first and not name.optional for name in names):
         return None
     # The name of today comes last, so that it wins.
     keys = [(name.first, name.field) for name in names if name.first] + [(name.written, name.field) for name in names]
@@ -141,8 +143,10 @@ def _read(kind: type, keys: list[tuple[str, str]], inner: dict[str, Shape], stru
 
 def _write(names: tuple[Name, ...], inner: dict[str, Shape], value: Any, with_first: bool) -> dict[str, Any]:
     data = {}
-    for field, written, first in names:
+    for field, written, first, optional in names:
         each = getattr(value, field)
+        if optional and not each:
+            continue
         data[written] = inner[field].write(each, with_first) if field in inner else each
         if first and with_first:
             data[first] = data[written]

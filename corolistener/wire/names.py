@@ -21,7 +21,8 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links failed",
+    health.Health: "gave_up uplinks links failed storages? fencing?",
+    health.StorageFailure: "storage why hangs",
     later.Extra: "kind key text",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib"

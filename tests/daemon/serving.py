@@ -82,7 +82,7 @@ STATUS: dict[str, Any] = {
     "missing_links": [],
     "corosync_stopped": False,
     "database": None,
-    "health": {"duties": [], "paused_by": None, "uplinks": [], "links": []},
+    "health": {"duties": [], "paused_by": None, "uplinks": [], "links": [], "storages": []},
     "rolled_back": None,
     "panic": None,
     "hook": None,

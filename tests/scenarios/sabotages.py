@@ -52,6 +52,7 @@ from .sabotages_messages import MESSAGES
 from .sabotages_pauses import PAUSES
 from .sabotages_processes import PROCESSES
 from .sabotages_service import SERVICE
+from .sabotages_storage import STORAGE
 from .sabotages_votes import VOTES
 from .sabotages_witness import WITNESS
 
@@ -284,6 +285,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **sabotages_care.SABOTAGES,
     **SERVICE,
     **DUTIES,
+    **STORAGE,
     **MESSAGES,
     **PROCESSES,
     **DOUBLES,

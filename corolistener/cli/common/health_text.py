@@ -27,8 +27,9 @@ class Line(NamedTuple):
 
 
 def lines(health: Health, master: int | None, names: dict[int, str]) -> Iterator[Line]:
-    """Yield the state of the master's duties, followed by the problems of the network."""
+    """Yield the state of the master's duties, followed by the problems of storage and network."""
     yield from duties(health, master, names)
+    yield from storages(health, names)
     for uplink in health["uplinks"]:
         yield _uplink(uplink, vm_text.called(names, uplink["node"]))
     for each in health["links"]:
@@ -43,6 +44,17 @@ def duties(health: Health, master: int | None, names: dict[int, str]) -> Iterato
     if health["paused_by"]:
         text = f"paused by {health['paused_by']}: service and database are not repaired until `corolistener service resume`"
         yield Line("warning", "watching", text)
+
+
+def storages(health: Health, names: dict[int, str], node: int | None = None) -> Iterator[Line]:
+    """Yield the storages that have failed on this node, or on any node."""
+    for each in health["storages"]:
+        if node in (None, each["node"]):
+            others = vm_text.enumerated([vm_text.called(names, other) for other in each["reached_by"]]) or "no member"
+            vms = ", ".join(each["vms"]) + ", ..." * (each["count"] > len(each["vms"]))
+            users = f"{vm_text.count(each['count'])} affected ({vms})" if vms else "no VM uses it there"
+            text = f"{each['storage']} on {vm_text.called(names, each['node'])} has FAILED: {each['why']}"
+            yield Line("error", "storage", f"{text}; {users}; reached by {others}")
 
 
 def _duty(duty: Duty, master: str, paused: bool) -> Line:

@@ -71,7 +71,7 @@ class Event(TypedDict):
 class Failure(TypedDict):
     """One failure in an incident."""
 
-    kind: Annotated[str, "What failed: nodes, power (all nodes), duty, handover, uplink or ring-link."]
+    kind: Annotated[str, "What failed: nodes, power (all nodes), duty, handover, uplink, ring-link or storage."]
     nodes: Annotated[list[int], "Ids of the nodes concerned. A handover has the former and the next master."]
     what: Annotated[str, "The duty (address, database or service), the device, or the link's number. Otherwise empty."]
     why: Annotated[str, "The reason that the node reported, or an empty string."]

@@ -54,6 +54,7 @@ REASON = {
     "quorum-lost": "quorum is lost",
     "ordered": "an operator asked for it",
     "in-doubt": "the result of the last start is unknown",
+    "storage-failed": "its storage has failed on this node",
     "may-run-elsewhere": "the others may have started it meanwhile",
     "lease-ended": "this node's lease expired without confirmation by a quorum",
     "corosync-lost": "corosync is gone",
@@ -101,6 +102,7 @@ ARBITER = {
 CHOICE = {"most-memory-left": "that node has the most free memory", "together": "it must run on the same node as"}
 """The text for each reason why the planner chose a node for a VM (core/placement/planner.Choice)."""
 NOT_STARTED = {
+    "storage": "its storage has failed on its node",
     "no-proof": "waiting for proof that its lost node runs no VMs",
     "no-room": "no node can take it",
     "given-up": "its node cannot keep it running",
@@ -139,6 +141,7 @@ CLOSED = {
     "no-quorum": "this node has no quorum",
     "maintenance": "in maintenance",
     "disallowed": "it was cut off while the cluster continued",
+    "disk-lost": "it has lost the heartbeat disk, which other nodes reach",
     "hypervisor-silent": "its hypervisor does not answer",
     "settings": "excluded by its settings",
 }

@@ -66,6 +66,8 @@ def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
     if pause := vm["pause"]:
         yield f"suspended: {PAUSES.get(pause, pause)}"
+    if problem := vm["storage_problem"]:
+        yield problem
     if vm["frozen"]:
         yield f"frozen: it {vm['frozen']}"
     if vm["unmanaged"]:

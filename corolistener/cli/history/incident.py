@@ -24,6 +24,7 @@ from corolistener.history.incidents import (
     MILESTONES,
     NODES,
     POWER,
+    STORAGE,
     UPLINK,
     Incident,
     Mark,
@@ -241,6 +242,8 @@ def _failed(failure: outputs.Failure, names: dict[int, str]) -> str:
     kind, what, (node, *others) = failure["kind"], failure["what"], (vm_text.called(names, each) for each in failure["nodes"])
     if kind == DUTY:
         return f"failure of the {'cloud IP' if what == 'address' else what} on {node}"
+    if kind == STORAGE:
+        return f"failure of the storage {what} on {node}"
     if kind == HANDOVER:
         return " to ".join((f"handover from {node}", *others))
     return (

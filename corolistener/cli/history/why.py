@@ -167,7 +167,7 @@ def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[s
     for node in nodes:
         if node["id"] != vm["node"]:
             yield f"  {names[node['id']]} {_takes(candidates[node['id']]) if node['id'] in candidates else _carries(node)}"
-    if vm["state"] == "running" and any(not each["obstacle"] for each in candidates.values()):
+    if vm["state"] == "running" and not vm["storage_problem"] and any(not each["obstacle"] for each in candidates.values()):
         yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
 
 
@@ -204,6 +204,8 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {_obstacles(node)}"
     yield from _on_disk(node)
     yield f"{name} {_carries(node)}"
+    for line in health_text.storages(facts.cluster["health"], vm_text.names_of(facts.nodes), asked):
+        yield f"the storage {line.text}"
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""

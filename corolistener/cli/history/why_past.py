@@ -14,6 +14,7 @@ from corolistener.wire.answers.vms import Vm
 
 CAUSES = {
     "node-lost": "{} was lost",
+    "storage": "its storage had failed on {}",
     "drain": "{} was drained",
     "given-up": "{} could not keep it running",
     "ordered": "an operator asked for it",

@@ -21,6 +21,7 @@ ABLE_AGAIN_MS = 30_000
 SLAVE_MS, MASTER_MS = 100, 800
 """How long the uplink must be lost before a slave or the master is unable. The slaves report first, so that the master stays
 if a switch fails for all nodes."""
+FENCING = "a VM hangs on its storage, so the node must be fenced"
 NEEDED_MS = 3000
 """Replaces ABLE_AGAIN_MS for an uplink while the master is unable too."""
 BARRED = Backoff(600_000, 24 * 3_600_000)
@@ -75,6 +76,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     for problem, due in ((ability.machine, _machine_due(s)), (ability.uplink, _uplink_due(s, now))):
         if due is not None and now >= due:
             problem.why = problem.found
+    ability.fencing = FENCING if s.storages.fencing_since is not None else ""
     if now >= ability.barred_until:
         forgive(s)
     if s.role.acting and ability.unable and s.elected.master not in (None, s.me):
@@ -112,10 +114,11 @@ def _due(problem: Problem, begins_ms: int, ends_ms: int) -> Instant | None:
 def health(s: MastershipScope) -> Health:
     """Return this node's health report."""
     ability = s.ability
-    gave_up = bool(ability.gave_up) and not ability.machine.why and not ability.uplink.why
+    gave_up = bool(ability.gave_up) and not ability.machine.why and not ability.uplink.why and not ability.fencing
     repairing = {duty.name.value for duty in s.duties.all() if duty.watch.failure}
     failed = [(it.duty, it.why) for it in s.duties.report if it.condition is Condition.FAILED and it.duty in repairing]
-    return Health(gave_up, ability.uplinks, s.connectivity.ring_links.down, tuple(failed))
+    links = s.connectivity.ring_links.down
+    return Health(gave_up, ability.uplinks, links, tuple(failed), s.storages.failed, bool(ability.fencing))
 
 
 def say(s: MastershipScope) -> None:

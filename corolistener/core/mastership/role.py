@@ -86,6 +86,7 @@ class Ability:
 
     - `uplink`: the problem of the cloud IP's device. `uplinks`: all devices that do not reach the network, with the reasons.
     - `gave_up`: why this node gave up its duty `duty`; cleared at `barred_until`.
+    - `fencing`: why this node is about to be fenced (core/vms/self_fencing), or ''.
     - `handovers`: how often another node has taken over for that reason.
     """
 
@@ -96,12 +97,13 @@ class Ability:
     duty: str = ""
     barred_until: Instant = Instant(0)
     handovers: int = 0
+    fencing: str = ""
     told: tuple[Epoch, Able] | None = None
 
     @property
     def unable(self) -> str:
         """Why this node cannot be master; '' if it can."""
-        return "; ".join(filter(None, (self.machine.why, self.uplink.why, self.gave_up)))
+        return "; ".join(filter(None, (self.machine.why, self.uplink.why, self.gave_up, self.fencing)))
 
 
 @dataclass(slots=True)

@@ -63,7 +63,7 @@ class Group:
     gone: dict[NodeId, str] = field(default_factory=dict)
     """Why each node last left the view, for operators."""
     news: int = 0
-    """A counter that increases when a member sends its VM inventory, a view is formed, or a member is readmitted."""
+    """A counter that increases when a member reports its VMs or its storage, a view is formed, or a member is readmitted."""
     _present: tuple[NodeId, ...] = ()
     _present_memo: Memo = field(default_factory=Memo)
     _files: dict[NodeId, ConfigId] = field(default_factory=dict)
@@ -251,6 +251,7 @@ class Group:
         if sender not in self.peers:
             return False
         before = self.peers[sender]
+        self.news += before.health.storages != message.health.storages
         self.peers[sender] = replace(before, unable=message.why, unfenced=message.unfenced, health=message.health)
         return before.unable != message.why
 

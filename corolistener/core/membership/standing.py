@@ -18,6 +18,12 @@ class Standing:
     """True if `PrimaryViewJoined` has already been reported for the current view."""
     left_behind: int = 0
     """How many views this daemon has joined after the cluster had continued without it."""
+    aside: bool = False
+    """True while this node sends no Hello, because it waits to be fenced (core/vms/self_fencing)."""
+
+    def step_aside(self, aside: bool) -> None:
+        """Record whether this node stays out of the view."""
+        self.aside = aside
 
     def hold(self, resources: bool) -> None:
         """Record whether this node holds master duties or managed VMs while it has no lease."""

@@ -291,7 +291,7 @@ def _hello(s: MembershipScope) -> Facts:
     """
     group = s.group
     due = s.me not in group.said if group.open else s.me not in group.peers or s.out.hello
-    if due and group.sent != (group.ring, group.here):
+    if due and not s.standing.aside and group.sent != (group.ring, group.here):
         group.sent = (group.ring, group.here)
         yield HelloDue()
 

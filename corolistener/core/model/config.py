@@ -209,6 +209,8 @@ class VmConfig:
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
     - `witness_hold_ms`: how long VMs that answer a ping hold back the fence agents of their node; 0 if no VM is pinged.
     - `activation`: True if the volumes of VMs must be active only where the VMs run.
+    - `disk_storage`: the shared storage that contains the heartbeat disk, or ''.
+    - `storage_ms`: how long a storage may fail on one node before its VMs move; 0 if they move only on request.
     """
 
     hypervisor: bool = False
@@ -229,6 +231,8 @@ class VmConfig:
     agents_by_name: tuple[NodeId, ...] = ()
     witness_hold_ms: int = 0
     activation: bool = False
+    storage_ms: int = 60_000
+    disk_storage: str = ""
 
     @property
     def fences(self) -> tuple[NodeId, ...]:

@@ -32,6 +32,15 @@ class DutyHealth:
 
 
 @dataclass(frozen=True, slots=True)
+class StorageFailure:
+    """A shared storage that has failed on one node. `hangs`: True if calls do not return, so that writes may be pending."""
+
+    storage: str
+    why: str
+    hangs: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Health:
     """The health report of one member.
 
@@ -39,12 +48,16 @@ class Health:
     - `uplinks`: the network devices that do not reach the network, each with the reason.
     - `links`: the ring links that are down although another link to that node works, as (node, link number).
     - `failed`: the duties that this master is repairing, each with the reason.
+    - `storages`: the shared storages that have failed on the member.
+    - `fencing`: True if the member is about to have itself fenced (core/vms/self_fencing).
     """
 
     gave_up: bool = False
     uplinks: tuple[tuple[str, str], ...] = ()
     links: tuple[tuple[NodeId, int], ...] = ()
     failed: tuple[tuple[str, str], ...] = ()
+    storages: tuple[StorageFailure, ...] = ()
+    fencing: bool = False
 
     @property
     def cut_off(self) -> dict[str, str]:

@@ -24,6 +24,8 @@ WATCHING_SINCE = 3
 """The first level that knows `ServiceRequest`, and whose election keeps an unable master if all members are unable."""
 KEEPER_SINCE = 3
 """The first level at which a keeper ends the service of a dead or hung daemon (core/mastership/keeper)."""
+STORAGE_SINCE = 4
+"""The first level that tests its storage, and reports failures (core/placement/storage)."""
 REPORTS_SINCE = 3
 """The first level that knows `DatabaseReport` and `AcceptLossRequest` (core/mastership/database)."""
 ALONE_SINCE = 4

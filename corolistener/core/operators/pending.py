@@ -30,6 +30,7 @@ class Followed:
 
     - `granted_at`: the version of the ledger when the request was granted; None before that.
     - `where`, `before`: the node that the grant named, and the VM's row at that time.
+    - `stranded`: True if the VM's storage had failed on its node. A move may then include a fence of that node.
     - `moving`: the moves in progress, each with its target and the error that the source has reported.
     - `failures`: for each VM, the reasons of the moves that have failed since the grant.
     - `done_at`: the version of the ledger in which the goal was reached.
@@ -40,6 +41,7 @@ class Followed:
     granted_at: Version | None = None
     where: NodeId = NodeId(0)
     before: Placed | None = None
+    stranded: bool = False
     moving: dict[VmName, tuple[NodeId, str]] = field(default_factory=dict)
     failures: dict[VmName, list[str]] = field(default_factory=dict)
     done_at: Version | None = None

@@ -15,7 +15,7 @@ from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed, same_term
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import holds, inputs
+from corolistener.core.placement import holds, inputs, storage
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.requests import MaintenanceRequest, MoveRequest, StartRequest, StopRequest
 from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
@@ -46,6 +46,7 @@ def accepted(s: OperatorsScope, number: int, where: NodeId) -> bool:
     each.where, each.granted_at = where, s.replica.version
     if not isinstance(each.request, MaintenanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
+        each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
     s.out.do(Answer(number, False, "ok", (("stage", "accepted"), ("node", str(where)))))
     return True
 
@@ -142,11 +143,11 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
     _watch(s, each, row, source)
     if row.to:
         return None
-    if row.on and row.node == source:
+    if row.on and row.node == source and (presence.here(s, source) or not each.stranded):
         return f"{name} was not moved from {presence.called(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
     if not _runs(s, row):
         return _hopeless(s, row)
-    if row.node != each.where:
+    if row.node != each.where and not each.stranded:
         return f"{name} runs on {presence.called(s, row.node)}, not on {presence.called(s, each.where)}"
     return Done(row.node)
 

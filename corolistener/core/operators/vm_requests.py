@@ -14,7 +14,7 @@ from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators import results
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import choices, holds, inputs
+from corolistener.core.placement import choices, holds, inputs, storage
 from corolistener.core.placement.planner import Placement
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import Answer, EditVm, Multicast
@@ -317,7 +317,7 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool) -> Placed:
     instance = member_reports.report_of(s, name, row.node)
     if instance is not None and instance.unmanaged:
         raise _unmanaged(s, name, row.node, instance)
-    if live and (why := migration.busy(s, row) or inputs.immovable(s, row)):
+    if live and (why := "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)):
         mend = commands.about_vm("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:
@@ -354,7 +354,8 @@ def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
 
 def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
     if node in s.group.peers or node in s.group.ring_nodes:
-        raise Refusal("member", f"node {node} is here: only a node that is lost is fenced")
+        hint = "; `corolistener vm relocate` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
+        raise Refusal("member", f"node {node} is here: only a node that is lost is fenced{hint}")
     if node not in s.config.vms.agents:
         raise Refusal("no-agent", f"no fence agent is configured for node {node}")
     if node not in s.replica.ledger.known:

@@ -5,6 +5,7 @@ Relocation, drains, moves, requests of operators and `corolistener plan` all cal
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from corolistener.core.disk import paths
 from corolistener.core.ledger import member_reports
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
@@ -12,7 +13,7 @@ from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
-from corolistener.core.placement import planner
+from corolistener.core.placement import planner, storage
 from corolistener.core.placement.obstacles import Obstacle, Refusal, explained
 from corolistener.core.placement.planner import Placement, Plan, Unplaced
 from corolistener.core.protocol import commands
@@ -28,6 +29,7 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
+        able = able and not paths.lost_alone(s, node, s.pace.last_step)
         if (
             able
             and peer.capacity is not None
@@ -35,8 +37,12 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
             and node not in without
         ):
             taken, used = _taken(s, peer.inventory) | cut_off[node], peer.inventory.unmanaged_kib
-            lacks = peer.capacity.lacks | taken
-            found.append(replace(peer.capacity, lacks=lacks, unmanaged_kib=used) if taken or used else peer.capacity)
+            capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
+            if taken or used or failed:
+                capacity = replace(
+                    capacity, lacks=capacity.lacks | taken, storages=capacity.storages - failed, unmanaged_kib=used
+                )
+            found.append(capacity)
     return found
 
 
@@ -71,11 +77,11 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
 
 
 def _leaves(s: LedgerScope, node: NodeId) -> bool:
-    """Return whether `node` is drained or lost.
+    """Return whether `node` is drained or lost, or has VMs whose storage has failed.
 
     The planner ignores such a node for `together` (affinity) groups, so that a group can move to another node."""
     maintenance = s.replica.ledger.maintenance.get(node)
-    return (maintenance is not None and maintenance.drained) or not presence.here(s, node)
+    return (maintenance is not None and maintenance.drained) or not presence.here(s, node) or bool(storage.stranded(s, node))
 
 
 def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
@@ -111,10 +117,10 @@ def immovable(s: LedgerScope, row: Placed) -> str:
 def leaving(s: LedgerScope, row: Placed) -> Vm:
     """Return the VM with the requirements of a live migration, which differ from those of a start.
 
-    A VM that is not running is returned unchanged, because it is started on the destination instead of migrated.
+    A VM that is not running, or whose storage hangs, is returned unchanged: it is started on the destination, not migrated.
     """
     report = member_reports.report_of(s, row.vm.name, row.node)
-    if report is None or report.state is not VmState.RUNNING:
+    if report is None or report.state is not VmState.RUNNING or storage.hangs(s, row):
         return row.vm
     # Ignore CPU features that the VM's current node reports as missing. The VM runs on that node, so the report is wrong:
     # libvirt cannot detect these features reliably.

@@ -6,6 +6,7 @@ from enum import Enum
 from corolistener.core.model.config import Cluster, Config
 from corolistener.core.model.disk import Reading
 from corolistener.core.model.edits import Change
+from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
@@ -223,6 +224,13 @@ class UplinksChanged:
     """The network devices that do not reach the network, each with the reason. Sent at startup and after each change."""
 
     lost: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class StoragesChanged:
+    """The shared storages that have failed on this node, sorted. Sent after each change."""
+
+    failed: tuple[StorageFailure, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -488,6 +496,7 @@ Event = (
     | DatabaseSeen
     | DataReplaced
     | UplinksChanged
+    | StoragesChanged
     | RingLinksChanged
     | CorosyncConfigVersion
     | AddressGone

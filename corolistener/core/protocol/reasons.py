@@ -26,3 +26,4 @@ class Reason(Enum):
     ORDERED = "ordered"
     IN_DOUBT = "in-doubt"
     WORTHLESS = "may-run-elsewhere"
+    STORAGE = "storage-failed"

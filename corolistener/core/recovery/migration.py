@@ -10,7 +10,7 @@ from dataclasses import replace
 from corolistener.core.ledger import member_reports
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
-from corolistener.core.placement import choices, inputs
+from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.planner import Plan
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery.scope import RecoveryScope
@@ -52,7 +52,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
     if here is None or here.state is None or not member_reports.free(s, row, row.to, lost):
         return None
     # A migration in flight may still complete on the target node, even after that node was proven to run nothing.
-    if not here.stuck and (row.live or row.to not in lost):
+    if not (here.stuck if row.live else row.to in lost):  # in a move that is not live, `stuck` is from an earlier migration
         return None
     if (again := asked(s, row, lost, now)) is not row:
         return again
@@ -142,9 +142,9 @@ def _shut_down(s: RecoveryScope, row: Placed) -> bool:
 
 
 def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
-    """Return the row that moves a VM to node `to`. A VM that is not running is started on `to` instead of migrated."""
+    """Return the row that moves a VM to node `to`. A VM that is not running, or whose storage hangs, is started on `to`."""
     instance = member_reports.report_of(s, row.vm.name, row.node)
-    live = live and instance is not None and instance.state is VmState.RUNNING
+    live = live and instance is not None and instance.state is VmState.RUNNING and not storage.hangs(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
     return replace(row, to=to, live=live, asked=False, tried=())
 
@@ -163,9 +163,14 @@ def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Pl
     """Return the rows of the next VMs to move away from `node`, within the limit of `PARALLEL_MOVES`."""
     ledger = s.replica.ledger
     rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
-    room = PARALLEL_MOVES - sum(1 for row in rows if row.to and row.node == node)
+    room = PARALLEL_MOVES - sum(1 for row in rows if row.to and row.node == node and not _killed(s, row))
     waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row)]
     return _off(s, waiting, room, now) if room > 0 and waiting else {}
+
+
+def _killed(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether the source of this move kills the instance. That needs no bandwidth, and may last until a fence."""
+    return (not row.live and bool(storage.lost(s, row.vm, row.node))) or storage.hangs(s, row)
 
 
 def _ready(s: RecoveryScope, row: Placed) -> bool:
@@ -178,6 +183,8 @@ def _ready(s: RecoveryScope, row: Placed) -> bool:
 def busy(s: RecoveryScope, row: Placed) -> str:
     """Return why the VM cannot be moved yet, or '' if it can. The cause is usually temporary."""
     report = member_reports.report_of(s, row.vm.name, row.node)
+    if storage.hangs(s, row):
+        return ""  # it is restarted, whatever its state
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""

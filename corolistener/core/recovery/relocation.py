@@ -16,8 +16,9 @@ from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
-from corolistener.core.recovery import adoption, migration
+from corolistener.core.recovery import adoption, migration, stranded
 from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
 
 
@@ -51,17 +52,22 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
     proven = proofs.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
-    due = [at for at in migration.due(s) if now >= at]
-    if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due):
+    due = [at for at in (*migration.due(s), *outages.expiries(s)) if now >= at]
+    if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due, tuple(s.disk.apart)):
         lost = _proven_lost(s, proven)
         # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
         adopts = bool(placed or forgotten)
-        going = {} if adopts else _relocate(s, lost) or migration.given_up(s, now) or migration.drained(s, now)
+        going = {} if adopts else _next_group(s, lost, now)
         placed = going | migration.ended(s, lost, now) | placed
         if not adopts and not going:
             s.planning.retry_at = {name: at for name, at in s.planning.retry_at.items() if now < at}
     rows = tuple(placed[name] for name in sorted(placed))
     return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.returned(s))
+
+
+def _next_group(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
+    """Return the rows of the most urgent VMs that must leave their nodes."""
+    return _relocate(s, lost) or stranded.moves(s, now) or migration.given_up(s, now) or migration.drained(s, now)
 
 
 def _proven_lost(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:

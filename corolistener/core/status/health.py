@@ -6,6 +6,7 @@ from corolistener.core.mastership import health
 from corolistener.core.model import needs
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.status.scope import StatusScope
+from corolistener.core.status.storages import FailedStorage, failed_of
 from corolistener.ids import NodeId, VmName
 
 
@@ -30,6 +31,7 @@ class HealthStatus:
     paused_by: str = ""
     uplinks: tuple[LostUplink, ...] = ()
     links: tuple[tuple[NodeId, NodeId, int], ...] = ()
+    storages: tuple[FailedStorage, ...] = ()
 
 
 def health_of(s: StatusScope) -> HealthStatus:
@@ -40,7 +42,7 @@ def health_of(s: StatusScope) -> HealthStatus:
         (min(n, other), max(n, other), link) for n, each in members.items() for other, link in each.links if other in members
     }
     uplinks = tuple(lost for node in members for lost in _lost_uplinks(s, node))
-    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)))
+    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s))
 
 
 def _lost_uplinks(s: StatusScope, node: NodeId) -> list[LostUplink]:

@@ -21,11 +21,12 @@ class Failing(Enum):
     HANDOVER = "handover"
     UPLINK = "uplink"
     RING_LINK = "ring-link"
+    STORAGE = "storage"
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """A failure that a member reports. `what` names the duty, the device, or the number of the link to the node `other`."""
+    """A failure that a member reports. `what` names the duty, device or storage, or the number of the link to `other`."""
 
     kind: Failing
     node: NodeId
@@ -99,6 +100,7 @@ def _failures(s: StatusScope, node: NodeId) -> list[Failure]:
     return [
         *(Failure(Failing.DUTY, node, duty, why=why) for duty, why in report.failed),
         *(Failure(Failing.UPLINK, node, device, why=why) for device, why in report.uplinks),
+        *(Failure(Failing.STORAGE, node, each.storage, why=each.why) for each in report.storages),
         *(
             Failure(Failing.RING_LINK, min(node, other), str(link), max(node, other))
             for other, link in report.links
@@ -108,13 +110,15 @@ def _failures(s: StatusScope, node: NodeId) -> list[Failure]:
 
 
 def harmful(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
-    """Return the failed links that the ring, the cloud IP or VMs need, each with the VMs that are cut off."""
-    users = {(each.node, each.device): each.vms for each in health_of(s).uplinks if each.vms}
+    """Return the failed storages, and the failed links that the ring, the cloud IP or VMs need, each with its VMs."""
+    found = health_of(s)
+    users = {(each.node, each.device): each.vms for each in found.uplinks if each.vms}
+    users |= {(each.node, each.storage): each.vms for each in found.storages}
     public = s.config.cloud.device if s.config.cloud is not None else ""
     return {
         each: users.get((each.node, each.what), ())
         for each in failures
-        if each.kind is Failing.RING_LINK
+        if each.kind in (Failing.RING_LINK, Failing.STORAGE)
         or (each.kind is Failing.UPLINK and (each.what == public or (each.node, each.what) in users))
     }
 

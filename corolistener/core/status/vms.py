@@ -6,14 +6,16 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
+from corolistener.core.disk import paths
 from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.membership import presence
 from corolistener.core.model.needs import LAST_DISKS, SAVED, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.placement import holds, inputs
+from corolistener.core.placement import holds, inputs, storage
 from corolistener.core.placement.obstacles import Refusal
+from corolistener.core.status import storages
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms import activation
 from corolistener.ids import NodeId, VmName
@@ -44,7 +46,8 @@ class VmStatus:
     - `state`: running, suspended, starting, none, in-doubt, or lost (the VM's node is lost).
     - `instances`, `troubles`: the members' reports about the VM, by node.
     - `owed`: True if the VM should run, but no node is starting it.
-    - `why`: the reason for `owed`: panic, frozen, no-proof, no-room (see `refusals`), given-up, disks, manager or soon.
+    - `why`: the reason for `owed`: panic, frozen, no-proof, no-room (see `refusals`), given-up, disks, storage, manager,
+      soon.
     - `local`: the storages that the VM needs and that no other member reaches.
     - `pause`: why the VM is suspended, if known, as a value of `Pause`.
     - `unmanaged`: why the VM's node would no longer adopt the VM.
@@ -56,6 +59,7 @@ class VmStatus:
     - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
     - `bound`: the first requirement in `lacks`; set only if no other member could start the VM.
     - `advice`: which data keeps the VM from starting, and what an operator can type (core/placement/holds).
+    - `storage_problem`: which of its storages have failed on its node, and what happens next.
     """
 
     placed: Placed
@@ -75,6 +79,7 @@ class VmStatus:
     advice: str = ""
     witness: str = ""
     volumes: tuple[tuple[str, tuple[NodeId, ...]], ...] = ()
+    storage_problem: str = ""
 
     @property
     def owed(self) -> bool:
@@ -86,7 +91,7 @@ class CarrierStatus:
     """The status of a node that can run VMs.
 
     - `why`: why the node gets no new VMs, or ''. The values are left, no-quorum (the reporting node has no quorum),
-      maintenance, disallowed, hypervisor-silent and settings.
+      maintenance, disallowed, disk-lost, hypervisor-silent and settings.
     - `capacity`: the node's capacity; None if unknown.
     - `free_kib`, `vms`: the free memory and the number of VMs. Both include VMs that will start on or move to the node.
     - `blocked`: the VMs that cannot start on the node, because a different VM with the same name is defined there.
@@ -190,7 +195,10 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
     pause = next((each.pause for each in held if each.pause), "")
     unmanaged = next((each.unmanaged for each in held if each.unmanaged), "")
     shown = pause if state == VmState.SUSPENDED.value else ""
-    others, local = tuple(sorted(members.others[name].items())), _local(row, members)
+    others, local = (
+        tuple(sorted(members.others[name].items())),
+        _local(s, row, members),
+    )
     unkept = next((each.unkept for each in held if each.unkept), "")
     said = next(filter(None, (agents.last_words(s, node) for node in row.holders)), "") if why == "no-proof" else ""
     lacks = _lacks(row, members)
@@ -201,6 +209,7 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
         advice=_advice(s, row, why) or _blocked(s, row, state),
         volumes=activation.active_on(s, row),
         witness=vm_witness.finding(s, row.node),
+        storage_problem=storages.problem_of(s, row),
     )
 
 
@@ -285,8 +294,12 @@ def _state_in_operation(row: Placed, reports: list[Report]) -> str:
 def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], members: MemberReports) -> str:
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
-    waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS)
+    waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS) or _without_storage(s, row)
     return "starting" if row.on and not waits else "none"
+
+
+def _without_storage(s: StatusScope, row: Placed) -> bool:
+    return not row.to and bool(storage.lost(s, row.vm, row.node))
 
 
 def _given_up(row: Placed, members: MemberReports) -> bool:
@@ -304,6 +317,8 @@ def _owed(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tu
         return "panic", ()
     if row.frozen:
         return "frozen", ()
+    if state == "none" and _without_storage(s, row):
+        return "storage", ()
     if state == "none":
         return ("disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""), ()
     if any(ledger.proven(node) is None for node in row.holders):
@@ -325,9 +340,9 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
 
 
-def _local(row: Placed, members: MemberReports) -> tuple[str, ...]:
+def _local(s: StatusScope, row: Placed, members: MemberReports) -> tuple[str, ...]:
     """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
-    alone = members.carriers > 1 and row.vm.storages
+    alone = members.carriers > 1 and row.vm.storages and not storage.lost(s, row.vm, row.node)
     return tuple(sorted(each for each in row.vm.storages if members.storages[each] < 2)) if alone else ()
 
 
@@ -376,6 +391,8 @@ def _closed(s: StatusScope, node: NodeId) -> str:
         return "maintenance"
     if peer.disallowed:
         return "disallowed"
+    if paths.lost_alone(s, node, s.pace.last_step):
+        return "disk-lost"
     return "settings" if peer.capacity is None else "hypervisor-silent"
 
 

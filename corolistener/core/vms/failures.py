@@ -3,7 +3,7 @@
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import pauses, written
+from corolistener.core.vms import outages, pauses, written
 from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Operation, Target
 from corolistener.core.vms.pauses import TROUBLES
 from corolistener.core.vms.scope import VmsScope
@@ -97,7 +97,7 @@ def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Targe
 
 
 def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
-    if instance.exhausted or row.to:
+    if instance.exhausted or row.to or outages.affects(s, row.vm):  # then core/recovery/stranded decides
         return
     if _helpless(s, instance, row):
         instance.elsewhere = row.generation

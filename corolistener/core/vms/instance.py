@@ -92,6 +92,8 @@ class Instance:
     - `expected`: True if this node has watched the instance arrive for the current move, without losing its lease.
     - `stuck`: why the current move failed. `unmoved` keeps that reason during a maintenance, until the next move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
+    - `killed_at`: when this node began to kill the instance because its storage had failed. Until that has succeeded, the
+      process may exist and write, whatever the hypervisor reports.
     - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
 
     Adoption:
@@ -151,6 +153,7 @@ class Instance:
     unheard: bool = False
     fresh: int = 0
     locked: int = 0
+    killed_at: Instant | None = None
 
     @property
     def reported(self) -> tuple[object, ...]:
@@ -167,13 +170,21 @@ class Instance:
     @property
     def there(self) -> bool:
         """Return True if the instance belongs in the inventory: it exists, may exist, or has stopped for an unknown reason."""
-        return self.state is not None or self.doubt or self.risky or self.ended_at is not None
+        return self.state is not None or self.doubt or self.risky or self.ended_at is not None or self.killed
+
+    @property
+    def killed(self) -> bool:
+        return self.killed_at is not None
+
+    @property
+    def suspending(self) -> bool:
+        """Return True if a suspend is in flight. QEMU reports the pause first, and then waits for the pending writes."""
+        return self.ticket is not None and self.operation is Operation.SUSPEND
 
     def ends_by_us(self, now: Instant) -> bool:
         """Return True if a stop at time `now` is expected, because this node has requested a shutdown or a destroy."""
-        return (
-            self.asked_at is not None or now < self.former or (self.ticket is not None and self.operation is Operation.DESTROY)
-        )
+        destroying = self.killed or (self.ticket is not None and self.operation is Operation.DESTROY)
+        return self.asked_at is not None or now < self.former or destroying
 
     @property
     def ran(self) -> bool:
@@ -185,8 +196,8 @@ class Instance:
     @property
     def quiet(self) -> bool:
         """Return True if the instance is foreign or certainly not running, and no operation in flight can make it run."""
-        if self.foreign:
-            return not self.risky
+        if self.foreign or self.killed:
+            return not (self.risky or self.killed)
         return self.state is not VmState.RUNNING and not (self.risky or self.doubt or self.arriving or self.unsure or self.busy)
 
     @property
@@ -209,7 +220,7 @@ class Instance:
     @property
     def idle(self) -> bool:
         """Return True if this record can be deleted: it tracks no instance, operation, stop or failure."""
-        tracked = self.doubt or self.ended or self.failures or self.crashes or self.exhausted or self.migrated
+        tracked = self.doubt or self.ended or self.failures or self.crashes or self.exhausted or self.migrated or self.killed
         return self.state is None and self.ticket is None and self.ended_at is None and not tracked
 
     def begin(self, ticket: Ticket, operation: Operation, generation: int) -> None:
@@ -275,7 +286,7 @@ class Instance:
                 was_paused = self.state is VmState.SUSPENDED and not self.busy
                 self.state, self.arriving, self.pause = VmState.SUSPENDED, False, self.pause if was_paused else Pause.CALL
             case Operation.DESTROY | Operation.MIGRATE:
-                self.ended_at = None
+                self.ended_at = self.killed_at = None
                 self.gone()
             case Operation.MARK:
                 self.labelled = self.pause is Pause.USER  # the generation counts when the hypervisor reports it
@@ -296,6 +307,7 @@ class Instance:
     def becomes(self, vm: Vm) -> None:
         """Reuse this record for a different VM with the same name. Clear the previous VM's shutdown state and failures."""
         self.vm, self.ended, self.ended_at, self.assumed = vm, False, None, False
+        self.killed_at = None
         self.asked_again()
 
     def vanished(self, own: bool, now: Instant) -> None:
@@ -372,7 +384,7 @@ class Instance:
 
     def _toward_destroy(self) -> Operation | None:
         """Return DESTROY if the instance exists or may exist."""
-        return Operation.DESTROY if self.state is not None or self.doubt or self.risky else None
+        return Operation.DESTROY if self.state is not None or self.doubt or self.risky or self.killed else None
 
     def _toward_end(self) -> Operation | None:
         """Return the next operation to end the instance, by a shutdown of the guest if possible."""

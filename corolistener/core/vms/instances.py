@@ -78,7 +78,7 @@ class Instances:
     def any(self) -> bool:
         """Return True if there is, or may be, an instance that is not foreign."""
         return any(
-            (instance.state is not None or instance.doubt or instance.risky) and not instance.foreign
+            (instance.state is not None or instance.doubt or instance.risky or instance.killed) and not instance.foreign
             for instance in self.vms.values()
         )
 

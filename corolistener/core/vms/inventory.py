@@ -86,7 +86,7 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         vm=instance.vm
         if instance.vm.definition == instance.definition
         else replace(instance.vm, definition=instance.definition),
-        state=None if instance.doubt else instance.state,
+        state=None if instance.doubt or instance.killed else instance.state,
         generation=instance.generation,
         rogue=instance.rogue,
         stuck=instance.stuck,

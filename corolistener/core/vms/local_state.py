@@ -1,7 +1,8 @@
-"""The state of this node's watchdog and of its graceful leave."""
+"""The state of this node's watchdog, of its storage and of its graceful leave."""
 
 from dataclasses import dataclass, field
 
+from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.actions import SetVolumes
 from corolistener.core.protocol.messages import VolumeReport
@@ -30,6 +31,28 @@ class Watchdog:
     switching: Ticket | None = None
     waking: bool = False
     """True if the action `switching` arms the watchdog, False if it stops the watchdog."""
+
+
+@dataclass(slots=True)
+class Storages:
+    """Failures of shared storage (core/vms/outages), and the steps toward a fence of this node (core/vms/self_fencing).
+
+    - `tested`: the storages that have failed their test on this node. `failed` adds the storage of a lost heartbeat disk.
+    - `reached`: for each member and storage that has failed there, since when each other member has reached that storage.
+    - `fencing_since`, `aside_since`: when this node decided that it must be fenced, and when it left the view for that.
+    - `ask_at`: when this node repeats its request to begin or end its drain.
+    - `retry_at`: the earliest time for the next attempt, after a fence that did not happen.
+    - `declared`: the view in which this node has declared itself absent.
+    """
+
+    tested: tuple[StorageFailure, ...] = ()
+    failed: tuple[StorageFailure, ...] = ()
+    reached: dict[tuple[NodeId, str], dict[NodeId, Instant]] = field(default_factory=dict)
+    fencing_since: Instant | None = None
+    aside_since: Instant | None = None
+    ask_at: Instant | None = None
+    retry_at: Instant = Instant(0)
+    declared: Memo = field(default_factory=Memo)
 
 
 @dataclass(slots=True)

@@ -44,6 +44,7 @@ from corolistener.core.vms import (
     failures,
     image_locks,
     inventory,
+    outages,
     pauses,
     rogues,
     start_order,
@@ -149,6 +150,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         s.instances.taken_in,
         unlisted.over(s, now),
         arrivals.behind(s, now),
+        [now >= at for at in outages.expiries(s)],
     )
     stored = replication.is_stored(s, instances.upto)
     rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
@@ -241,6 +243,10 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
             rogues.found(s, instance, row)
         failures.troubled(s, instance, row)
         arrivals.follow(s, instance, row, now)
+        if not instance.killed and s.replica.ledger.panic is None and outages.must_kill(s, instance, row, now):
+            instance.killed_at = now
+    if instance.killed:
+        return Target.DESTROY
     target = targets.target_of(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
     return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target
 
@@ -305,6 +311,8 @@ def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operati
 
 def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
     """Return the reason for destroying an instance."""
+    if instance.killed:
+        return Reason.STORAGE
     if abandoned(s, now):
         return Reason.WORTHLESS
     if row is not None and s.me not in row.holders:

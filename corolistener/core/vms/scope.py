@@ -4,14 +4,15 @@ from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.local_state import Leaving, Volumes, Watchdog
+from corolistener.core.vms.local_state import Leaving, Storages, Volumes, Watchdog
 
 
 @dataclass(slots=True, kw_only=True)
 class VmsScope(ConfigurationScope):
-    """The data that `vms` can access: `ConfigurationScope`, plus this node's instances, watchdog and graceful leave."""
+    """The data that `vms` can access: `ConfigurationScope`, plus this node's instances, storage, watchdog and leave."""
 
     instances: Instances = field(default_factory=Instances)
+    storages: Storages = field(default_factory=Storages)
     watchdog: Watchdog = field(default_factory=Watchdog)
     departure: Leaving = field(default_factory=Leaving)
     volumes: Volumes = field(default_factory=Volumes)

@@ -6,9 +6,9 @@ from corolistener.core.ledger import replication
 from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.placement import planner
+from corolistener.core.placement import planner, storage
 from corolistener.core.placement.planner import Placement
-from corolistener.core.vms import activation
+from corolistener.core.vms import activation, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import NodeId, VmName
 
@@ -40,6 +40,8 @@ def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     """Return whether this VM meets all conditions for a start, apart from waiting for its turn among other VMs."""
     name = row.vm.name
+    if outages.affects(s, row.vm):
+        return False
     return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
 
@@ -52,7 +54,7 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
     idle, busy = list[Placement](), list[Placement]()
     for name in names:
         row = s.replica.ledger.placements[name]
-        if not _wanted(row) or row.node not in able or (name, row.node) in failing:
+        if not _wanted(row) or row.node not in able or (name, row.node) in failing or storage.lost(s, row.vm, row.node):
             continue
         instance = _there(row, inventories)
         if instance is None:

@@ -8,7 +8,7 @@ from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, Swi
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import poison, unlisted
+from corolistener.core.vms import outages, poison, unlisted
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
 
@@ -94,15 +94,16 @@ def suspended(s: VmsScope) -> bool:
 
     On a node without a hypervisor, that is certain only if the ledger places no VM on the node.
     """
-    return s.instances.quiet if s.config.vms.hypervisor else not s.replica.ledger.at.get(s.me)
+    if not s.config.vms.hypervisor:
+        return not s.replica.ledger.at.get(s.me)
+    return s.instances.quiet and not any(outages.may_write(s, each) for each in s.instances.vms.values())
 
 
 def all_exempt(s: VmsScope, now: Instant) -> bool:
     """Return True if every instance here is either suspended, or exempt from suspension because it was never in a ledger."""
     instances = s.instances
-    return instances.known and all(
-        instance.quiet or unlisted.is_exempt(s, name, now) for name, instance in instances.vms.items()
-    )
+    others = [each for name, each in instances.vms.items() if not unlisted.is_exempt(s, name, now)]
+    return instances.known and all(each.quiet and not outages.may_write(s, each) for each in others)
 
 
 def armed(s: VmsScope, timeout_ms: int) -> None:

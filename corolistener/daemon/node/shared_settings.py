@@ -18,7 +18,10 @@ KEYS = {
     "disk": ("beat_ms", "stale_ms", "arbiter", "prefer"),
     "service": ("unit", "timeout_s", "max_restarts"),
     "database": ("directory", "port", "user", "max_lag"),
-    "vms": ("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls", "activation"),
+    "vms": (
+        *("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
+        *("activation", "storage_timeout_s"),
+    ),
 }
 
 

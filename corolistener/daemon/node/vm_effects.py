@@ -37,6 +37,7 @@ from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.peer.links import linked
+from corolistener.effects.vm.storages import Disk, storage_of
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.weak_watchdog import weakness
@@ -79,6 +80,8 @@ class VmEffects:
         self._barred = False
         self._told: Version | None = None
         self.weak = ""
+        disk, declared = settings.disk.device, settings.vms.shared_storage
+        self._disk_storage = (disk and storage_of(Disk("", "block", disk), declared, {})) or ""
         self.definitions = Definitions(self._state / "definitions")
         self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
         self.watchdog = Watchdog(
@@ -116,6 +119,7 @@ class VmEffects:
             migrate_uri=vms.migrate_uri,
             migrate_tls=vms.migrate_tls,
             volume_groups=vms.volume_groups(),
+            locks=self.settings.paths.run,
         )
         self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
@@ -191,6 +195,8 @@ class VmEffects:
             parallel_starts=self.settings.vms.parallel_starts,
             on_shutdown=OnShutdown(self.settings.vms.on_shutdown),
             disallowed=EvictionPolicy(self.settings.fencing.disallowed),
+            storage_ms=self.settings.vms.storage_timeout_s * 1000,
+            disk_storage=self._disk_storage,
             weak=self.weak,
             weak_watchdogs=self.settings.fencing.weak_watchdogs,
             activation=self.volumes is not None,

@@ -16,15 +16,14 @@ import libvirt
 
 from corolistener.core.model import origin
 from corolistener.core.model.backoff import Backoff
-from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import ResumeVm, StartVm, SuspendVm
+from corolistener.core.protocol.actions import StartVm
 from corolistener.core.protocol.events import (
     Event,
     HypervisorLost,
     InstanceChanged,
-    ObservedInstance,
     Outcome,
     Result,
 )
@@ -37,9 +36,10 @@ from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.sights import Announced, same_instance
 from corolistener.effects.vm.stop_causes import Ends
+from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
-from corolistener.host.threads import detached
+from corolistener.host.threads import detached, started
 from corolistener.ids import NodeId, VmName
 
 T = TypeVar("T")
@@ -88,6 +88,7 @@ class Hypervisor:
         self._settings, self._me, self._observe, self._told, self._definition = settings, me, observe, told, definition
         self._keep_text = keep
         self._room = Room(settings, me)
+        self._storages = StorageWatch(settings, me, observe, self._measure_soon, definition)
         self._flights = CallsInFlight(self._landed, me)
         self._opened: Lines | None = None
         self._lines: Lines | None = None
@@ -106,6 +107,7 @@ class Hypervisor:
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
         self._looking: set[VmName] = set()
+        self._measuring = asyncio.Lock()
         self._looks = asyncio.Semaphore(LOOKS_MOST)
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -113,6 +115,7 @@ class Hypervisor:
 
     async def open(self) -> None:
         """Start to connect. Returns at once, even if libvirtd does not answer."""
+        self._spawn(self._storages.run())
         self._spawn(self._keep())
 
     async def close(self) -> None:
@@ -206,15 +209,21 @@ class Hypervisor:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
         paths, active = await within(LOOK_S, lambda: find_pools(lines, self._settings.shared_storage))
         known, self._pools = self._pools, {**self._pools, **paths}
+        self._storages.pools = self._pools
         if known != self._pools:
             for name in self._sights:
                 self._look_at(name)
         return active
 
     async def _measure(self, lines: Lines) -> None:
-        active = await self._find_pools(lines)
-        if (capacity := await self._room.measure(lines, active)) is not None:
-            self.on_capacity(capacity)
+        async with self._measuring:  # otherwise an older result could overtake a newer one
+            reached = await self._storages.reached(await self._find_pools(lines))
+            if (capacity := await self._room.measure(lines, reached)) is not None:
+                self.on_capacity(capacity)
+
+    def _measure_soon(self) -> None:
+        if self._lines is not None:
+            self._spawn(self._remeasure(self._lines))
 
     def _away(self, why: str) -> None:
         if why != self._why:
@@ -252,8 +261,7 @@ class Hypervisor:
                 self._lost.set()
                 return
             case "pool":
-                if self._lines is not None:
-                    self._spawn(self._remeasure(self._lines))
+                self._measure_soon()
                 return
             case "missing":
                 self._told("vm-medium-missing", {"vm": name, "medium": news.path})
@@ -267,8 +275,7 @@ class Hypervisor:
         """Set the resources that the managed VMs need, such as bridges. The capacity report lists the missing ones."""
         if needs != self._room.needs:
             self._room.needs = needs
-            if self._lines is not None:
-                self._spawn(self._remeasure(self._lines))
+            self._measure_soon()
 
     def manage(self, rows: Mapping[str, Placed]) -> None:
         """Set the ledger's rows, by UUID.
@@ -278,7 +285,7 @@ class Hypervisor:
         """
         if any(uuid in rows and uuid not in self._managed for uuid in self._orphans):
             self._lost.set()  # force a reconnect: orphaned processes are terminated on connect
-        self._managed = rows
+        self._managed = self._storages.rows = rows
         for inspected in self._sights.values() if self._listed else ():
             if inspected.written is not None:
                 self._compare(inspected)
@@ -309,7 +316,7 @@ class Hypervisor:
         for _, inspected in sorted(sights.items()):
             self._compare(inspected)
         self._listed = True
-        self._announced.everything((self._careful(each) for each in instances), sights)
+        self._announced.everything((self._flights.careful(each) for each in instances), sights)
         self._ended_unheard(before)
         for name in lost:
             self._observe(InstanceChanged(name, None, by_user=False))
@@ -364,7 +371,14 @@ class Hypervisor:
                 async with self._looks:
                     self._stale.discard(name)
                     turn = self._turns[name]
-                    inspected = await within(LOOK_S, partial(look, lines, self._rules, name))
+                    reading = asyncio.wrap_future(started(plainly(partial(look, lines, self._rules, name))))
+                    reading.add_done_callback(_silent)
+                    await asyncio.wait({reading}, timeout=LOOK_S)
+                while not reading.done() and life == self._life and self._stranded(name):
+                    await asyncio.wait({reading}, timeout=LOOK_S)  # libvirt hangs only for this VM
+                if not reading.done():
+                    raise TimeoutError
+                inspected = reading.result()
                 if life == self._life and turn == self._turns[name]:
                     self._tell(name, inspected)
                 else:
@@ -377,6 +391,9 @@ class Hypervisor:
             self._looking.discard(name)
             if name in self._stale:
                 self._look_at(name)
+
+    def _stranded(self, name: VmName) -> bool:
+        return any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self._managed.values())
 
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
@@ -394,29 +411,10 @@ class Hypervisor:
         if inspected is not None and inspected.observed is not None:
             if by_user is not None and had is not None and was is not None and was.id != inspected.id:
                 self._observe(InstanceChanged(name, None, by_user))
-            self._observe(InstanceChanged(name, self._careful(inspected.observed)))
+            self._observe(InstanceChanged(name, self._flights.careful(inspected.observed)))
         elif had is not None or by_user is not None or self._turns[name]:
             # libvirt can list a VM as stopped before the stop event arrives. Until then, the cause is unknown (None).
             self._observe(InstanceChanged(name, None, by_user))
-
-    def _careful(self, observed: ObservedInstance) -> ObservedInstance:
-        """Adjust the observed state for libvirt calls that are in flight or were cancelled.
-
-        - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
-        - A pause caused by our own cancelled suspend is not attributed to a user.
-        - An instance that we are starting is reported as paused by a call (CALL), because it stays paused until we resume it.
-        """
-        name = observed.vm.name
-        if observed.state is VmState.RUNNING:
-            self._flights.late.discard(name)
-            return observed
-        if self._flights.rogue(name, ResumeVm):
-            return replace(observed, state=VmState.RUNNING)
-        if observed.pause is Pause.STARTING and self._flights.starting(name):
-            return replace(observed, pause=Pause.CALL)
-        if observed.pause is Pause.CALL and (name in self._flights.late or self._flights.rogue(name, SuspendVm)):
-            return replace(observed, pause=Pause.OTHER)
-        return observed
 
     def _compare(self, inspected: Inspection) -> None:
         """Act on how a VM in libvirt differs from its row in the ledger."""
@@ -482,7 +480,7 @@ class Hypervisor:
         self._look_at(name)
 
 
-def _silent(task: "asyncio.Task[T]") -> None:
+def _silent(task: "asyncio.Future[T]") -> None:
     """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
     if not task.cancelled():
         task.exception()

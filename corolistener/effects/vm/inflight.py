@@ -6,13 +6,15 @@ So a VM is not reliably suspended or stopped while any call that could start or 
 import asyncio
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import TypeVar
 
+from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
-from corolistener.core.protocol.events import Outcome
-from corolistener.effects.vm import operations
+from corolistener.core.protocol.events import ObservedInstance, Outcome
+from corolistener.core.protocol.reasons import Reason
+from corolistener.effects.vm import leftovers, operations
 from corolistener.effects.vm.connections import Fault, Lines, plainly
 from corolistener.effects.vm.operations import Call, Guard, Keep
 from corolistener.effects.vm.settings import VmSettings, target
@@ -52,6 +54,7 @@ class CallsInFlight:
         self._air: dict[VmName, list[Flight]] = {}
         self._slow = asyncio.Semaphore(SLOW_MOST)
         self.progress: dict[VmName, tuple[int, int]] = {}
+        self._killer = leftovers.Killer()
         self.late: set[VmName] = set()
         """VMs whose suspend call finished late, after its caller had stopped waiting."""
 
@@ -62,6 +65,25 @@ class CallsInFlight:
     def starting(self, name: VmName) -> bool:
         """Whether a start is in flight."""
         return any(isinstance(each.action, StartVm) for each in self._air.get(name, ()))
+
+    def careful(self, observed: ObservedInstance) -> ObservedInstance:
+        """Adjust the observed state for libvirt calls that are in flight or were cancelled.
+
+        - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
+        - A pause caused by our own cancelled suspend is not attributed to a user.
+        - An instance that we are starting is reported as paused by a call (CALL), because it stays paused until we resume it.
+        """
+        name = observed.vm.name
+        if observed.state is VmState.RUNNING:
+            self.late.discard(name)
+            return observed
+        if self.rogue(name, ResumeVm):
+            return replace(observed, state=VmState.RUNNING)
+        if observed.pause is Pause.STARTING and self.starting(name):
+            return replace(observed, pause=Pause.CALL)
+        if observed.pause is Pause.CALL and (name in self.late or self.rogue(name, SuspendVm)):
+            return replace(observed, pause=Pause.OTHER)
+        return observed
 
     async def perform(
         self, action: VmAction, lines: Lines, guard: Guard, text: Text, keep: Keep, settings: VmSettings, ends: Ends
@@ -149,6 +171,9 @@ class CallsInFlight:
             each.call.given_up.set()
 
         def stop() -> Outcome:
+            # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
+            if action.reason is Reason.STORAGE and not self._killer.kill(action.uuid):
+                raise EffectError("StopVm", "its process does not end: it waits for the storage")
             return operations.stop(call, action)
 
         while True:

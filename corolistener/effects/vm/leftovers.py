@@ -4,6 +4,7 @@ An orphaned VM keeps running, but no daemon can suspend it. Starting the VM agai
 orphaned process must be terminated first.
 """
 
+import contextlib
 import os
 import select
 import signal
@@ -38,21 +39,55 @@ def _uuid(pid: int) -> str:
 
 def end(pid: int, uuid: str) -> bool:
     """Terminate a QEMU process and wait for it to exit. Returns False if the process was already gone or does not exit."""
+    process = _opened(pid, uuid)
+    if process is None:
+        return False
+    try:
+        return _terminate(process)
+    finally:
+        os.close(process)
+
+
+def _opened(pid: int, uuid: str) -> int | None:
+    """Return a descriptor of the VM's process, or None if that process is gone."""
     try:
         process = os.pidfd_open(pid)
     except OSError:
-        return False
-    try:
-        if _uuid(pid) != uuid:  # the pid belongs to another process now
-            return False
-        waiting = select.poll()
-        waiting.register(process, select.POLLIN)
-        for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL, KILL_MS)):
+        return None
+    with contextlib.suppress(OSError):
+        if _uuid(pid) == uuid:  # otherwise the pid belongs to another process now
+            return process
+    os.close(process)
+    return None
+
+
+def _terminate(process: int) -> bool:
+    """Send SIGTERM, then SIGKILL. Return whether all threads of the process have exited."""
+    waiting = select.poll()
+    waiting.register(process, select.POLLIN)
+    for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL, KILL_MS)):
+        with contextlib.suppress(OSError):
             signal.pidfd_send_signal(process, number)
-            if waiting.poll(limit_ms):
-                return True
-    except OSError:
-        return False
-    finally:
-        os.close(process)
+        if waiting.poll(limit_ms):
+            return True
     return False
+
+
+class Killer:
+    """Ends the processes of VMs whose storage has failed. It remembers each, because a dying process has no command line."""
+
+    def __init__(self) -> None:
+        self._dying: dict[str, int] = {}
+
+    def kill(self, uuid: str) -> bool:
+        """Return True if the VM has no QEMU process, or no longer has one. Blocks for at most TERM_MS + KILL_MS."""
+        process = self._dying.pop(uuid, None)
+        if process is None and (pid := processes().get(uuid)) is not None:
+            process = _opened(pid, uuid)
+        if process is None:
+            return True
+        if not _terminate(process):
+            self._dying[uuid] = process
+            return False
+        os.close(process)
+        return True

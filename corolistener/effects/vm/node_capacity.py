@@ -11,7 +11,6 @@ from corolistener.effects.vm.connections import Lines, within
 from corolistener.effects.vm.needs import ON_DISK, on_disk
 from corolistener.effects.vm.needs_of_libvirt import unknown
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.storages import reached
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
@@ -19,7 +18,7 @@ ASK_S, PROBE_S = 15.0, 3.0
 
 
 class Room:
-    """Measures this node's capacity for VMs. A shared storage counts as unreachable while the check of that storage hangs."""
+    """Measures this node's capacity for VMs."""
 
     def __init__(self, settings: VmSettings, me: NodeId) -> None:
         self._settings, self._me = settings, me
@@ -34,10 +33,9 @@ class Room:
         """Clear the cached capacity, so that the next measurement is reported even if nothing has changed."""
         self._told = None
 
-    async def measure(self, lines: Lines, pools: frozenset[str]) -> Capacity | None:
-        """Return the capacity if it has changed, otherwise None. `pools` lists the active pools. Raises Fault, TimeoutError."""
-
-        needs, declared = self.needs, self._settings.shared_storage
+    async def measure(self, lines: Lines, storages: frozenset[str]) -> Capacity | None:
+        """Return the capacity if it has changed, otherwise None. `storages` are reached. Raises Fault, TimeoutError."""
+        needs = self.needs
 
         def ask() -> tuple[int, int, frozenset[str]]:
             with lines.line() as connection:
@@ -46,7 +44,6 @@ class Room:
 
         memory_kib, cpus, missing = await within(ASK_S, ask)
         local = [each for each in needs if each.startswith(ON_DISK)]
-        storages = await self._find(declared, str, partial(reached, active=pools))
         there = await self._find(local, _place, on_disk)
         self.lacks = bounded([*missing, *(each for each in local if each not in there)])
         self.measured_at = asyncio.get_running_loop().time()

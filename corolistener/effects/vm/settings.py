@@ -31,6 +31,7 @@ class VmSettings:
     - `migrate_tls`: True if QEMU encrypts the VM's memory in transit. TLS in `migrate_uri` encrypts only the traffic between
       the libvirt daemons.
     - `volume_groups`: the shared storages that the storage hook activates and watches (effects/vm/volumes).
+    - `locks`: the directory of the lock files that bound the number of hanging tests of a storage; '' for no bound.
     """
 
     uri: str = "qemu:///system"
@@ -41,6 +42,7 @@ class VmSettings:
     migrate_uri: str = ""
     migrate_tls: bool = False
     volume_groups: tuple[str, ...] = ()
+    locks: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,9 +1,13 @@
-"""Finds which configured shared storage contains a disk, and checks whether this node can reach that storage."""
+"""Finds which configured shared storage contains a disk."""
 
+import glob
 import os
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
+from corolistener.host.storage_probe import volume_path
+
+LINKS_MOST = 8
 POOL = "pool:"
 NAMED = ("rbd", "iscsi", "volume")
 
@@ -24,9 +28,12 @@ class Disk(NamedTuple):
         return " ".join(each for each in (f"{self.target}:", self.kind if self.kind in NAMED else "", self.place) if each)
 
 
-def storage_of(disk: Disk, declared: Iterable[str], pools: Mapping[str, str]) -> str | None:
+def storage_of(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) -> str | None:
     """Return the most specific shared storage that contains a disk, or None for a local disk. `pools` maps pools to paths."""
     found = [each for each in declared if _holds(each, disk, pools)]
+    if not found and disk.kind == "block":
+        paths = ((each, pools.get(each, each)) for each in declared)
+        found = [each for each, path in paths if path.startswith("/") and _on_device(disk.place, path)]
     return max(found, key=lambda each: (len(pools.get(each, each)), each)) if found else None
 
 
@@ -41,14 +48,22 @@ def _holds(storage: str, disk: Disk, pools: Mapping[str, str]) -> bool:
 
 
 def _below(disk: Disk, directory: str) -> bool:
-    if not directory or disk.kind not in ("file", "block", "dir"):
-        return False
-    path, top = os.path.normpath(disk.place), os.path.normpath(directory)
+    return bool(directory) and disk.kind in ("file", "block", "dir") and _within(disk.place, directory)
+
+
+def _within(place: str, directory: str) -> bool:
+    path, top = os.path.normpath(place), os.path.normpath(directory)
     return path == top or path.startswith(top.rstrip("/") + "/")
 
 
-def reached(storage: str, active: Collection[str]) -> bool:
-    """Whether this node can reach a declared storage. `active` lists the active pools. Can hang if a file server is down."""
-    if storage.startswith("/"):
-        return os.path.isdir(storage)
-    return storage in active if storage.startswith(POOL) else True
+def _on_device(device: str, storage: str) -> bool:
+    """Whether a block device belongs to a storage under another of its names."""
+    names = [os.path.normpath(device)]
+    while len(names) < LINKS_MOST and os.path.islink(names[-1]):
+        names.append(os.path.normpath(os.path.join(os.path.dirname(names[-1]), os.readlink(names[-1]))))
+    if any(_within(volume_path(name), volume_path(storage)) or _within(name, storage) for name in names):
+        return True
+    if not storage.startswith("/dev/"):
+        return False
+    entries = glob.glob(f"{glob.escape(storage)}/*") or [storage]
+    return os.path.realpath(device) in map(os.path.realpath, entries)

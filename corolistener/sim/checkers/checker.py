@@ -34,6 +34,7 @@ from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.checkers.vms.cold_start import StartChecker
 from corolistener.sim.checkers.vms.pauses import Pauses
 from corolistener.sim.checkers.vms.promises import Promises
+from corolistener.sim.checkers.vms.storage import StorageChecker
 from corolistener.sim.checkers.votes import ClaimChecker
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world import manager
@@ -66,6 +67,7 @@ RULES: tuple[type[Rule], ...] = (
     Promises,
     DiskChecker,
     Pauses,
+    StorageChecker,
     VmChecker,
     ManagerChecker,
     ProgressChecker,

@@ -41,6 +41,11 @@ class Hypervisor(EventSource):
         self.locked: Callable[[Vm], bool] = lambda vm: False
         self.storages: set[str] = set()  # the storages that this machine can access
         self.volumes: set[str] = set()  # the active volumes
+        self.broken: dict[str, str] = {}
+        """How each storage has failed (sim/world/storage)."""
+        self.writing: set[VmName] = set()
+        """The VMs whose process waits for a write to a storage that hangs. The write lands when the storage is back."""
+        self.forgets = False  # True if such a process is no longer listed once it was killed
         self.frozen = False
         self.full = False
         """True if the storage is full, so that an I/O error pauses every running VM at once."""
@@ -59,6 +64,32 @@ class Hypervisor(EventSource):
             self._give_up(job for job in jobs if job not in kept)
             self.jobs[name] = deque(kept)
 
+    def cut(self, vm: Vm) -> str:
+        """Return how a storage of the VM has failed, or ''."""
+        return next((state for storage, state in self.broken.items() if storage in vm.storages), "")
+
+    def set_path(self, storage: str, state: str) -> None:
+        """Break or repair a storage."""
+        self.broken = {storage: state} if state else {}
+        self.storages.discard(storage) if state else self.storages.add(storage)
+        self.writing = self.writing if state == "hangs" else set()
+        for _, instance in sorted(self.instances.items()):
+            self.stumble(instance)
+        self.go_on()
+
+    def _waits(self, job: Job) -> bool:
+        """Return whether this job hangs. A VM with a pending write is paused by a suspend, but the call does not return."""
+        action, name = job.action, name_of(job.action)
+        if self.frozen or kind_of(action) in self.faults:
+            return True
+        instance = self.instances.get(name) if self.broken else None
+        if isinstance(action, SuspendVm) and name in self.writing and instance is not None:
+            self._suspend(name, instance)
+            self.changed(name)
+            return True
+        vm = action.vm if isinstance(action, StartVm) else instance.vm if instance is not None else None
+        return isinstance(action, StartVm | MigrateVm) and vm is not None and self.cut(vm) == "hangs"
+
     # Requests
 
     def ask(self, action: VmAction, answer: Answer) -> None:
@@ -69,7 +100,7 @@ class Hypervisor(EventSource):
         if isinstance(action, ShutDownVm) and action.name in self.instances:
             self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
         jobs = self.jobs.setdefault(name_of(action), deque())
-        busy = jobs and (jobs[0].begun or jobs[0].arrives)
+        busy = jobs and (jobs[0].begun or jobs[0].arrives or bool(self.broken))
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
             self._end_migration(jobs.popleft(), "canceled by client")
         jobs.append(Job(action, answer))
@@ -81,7 +112,7 @@ class Hypervisor(EventSource):
             self.jobs.pop(name, None)
             return
         job = jobs[0]
-        if job.begun or self.frozen or kind_of(job.action) in self.faults:
+        if job.begun or self._waits(job):
             return
         job.begun = True
         if isinstance(job.action, MigrateVm) and not job.arrives:
@@ -135,7 +166,7 @@ class Hypervisor(EventSource):
     def _end(self, name: VmName, job: Job) -> None:
         if job not in self.jobs.get(name, ()):
             return
-        if self.frozen or kind_of(job.action) in self.faults:
+        if self._waits(job):
             job.begun = False
             return
         self.jobs[name].remove(job)
@@ -171,6 +202,11 @@ class Hypervisor(EventSource):
                     return Outcome(Result.LATER if why == LOCKED else Result.FAILED, why)
             case SuspendVm():
                 self._suspend(name, instance)
+            case StopVm() if name in self.writing:
+                if instance is not None:
+                    self._halt(instance)
+                    self._destroy(action, instance) if self.forgets else self.changed(name)
+                return Outcome(Result.FAILED, "its process does not end")
             case StopVm():
                 self._destroy(action, instance)
                 return Outcome(Result.DONE)
@@ -232,7 +268,7 @@ class Hypervisor(EventSource):
 
     def _guest_ends(self, name: VmName, instance: Instance) -> None:
         """Complete a guest's shutdown by removing its instance. Do nothing if the instance is no longer running."""
-        if self.instances.get(name) is instance and instance.running and not self.frozen:
+        if self.instances.get(name) is instance and instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
             self.end_by_hand(name)
 
     # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
@@ -308,7 +344,7 @@ class Hypervisor(EventSource):
 
     def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:
         instance.running = True
-        if self.full:
+        if self.full or self.cut(instance.vm) == "fails":
             self.heap.after(self.chance.vary(*times.STUMBLES_MS), lambda: self.stumble(instance, resumed=True))
         self.executions.begin(image_of(instance.vm), self.node, self.heap.now, rogue, by_hand)
 
@@ -353,7 +389,8 @@ class Hypervisor(EventSource):
 
     def stumble(self, instance: Instance, resumed: bool = False) -> None:
         """Pause the VM with an I/O error, as a write to full storage does."""
-        if self.full and instance.running and self.instances.get(instance.vm.name) is instance and not self.frozen:
+        fails = self.full or self.cut(instance.vm) == "fails"
+        if fails and instance.running and self.instances.get(instance.vm.name) is instance and not self.frozen:
             self._halt(instance, Pause.IO_ERROR)
             if resumed:
                 self.stumbles.append((self.heap.now, instance.vm.name))
@@ -413,6 +450,7 @@ class Hypervisor(EventSource):
         for instance in self.instances.values():
             self._halt(instance)
         self.instances.clear()
+        self.writing.clear()
         self.jobs.clear()
         self.listener = None
         self.life += 1

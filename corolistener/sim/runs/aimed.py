@@ -17,11 +17,14 @@ from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs import aimed_halves
 from corolistener.sim.runs.seeds import Plan
 from corolistener.sim.world.options import Options, read_options
+from corolistener.sim.world.storage import NOTICE_MS
 
 CREATED_MS, BEGIN_MS = 3000, 7000
 """The times at which the VMs are created, and at which the mechanism begins. The cluster is settled by then."""
 FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
 """How long the faults may last. The longest time exceeds the deadlines of sim/checkers/progress."""
+STORAGE_MS = 110_000
+"""The faults of the storage last longer, because a move and a fence come only after their limits."""
 FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
 HALVES = ((2, 0), (2, 0), (2, 1), (2, 1), (4, 1))
 """The clusters in which a half can go on: their nodes, and the votes of their quorum device."""
@@ -217,6 +220,31 @@ def _disk(aim: Aim) -> Iterator[Entry]:
         now += dice.choice((500, 5000))
 
 
+def _storage(aim: Aim) -> Iterator[Entry]:
+    """The storage fails for the victim, for two nodes or for all. Each node notices that, and its end, at another time."""
+    dice = aim.dice
+    for number, node in enumerate((aim.victim, aim.victim, aim.other()), 1):
+        yield _created(f"v{number}", node)
+    yield Entry(CREATED_MS, "vm-created", f"n{aim.victim}", ("v4", "storage=other"))
+    name = dice.choice(("storage-hangs",) * 3 + ("storage-fails", "storage-unmounted"))
+    lasts, hit = (
+        dice.choice((None, None, 20_000, 45_000, 70_000)),
+        dice.choice(([aim.victim], [aim.victim, aim.other()], aim.nodes)),
+    )
+    for node in hit:
+        words = (*["writing"] * (dice.random() < 0.7), f"notice={dice.randint(0, NOTICE_MS)}")
+        yield Entry(BEGIN_MS + dice.randint(0, 1000), name, f"n{node}", words, lasts and lasts + dice.randint(0, 15_000))
+    at = BEGIN_MS + NOTICE_MS + 1000 + dice.randint(0, 80_000)
+    match dice.choice(("", "", "link", "daemon", "order")):
+        case "link":
+            yield replace(aim.link(at), target=f"n{dice.choice((aim.victim, aim.other()))}")
+        case "daemon":
+            fault = aim.fault(at, dice.choice(("daemon-killed", "daemon-restarted", "daemon-paused")))
+            yield replace(fault, target=f"n{dice.choice((aim.victim, aim.other()))}")
+        case "order":
+            yield Entry(at, "operator-moves", "n1", ("v1", "n0", "cold"))
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
@@ -224,6 +252,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "service": _service,
     "duties": _duties,
     "database": _database,
+    "storage": _storage,
     "disk": _disk,
     "halves": _halves,
     "arbiter": _arbiter,
@@ -239,6 +268,7 @@ def draw(name: str, seed: int) -> Plan:
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
+    words += ("storage-timeout=30s", "two-storages") if name == "storage" else ()
     database = name in ("service", "duties", "halves", "disk", "arbiter") and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
@@ -250,7 +280,7 @@ def draw(name: str, seed: int) -> Plan:
         options.disk = DiskConfig(arbiter=True, prefer=dice.choice(("master", "lowest", "2")))
         options.timing = replace(options.timing, lease_ms=dice.choice((5130, 7130)))
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim, bool(device)))]
-    ends = BEGIN_MS + dice.choice(FAULTS_MS)
+    ends = BEGIN_MS + dice.choice(FAULTS_MS) + STORAGE_MS * (name == "storage")
     return Plan(
         seed=seed,
         options=options,

@@ -23,6 +23,8 @@ from corolistener.sim.machine.instances import uuid_of
 CLOUD = CloudAddress("192.0.2.10", 32, "vmbr0")
 GIB = 1024 * 1024
 STORAGE = "shared"
+OTHER_STORAGE = "other"
+"""A second storage, which never fails."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +56,9 @@ class VmOptions:
     """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
     weak: str = ""
     weak_watchdogs: bool = False
+    storage_ms: int = VmConfig().storage_ms
+    disk_storage: str = ""
+    storages: frozenset[str] = frozenset({STORAGE})
     witness_hold_ms: int = 0
     lvm: bool = False
 
@@ -82,11 +87,12 @@ def read_options(words: Sequence[str]) -> VmOptions:
     """Parse the options of the command `vms`. Raises ValueError.
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
-    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s] [lvm]`
+    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s] [lvm]
+    [storage-timeout=60s|never] [two-storages] [disk-on-storage]`
     """
     named = dict(word.partition("=")[::2] for word in words)
     known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
-    known |= {"witness", "lvm"}
+    known |= {"witness", "lvm", "storage-timeout", "two-storages", "disk-on-storage"}
     if unknown := sorted(named.keys() - known):
         raise ValueError(f"no option named {unknown[0]!r}")
     usual = VmOptions()
@@ -106,6 +112,9 @@ def read_options(words: Sequence[str]) -> VmOptions:
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
         lvm="lvm" in named,
+        storage_ms=(span_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
+        disk_storage=STORAGE * ("disk-on-storage" in named),
+        storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
     )
 
@@ -114,7 +123,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
     """Parse the options of a VM. Raises ValueError.
 
     `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
-    [needs=bridge:vmbr1,...]`
+    [needs=bridge:vmbr1,...] [storage=other]`
     """
     options = dict(word.split("=", 1) for word in words)
 
@@ -127,7 +136,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
         int(options.get("cpus", 1)),
         priority=int(options.get("priority", 0)),
         start_order=int(options.get("order", 0)),
-        storages=frozenset({STORAGE}),
+        storages=frozenset({options.get("storage", STORAGE)}),
         together=names("together"),
         apart=names("apart"),
         nodes=frozenset(NodeId(int(each.removeprefix("n"))) for each in names("nodes")) or None,

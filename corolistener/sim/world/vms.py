@@ -5,7 +5,7 @@ the checkers compare the cluster's state with that record.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
@@ -59,6 +59,7 @@ from corolistener.sim.world import accounts, settings
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
+from corolistener.sim.world.storage import Path
 from corolistener.sim.world.users import Down, Rest, Users
 from corolistener.sim.world.volumes import Volumes
 
@@ -77,6 +78,7 @@ class Node:
     hypervisor: Hypervisor
     watchdog: Watchdog
     agent: Agent
+    path: Path = field(default_factory=Path)
 
 
 class VmWorld:
@@ -104,13 +106,14 @@ class VmWorld:
         """Nodes whose settings differ from those of the other nodes."""
         self.halted: dict[tuple[NodeId, VmName], Daemon] = {}
         """The daemon that last suspended each instance."""
+        self.ordered = False  # True once an operator has made a request
         self.own_network = False  # True if migrations do not use the ring's network
 
     def _node(self, node: NodeId) -> Node:
         world = self.world
         reach = partial(self._reach, node)
         hypervisor = Hypervisor(node, world.heap, world.chance, self.executions, world.machines[node].hung, reach)
-        hypervisor.storages.add(STORAGE)
+        hypervisor.storages |= self.options.storages
         hypervisor.locked = partial(self._locked, node)
         return Node(
             hypervisor,
@@ -142,7 +145,7 @@ class VmWorld:
 
     def vm_config_of(self, node: NodeId) -> VmConfig:
         o = self.options
-        measured = Capacity(node, o.memory_of(node), o.cpus, frozenset({STORAGE}), vm_limit=o.vm_limit)
+        measured = Capacity(node, o.memory_of(node), o.cpus, o.storages, vm_limit=o.vm_limit)
         measured = replace(measured, lacks=self.lacks.get(node, frozenset()))
         capacity = None if node in self.unmeasured | self.blind else measured
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
@@ -151,6 +154,8 @@ class VmWorld:
             vms,
             weak=o.weak,
             weak_watchdogs=o.weak_watchdogs,
+            storage_ms=o.storage_ms,
+            disk_storage=o.disk_storage,
             witness_hold_ms=o.witness_hold_ms,
             activation=o.lvm and node not in self.blind,
         )
@@ -167,6 +172,8 @@ class VmWorld:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
         daemon.take(WatchdogArmed(node.watchdog.open()))
+        if node.path.noticed:
+            daemon.take(node.path.report())
         if node.hypervisor.answers and daemon.machine.id not in self.blind:
             node.hypervisor.connect(daemon.take)
 
@@ -186,6 +193,23 @@ class VmWorld:
         if not frozen:
             hypervisor.go_on()
             self.nodes[node].watchdog.go_on()
+
+    def set_path(self, node: NodeId, state: str, late_ms: int) -> None:
+        """Change the state of a node's path to the storage. Its daemon notices that after `late_ms`."""
+        path, heap = self.nodes[node].path, self.world.heap
+        if state == path.state:
+            return
+        path.state = state
+        path.changes.append((heap.now, state))
+        self.nodes[node].hypervisor.set_path(STORAGE, state)
+        turn = len(path.changes)
+
+        def notice() -> None:
+            if turn == len(path.changes):
+                path.noticed = state
+                self._event(node, path.report())
+
+        heap.after(late_ms, notice)
 
     def go_on(self, node: NodeId) -> None:
         """Resume this node's hypervisor after a fault has been cleared."""
@@ -346,6 +370,7 @@ class VmWorld:
         """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in
         `users.wanted`."""
         self.world.requests += 1
+        self.ordered = True
         match request:
             case StopRequest(name):
                 self.users.shut_down.add(name)
@@ -379,6 +404,7 @@ class VmWorld:
             self.world.machines[node].memory.full = False
             self.measure(node)
             at.hypervisor.storages.add(STORAGE)
+            self.set_path(node, "", 0)
             at.agent.manner, at.agent.latency_ms = Manner.WORKS, None
             self.users.ended |= put_right(at.hypervisor, self.newest())
             self.start_hypervisor(node)

@@ -173,6 +173,17 @@ class LostUplink(TypedDict):
     vms: Annotated[list[str], "The first 20 of these VMs."]
 
 
+class FailedStorage(TypedDict):
+    """A shared storage that hangs, fails or is not mounted on a node."""
+
+    node: Annotated[int, "The node on which the storage has failed."]
+    storage: Annotated[str, "The entry of shared_storage."]
+    why: Annotated[str, "How it has failed."]
+    count: Annotated[int, "How many VMs on that node need it."]
+    vms: Annotated[list[str], "The first 20 of these VMs."]
+    reached_by: Annotated[list[int], "The members that reach the storage."]
+
+
 class RingLink(TypedDict):
     """A ring link that is down."""
 
@@ -188,6 +199,7 @@ class Health(TypedDict):
     paused_by: Annotated[str | None, "Who has paused the repairs of service and database. Null if they are not paused."]
     uplinks: Annotated[list[LostUplink], "Bridges and devices of VMs that do not reach the network."]
     links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
+    storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
 
 
 class Replica(TypedDict):

@@ -128,6 +128,7 @@ class Vm(TypedDict):
         str, "Why the VM's definition cannot be stored (no other node can then start the VM), or an empty string."
     ]
     bound: Annotated[str, "The requirement that prevents all other nodes from starting the VM, or an empty string."]
+    storage_problem: Annotated[str, "Which storage has failed on the VM's node, and what happens next, or an empty string."]
     advice: Annotated[str, "Which data keeps the VM from starting, and what an operator can type, or an empty string."]
     lacks: Annotated[list[Lack], "Other nodes that could not start the VM, because of an unmet requirement."]
     unmanaged: Annotated[str, "Why the VM no longer qualifies for management on its node, or an empty string."]

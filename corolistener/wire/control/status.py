@@ -101,6 +101,17 @@ def _health_frame(health: HealthStatus) -> answers.Health:
             for each in health.uplinks
         ],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in health.links],
+        "storages": [
+            {
+                "node": each.node,
+                "storage": each.storage,
+                "why": each.why,
+                "count": len(each.vms),
+                "vms": list(each.vms[:NAMES_MOST]),
+                "reached_by": list(each.reached_by),
+            }
+            for each in health.storages
+        ],
     }
 
 

@@ -115,6 +115,7 @@ def _vm(status: VmStatus, node_name: str) -> answers.Vm:
         "addresses": list(addresses.of(vm)),
         "bound": status.bound,
         "advice": status.advice,
+        "storage_problem": status.storage_problem,
         "lacks": [{"node": node, "need": need} for node, need in status.lacks],
         "others": [{"node": node, "uuid": uuid} for node, uuid in status.others],
         "uuid": vm.uuid,

@@ -11,7 +11,7 @@ from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.domain_xml import canonical, content, copy_element, merged, optional_media, policy_of, vm_element
 from corolistener.effects.vm.inspection import Rules, judge
 from corolistener.effects.vm.settings import Manage, VmSettings, target
-from corolistener.effects.vm.storages import Disk, reached, storage_of
+from corolistener.effects.vm.storages import Disk, storage_of
 from corolistener.ids import NodeId, VmName
 
 ME = NodeId(2)
@@ -176,16 +176,6 @@ def test_whose_a_vm_is() -> None:
     assert judged(local, Manage.TAGGED, VM.format("manage='yes'", "")) == ({ME}, frozenset(), "")
     assert "device of the node" in judged("<hostdev type='pci'/>", Manage.SHARED)[2]
     assert "/own" in judged("<filesystem><source dir='/own'/></filesystem>", Manage.SHARED)[2]
-
-
-def test_what_is_reached(tmp_path_factory: pytest.TempPathFactory) -> None:
-    there = tmp_path_factory.mktemp("there")
-    (there / "file").touch()
-    assert reached(str(there), ())
-    assert not reached(str(there / "file"), ())
-    assert reached("pool:a", {"pool:a"})
-    assert not reached("pool:b", {"pool:a"})
-    assert reached("rbd:vms", ())
 
 
 # -- the target of a migration

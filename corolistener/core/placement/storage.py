@@ -1,0 +1,43 @@
+"""Which VMs have lost their storage, according to the members' reports (safety rule 30)."""
+
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.levels import STORAGE_SINCE
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
+from corolistener.ids import NodeId
+
+
+def failures(s: LedgerScope, node: NodeId) -> tuple[StorageFailure, ...]:
+    """Return the storages that have failed on this member; () for any other node."""
+    peer = s.group.peers.get(node)
+    return peer.health.storages if peer is not None else ()
+
+
+def lost(s: LedgerScope, vm: Vm, node: NodeId) -> list[StorageFailure]:
+    """Return the VM's storages that have failed on this member."""
+    return [each for each in failures(s, node) if each.storage in vm.storages]
+
+
+def stranded(s: LedgerScope, node: NodeId) -> list[Placed]:
+    """Return the VMs that should run on this member, although one of their storages has failed there."""
+    rows = s.replica.ledger.on(node) if failures(s, node) else ()
+    return [row for row in rows if row.on and row.node == node and lost(s, row.vm, node)]
+
+
+def reaching(s: LedgerScope, storage: str) -> list[NodeId]:
+    """Return the members that report that they reach a storage. An earlier release would report that during a hang too."""
+    peers = ((node, s.group.peers[node]) for node in s.group.present)
+    return [
+        node
+        for node, peer in peers
+        if peer.protocol >= STORAGE_SINCE
+        and peer.capacity is not None
+        and storage in peer.capacity.storages
+        and all(each.storage != storage for each in peer.health.storages)
+    ]
+
+
+def hangs(s: LedgerScope, row: Placed) -> bool:
+    """Return whether a storage of the VM hangs on its node. A live migration would hang too, because it flushes the disks."""
+    return any(each.hangs for each in lost(s, row.vm, row.node))

@@ -1,0 +1,55 @@
+"""Moves VMs away from members on which their storage has failed, if other members reach it (safety rule 30)."""
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import choices, inputs, storage
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.recovery import migration
+from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.core.vms import outages
+from corolistener.ids import Instant, NodeId, VmName
+
+
+def moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
+    """Return the rows of the next VMs to move. A VM that no other member can take stays as it is."""
+    for node in s.group.present:
+        rows = storage.stranded(s, node)
+        due = [row for row in rows if _due(s, row, now)]
+        planned = inputs.choose(s, [row for row in due if _may_migrate(s, row)], {node}, live=True)
+        names = {each.vm.name for each in planned.placements}
+        live = [row for row in due if row.vm.name in names]
+        room = migration.PARALLEL_MOVES - sum(1 for row in rows if row.to and row.live)
+        cold = [row for row in due if row.vm.name not in names]
+        if found := _begin(s, node, cold, len(cold), live=False) or _begin(s, node, live, room, live=True):
+            return found
+    return {}
+
+
+def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
+    """Return whether the VM must move now. A VM without an instance has no memory to lose, so it waits less."""
+    report, limit_ms = member_reports.report_of(s, row.vm.name, row.node), s.config.vms.storage_ms
+    if row.to or row.frozen or (report is not None and (report.unmanaged or report.pause == Pause.USER.value)):
+        return False
+    down = report is None and member_reports.complete(s, row.node)
+    return outages.overdue(s, row.vm, row.node, min(limit_ms, outages.NOTICE_MS) if down else limit_ms, now)
+
+
+def _may_migrate(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether a live migration can work. Open files may outlive an unmount, for example. It is tried once."""
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    runs = report is not None and report.state is VmState.RUNNING
+    return runs and not storage.hangs(s, row) and row.vm.name not in s.planning.failed_to
+
+
+def _begin(s: RecoveryScope, node: NodeId, rows: list[Placed], most: int, live: bool) -> dict[VmName, Placed]:
+    if not rows or most <= 0:
+        return {}
+    planned, named = inputs.choose(s, rows, {node}, live), {row.vm.name: row for row in rows}
+    for each in planned.owed:
+        why = f"its storage has failed; elsewhere: {inputs.shown(each.refusals)}"
+        s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
+    return {
+        each.vm.name: migration.move(s, named[each.vm.name], choices.chosen(s.out, each, "storage"), live)
+        for each in planned.placements[:most]
+    }

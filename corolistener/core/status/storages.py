@@ -1,0 +1,61 @@
+"""Storage that has failed on members, and what the cluster does about it. Every member gives the same answer."""
+
+from dataclasses import dataclass
+
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import inputs, storage
+from corolistener.core.protocol import commands
+from corolistener.core.status.scope import StatusScope
+from corolistener.core.vms import self_fencing
+from corolistener.ids import NodeId, VmName
+
+
+@dataclass(frozen=True, slots=True)
+class FailedStorage:
+    """A storage that has failed on `node`. `vms`: the VMs that need it there. `reached_by`: the members that reach it."""
+
+    node: NodeId
+    storage: str
+    why: str
+    vms: tuple[VmName, ...]
+    reached_by: tuple[NodeId, ...]
+
+
+def failed_of(s: StatusScope) -> tuple[FailedStorage, ...]:
+    """Return the failed storages of all members."""
+    found = []
+    for node in s.group.present:
+        rows = storage.stranded(s, node)
+        for each in storage.failures(s, node):
+            vms = tuple(row.vm.name for row in rows if each.storage in row.vm.storages)
+            found.append(FailedStorage(node, each.storage, each.why, vms, tuple(storage.reaching(s, each.storage))))
+    return tuple(found)
+
+
+def problem_of(s: StatusScope, row: Placed) -> str:
+    """Return which storages of a VM have failed on its node, and what happens next; '' if they work."""
+    lost, where = storage.lost(s, row.vm, row.node), presence.called(s, row.node)
+    if not lost:
+        return ""
+    what = "; ".join(f"storage {each.storage} has failed on {where}: {each.why}" for each in lost)
+    if not all(storage.reaching(s, each.storage) for each in lost):
+        return f"{what}; no other member reaches it, so the VM stays"
+    return "; ".join(filter(None, (what, _outlook(s, row, where) if row.on and not row.frozen else "")))
+
+
+def _outlook(s: StatusScope, row: Placed, where: str) -> str:
+    if row.to and s.group.peers[row.node].health.fencing:
+        return f"its process does not end, so {where} will be fenced when its other VMs have left"
+    if row.to:
+        why = "" if row.live else self_fencing.obstacle(s, row.node)
+        return why and f"if its process does not end, switch {where} off and confirm that, because {why}"
+    if not any(row.vm.storages <= each.storages for each in inputs.takers(s, {row.node})):
+        return "no member that reaches it takes VMs now"
+    limit_s, order = (
+        s.config.vms.storage_ms // 1000,
+        f"`{commands.about_vm('relocate', row.vm.name)}` restarts it elsewhere now",
+    )
+    if not limit_s or inputs.immovable(s, row):
+        return order
+    return f"it moves after {limit_s} s if another node has room, and {order}"

@@ -1,0 +1,109 @@
+"""Storage that has failed on members: for how long others have reached it, and what this node does with its instances.
+
+Nodes notice the beginning and the end of one outage at different times. So a time limit counts only while the same other
+member reaches the storage (safety rule 30).
+"""
+
+from corolistener.core.disk import paths
+from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
+from corolistener.core.placement import storage
+from corolistener.core.protocol.events import StoragesChanged
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.vms.instance import Instance
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant, NodeId
+
+NOTICE_MS = 15_000
+"""Every node notices within this time that a storage has failed."""
+
+
+def changed(s: VmsScope, event: StoragesChanged) -> None:
+    """Record which storages have failed their test on this node."""
+    s.storages.tested = event.failed
+
+
+def _failed(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:
+    """Return the failures that the tests have found, and the storage of a heartbeat disk that only this node lost."""
+    tested, holding = s.storages.tested, s.config.vms.disk_storage
+    lost = holding and paths.lost_alone(s, s.me, now) and all(each.storage != holding for each in tested)
+    return (*tested, StorageFailure(holding, "the heartbeat disk on it does not work")) if lost else tested
+
+
+def _update(s: VmsScope, failed: tuple[StorageFailure, ...]) -> None:
+    """Log the changes. A VM's pauses during an outage do not count against this node."""
+    old, new = ({each.storage: each for each in told} for told in (s.storages.failed, failed))
+    for name, each in sorted(new.items()):
+        if old.get(name) != each:
+            s.out.note(NoteCode.STORAGE_FAILED, storage=name, why=each.why)
+    for name in sorted(old.keys() - new.keys()):
+        s.out.note(NoteCode.STORAGE_BACK, storage=name)
+    for instance in s.instances.vms.values():
+        if instance.vm.storages & new.keys():
+            instance.elsewhere = 0
+        elif instance.vm.storages & old.keys():
+            instance.pauses, instance.again_at = 0, Instant(0)
+    s.storages.failed = failed
+    s.instances.turn += 1
+
+
+def track(s: VmsScope, now: Instant) -> None:
+    """Update this node's failures. Record since when each member has reached a storage that has failed on another member.
+
+    Every member counts, so a new master need not begin again. A node without a lease may miss reports, and does not count.
+    """
+    if (mine := _failed(s, now)) != s.storages.failed:
+        _update(s, mine)
+    failed = [(node, each.storage) for node in s.group.present for each in storage.failures(s, node)]
+    old = s.storages.reached
+    if failed or old:
+        s.storages.reached = {
+            key: {other: old.get(key, {}).get(other, now) for other in storage.reaching(s, key[1])}
+            for key in (failed if s.lease.valid(now) else ())
+        }
+
+
+def reached_since(s: VmsScope, vm: Vm, node: NodeId) -> Instant | None:
+    """Return since when others have reached all storages of the VM that have failed on `node`; None if they do not."""
+    counted = [s.storages.reached.get((node, each.storage)) for each in storage.lost(s, vm, node)]
+    return max(min(each.values()) for each in counted if each) if counted and all(counted) else None
+
+
+def overdue(s: VmsScope, vm: Vm, node: NodeId, limit_ms: int, now: Instant) -> bool:
+    """Return whether others have reached the VM's failed storages for `limit_ms`. Never True for a limit of 0."""
+    since = reached_since(s, vm, node)
+    return since is not None and bool(limit_ms) and now >= since + limit_ms
+
+
+def expiries(s: VmsScope) -> list[Instant]:
+    """Return the times at which `overdue` may become True."""
+    since = sorted({min(each.values()) for each in s.storages.reached.values() if each})
+    return [Instant(at + limit_ms) for at in since for limit_ms in (NOTICE_MS, s.config.vms.storage_ms)]
+
+
+def affects(s: VmsScope, vm: Vm) -> bool:
+    """Return whether a storage of the VM has failed on this node."""
+    return any(each.storage in vm.storages for each in s.storages.failed)
+
+
+def hangs(s: VmsScope, vm: Vm) -> bool:
+    """Return whether a storage of the VM hangs on this node."""
+    return any(each.hangs and each.storage in vm.storages for each in s.storages.failed)
+
+
+def must_kill(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> bool:
+    """Return whether this node must kill its instance of a moving VM, because the VM's storage has failed here.
+
+    A guest cannot shut down without its disks. A live migration gets the usual limit, because it may be almost complete.
+    """
+    if not row.to or row.frozen or s.me not in row.holders or not (instance.there or not s.instances.known):
+        return False
+    if not row.live:
+        return row.node == s.me and affects(s, row.vm)
+    return hangs(s, row.vm) and overdue(s, row.vm, s.me, s.config.vms.storage_ms, now)
+
+
+def may_write(s: VmsScope, instance: Instance) -> bool:
+    """Return whether a write may still be on its way, even if the hypervisor shows the instance as suspended."""
+    return not instance.foreign and (instance.suspending or (instance.there and hangs(s, instance.vm)))

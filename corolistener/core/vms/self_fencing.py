@@ -1,0 +1,120 @@
+"""A node has itself fenced if it cannot kill an instance whose storage has failed (safety rule 30).
+
+Such a process waits in the kernel for a write, which lands when the storage returns. Only a reset discards that write. So the
+node hands over its duties, has its other VMs migrated, and declares itself absent. It is then an ordinary lost node: the master
+needs a proof, and its watchdog starves, because the instance is not confirmed suspended.
+"""
+
+from corolistener.core.fencing import proofs
+from corolistener.core.model.config import ProofKind
+from corolistener.core.placement import inputs
+from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import Absent, RequestForwarded
+from corolistener.core.protocol.requests import MaintenanceRequest
+from corolistener.core.vms import outages
+from corolistener.core.vms.reconciler import EMPTYING_MS
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant, NodeId, VmName
+
+STUCK_MS = 20_000
+"""How long a killed process may take to end, while other members reach its storage."""
+ASIDE_MS = 300_000
+"""A node that was not fenced within this time rejoins, so that its other VMs can run. It tries again after the same time."""
+
+
+def proceed(s: VmsScope, now: Instant) -> None:
+    """Take the next step toward a fence of this node, or take all steps back if the instances have ended."""
+    mine = s.storages
+    if mine.aside_since is not None:
+        _stay_aside(s, mine.aside_since, now)
+        return
+    stuck = [name for name, at in _stuck(s).items() if now >= at]
+    why = obstacle(s, s.me) if stuck else ""
+    if why:
+        s.tell("stuck", NoteCode.STORAGE_STUCK, vms=",".join(stuck), why=why)
+    if not stuck or why or now < mine.retry_at:
+        mine.fencing_since = None
+    elif mine.fencing_since is None:
+        mine.fencing_since = now
+        s.out.told.pop("stuck", None)
+        s.out.note(NoteCode.STORAGE_FENCING, vms=",".join(stuck))
+    _drain(s, now)
+    if mine.fencing_since is not None and _ready(s, mine.fencing_since, now):
+        mine.aside_since = now
+        _stay_aside(s, now, now)
+
+
+def _stuck(s: VmsScope) -> dict[VmName, Instant]:
+    """Return the killed instances that other members wait for, each with the time at which a fence is justified."""
+    found = {}
+    tested = {each.storage for each in s.storages.tested}  # the loss of the heartbeat disk alone justifies no fence
+    for name, instance in s.instances.vms.items() if tested else ():
+        row = s.replica.ledger.row_of(instance.vm) if instance.killed_at is not None else None
+        since = outages.reached_since(s, row.vm, s.me) if row is not None and row.to else None
+        if since is not None and instance.killed_at is not None and instance.vm.storages & tested:
+            found[name] = Instant(max(since, instance.killed_at) + STUCK_MS)
+    return found
+
+
+def obstacle(s: VmsScope, node: NodeId) -> str:
+    """Return why a member cannot have itself fenced; '' if it can."""
+    others, accepted = [each for each in s.group.present if each != node], proofs.accepted(s, node)
+    if s.replica.ledger.panic is not None:
+        return "the cluster is in panic mode"
+    if not s.quorum.holds(others):
+        return "the other members would have no quorum"
+    if ProofKind.SUSPEND in accepted:
+        return "the proof `suspend` would restart the VM while the node still runs"
+    by_agent = all(node in (s.group.peers[each].fences or ()) for each in others)
+    by_watchdog = ProofKind.WATCHDOG in accepted and s.quorum.exclusive and proofs.announced(s, node).watchdog_ms
+    return "" if by_agent or by_watchdog else "the node has neither a fence agent nor a reliable watchdog"
+
+
+def _drain(s: VmsScope, now: Instant) -> None:
+    """Ask for a drain while the fence is pending, and end that drain afterwards. A new daemon process ends it too."""
+    by, wanted = f"node {s.me} (storage failure)", s.storages.fencing_since is not None
+    found = s.replica.ledger.maintenance.get(s.me)
+    asks = (found is None or not found.drained) if wanted else (found is not None and found.by == by)
+    if not asks or not s.lease.valid(now) or s.departure.emptying is not None:
+        s.storages.ask_at = None
+    elif now >= (s.storages.ask_at or now):
+        s.storages.ask_at = Instant(now + s.config.timing.hello_ms)
+        s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, wanted, drain=wanted, leaving=wanted), by)))
+
+
+def _ready(s: VmsScope, since: Instant, now: Instant) -> bool:
+    """Return whether this node may go now. Members go one at a time, so each sees whether the rest keeps its quorum.
+
+    A member that has not heard of this node's intention may be going. After a lease, its absence is known here.
+    """
+    going = [node for node in s.group.present if s.group.peers[node].health.fencing]
+    if going[:1] != [s.me] or not s.group.settled or now < since + s.config.timing.lease_ms:
+        return False
+    return now >= since + EMPTYING_MS or (s.duties.nothing_held and _emptied(s))
+
+
+def _emptied(s: VmsScope) -> bool:
+    """Return whether no other VM is leaving this node, or could leave it."""
+    rows = [row for row in s.replica.ledger.on(s.me) if row.on and not row.frozen and not outages.affects(s, row.vm)]
+    return not any(row.to for row in rows) and not inputs.choose(s, rows, {s.me}, live=True).placements
+
+
+def _stay_aside(s: VmsScope, since: Instant, now: Instant) -> None:
+    """Stay out of the view until the node is reset. Rejoin if that is no longer needed, or cannot happen."""
+    mine, others = s.storages, {*s.group.present, *s.group.pending} - {s.me}
+    needed = any(each.killed_at is not None for each in s.instances.vms.values())
+    s.standing.step_aside(needed and s.quorum.holds(others) and now < since + ASIDE_MS)
+    if not s.standing.aside:
+        mine.aside_since = mine.fencing_since = None
+        mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))
+        mine.declared.clear()
+    elif s.me in s.group.peers and mine.declared.changed(s.group.ring, s.group.epoch):
+        s.out.do(Multicast(Absent(s.group.ring, s.me)))
+
+
+def deadline(s: VmsScope) -> list[Instant | None]:
+    """Return when `proceed` must run again."""
+    mine = s.storages
+    waits = ((mine.fencing_since, s.config.timing.lease_ms), (mine.fencing_since, EMPTYING_MS), (mine.aside_since, ASIDE_MS))
+    return [*_stuck(s).values(), mine.ask_at, mine.retry_at, *(Instant(at + ms) for at, ms in waits if at is not None)]

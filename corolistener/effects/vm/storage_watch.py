@@ -1,0 +1,162 @@
+"""Watches the shared storages that have a path on this node, and reports those that have failed.
+
+Each storage has a worker process (host/storage_probe), because a thread that hangs in the kernel would keep the daemon from
+exiting. The watch needs no connection to libvirt, which may hang on the same storage.
+"""
+
+import asyncio
+import contextlib
+import json
+import socket
+import subprocess
+import zlib
+from collections.abc import Callable, Collection, Mapping
+from functools import lru_cache, partial
+from pathlib import Path
+from xml.etree import ElementTree
+
+from corolistener.core.model.health import WHY_MOST, StorageFailure
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.events import Event, StoragesChanged
+from corolistener.effects.vm.domain_xml import content
+from corolistener.effects.vm.settings import VmSettings
+from corolistener.effects.vm.storages import storage_of
+from corolistener.errors import EffectError
+from corolistener.host import storage_probe, workers
+from corolistener.host.threads import detached
+from corolistener.ids import NodeId, VmName
+
+EVERY_S, HANG_S = 3.0, 8.0
+"""The interval of the tests, and how long one may take. Their sum must be below NOTICE_MS (core/vms/outages)."""
+FIRST_S = 3.0
+"""How long the node's first report of its capacity waits for the first tests."""
+DISKS_MOST = 32
+"""At most this number of disks of VMs is examined on each storage."""
+HANGS = f"it hangs: no answer within {HANG_S:g} s"
+
+Disks = list[tuple[str, bool]]
+"""Paths of disks, each with whether its VM writes to it."""
+
+
+class Worker:
+    """Has one storage tested. A process that hangs is killed, and replaced when it has ended or the mounts have changed."""
+
+    def __init__(self, lock: str) -> None:
+        self._lock, self._mounted_at, self._mounts = lock, "", b""
+        self._process: tuple[socket.socket, subprocess.Popen[bytes]] | None = None
+        self._left: list[subprocess.Popen[bytes]] = []
+
+    async def test(self, path: str, disks: Disks) -> str | None:
+        """Return why the storage has failed, or ''. Return None if the worker has failed, which proves nothing."""
+        try:
+            if self._process is None and not self._start():
+                return HANGS
+            assert self._process is not None
+            self._process[0].send(json.dumps([path, disks, self._mounted_at]).encode())
+            async with asyncio.timeout(HANG_S):
+                why, self._mounted_at = json.loads(await asyncio.get_running_loop().sock_recv(self._process[0], 1 << 16))
+        except (OSError, ValueError) as error:
+            self.close()
+            return HANGS if isinstance(error, TimeoutError) else None
+        return str(why)[:WHY_MOST]
+
+    def _start(self) -> bool:
+        mounts, self._left = Path(storage_probe.MOUNTS).read_bytes(), [each for each in self._left if each.poll() is None]
+        if self._left and mounts == self._mounts:
+            return False
+        with workers.free_lock(self._lock) as lock:
+            if lock is not None:
+                self._process, self._mounts = workers.spawn([storage_probe.__file__], lock), mounts
+        return self._process is not None
+
+    def close(self) -> None:
+        """Kill the process, and do not wait for it."""
+        if self._process is not None:
+            (connection, process), self._process = self._process, None
+            process.kill()
+            connection.close()
+            self._left.append(process)
+
+
+class StorageWatch:
+    """Watches this node's storages. `observe` receives the events for the core, and `changed` is called after each change.
+
+    - `pools`: the path of each declared pool that libvirt has named.
+    - `rows`: the ledger's rows. Their definitions name the disks that a test reads.
+    """
+
+    def __init__(
+        self,
+        settings: VmSettings,
+        me: NodeId,
+        observe: Callable[[Event], None],
+        changed: Callable[[], None],
+        definition: Callable[[VmName, str], bytes],
+    ) -> None:
+        self._settings, self._me, self._observe, self._changed = settings, me, observe, changed
+        self._definition = definition
+        self._disks_of = lru_cache(maxsize=DISKS_MOST * len(settings.shared_storage))(self._parse)
+        self._found: dict[str, str] = {}
+        self._news = asyncio.Event()
+        self.pools: Mapping[str, str] = {}
+        self.rows: Mapping[str, Placed] = {}
+
+    def fails(self, storages: Collection[str]) -> bool:
+        """Return whether one of these storages has failed."""
+        return any(self._found.get(each) for each in storages)
+
+    async def reached(self, active: Collection[str]) -> frozenset[str]:
+        """Return the storages that this node reaches. `active` lists the active pools. A path counts after its first test."""
+        declared = self._settings.shared_storage
+        paths = {each for each in declared if each.startswith("/")}
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(FIRST_S):
+                while paths - self._found.keys():
+                    self._news.clear()
+                    await self._news.wait()
+        absent = (paths - self._found.keys()) | {each for each in declared if each.startswith("pool:") and each not in active}
+        return frozenset(each for each in declared if each not in absent and not self._found.get(each))
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        await asyncio.gather(*map(self._watch, self._settings.shared_storage))
+
+    async def _watch(self, storage: str) -> None:
+        lock = self._settings.locks and f"{self._settings.locks}/storage-{zlib.crc32(storage.encode()):08x}"
+        worker, last, inputs, disks = Worker(lock), None, object(), Disks()
+        with contextlib.closing(worker):
+            while True:
+                if path := storage if storage.startswith("/") else self.pools.get(storage):
+                    if inputs is not self.rows:
+                        disks, inputs = await detached(partial(self._disks, storage, self.rows))
+                    why = await worker.test(path, disks)
+                    # A single error may be an image that is being replaced.
+                    if why is not None and (why in ("", HANGS) or last != ""):
+                        self._record(storage, why)
+                    last = why
+                await asyncio.sleep(EVERY_S)
+
+    def _record(self, storage: str, why: str) -> None:
+        before, self._found[storage] = self._found.get(storage), why
+        self._news.set()
+        if why != (before or ""):
+            failed = (StorageFailure(name, text, text == HANGS) for name, text in sorted(self._found.items()) if text)
+            self._observe(StoragesChanged(tuple(failed)))
+        if before is None or bool(why) != bool(before):
+            self._changed()
+
+    def _disks(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
+        """Return some disks on this storage, first those of this node's VMs. Also return `rows`, or None to be called again."""
+        using = sorted((row for row in rows.values() if storage in row.vm.storages), key=lambda row: row.node != self._me)
+        found, complete = Disks(), True
+        for row in [row for row in using if row.vm.definition][:DISKS_MOST]:
+            try:
+                found += self._disks_of(storage, row.vm.name, row.vm.definition)
+            except (EffectError, LookupError, OSError, ElementTree.ParseError, ValueError):
+                complete = False  # the definition may not be stored yet
+        return found[:DISKS_MOST], rows if complete else None
+
+    def _parse(self, storage: str, name: VmName, definition: str) -> Disks:
+        written = content(self._definition(name, definition).decode())
+        paths = (each for each in written.disks if each.kind in ("file", "block") and storage_of(each, [storage], self.pools))
+        return [(each.place, each.place in written.data) for each in paths]

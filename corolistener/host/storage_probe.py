@@ -1,0 +1,137 @@
+"""The program that tests one shared storage for effects/vm/storage_watch. It imports nothing of this package, and never writes.
+
+Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
+it, and the last known mount point. The answer is why the storage has failed (or ""), and the mount point.
+"""
+
+import errno
+import json
+import mmap
+import os
+import re
+import stat
+
+BLOCK = 4096
+FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
+LVM = "/sbin/lvm"
+ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
+"""Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
+NOT_GROUPS = ("disk", "mapper", "md", "drbd", "rbd", "zvol", "block", "shm")
+"""Directories in /dev that are no volume groups."""
+MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)+)-((?:[^-/]|--)+)")
+
+
+class Failed(Exception):
+    """The storage has failed, for the reason given."""
+
+
+def volume_path(path: str) -> str:
+    """Return /dev/GROUP/VOLUME for a logical volume's name in /dev/mapper. Any other path is returned unchanged."""
+    found = MAPPED.fullmatch(path)
+    return "/".join(["/dev", *(each.replace("--", "-") for each in found.groups())]) if found else path
+
+
+def _rows(path: str) -> list[list[str]]:
+    """Return the fields of each line of a table of mounts."""
+    try:
+        with open(path, errors="surrogateescape") as file:
+            lines = [line.split() for line in file if not line.lstrip().startswith("#")]
+    except FileNotFoundError:
+        return []
+    return [[re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), each) for each in line] for line in lines]
+
+
+def _deepest(points: list[str], path: str) -> str:
+    """Return the mount point that contains the path."""
+    above = (each.rstrip("/") for each in points if each.startswith("/"))
+    return max((each for each in above if (path + "/").startswith(each + "/")), key=len, default="")
+
+
+def _kind(path: str) -> int:
+    """Return the type of a file, or 0 if it does not exist. Raises OSError."""
+    try:
+        return stat.S_IFMT(os.stat(path).st_mode)
+    except (FileNotFoundError, NotADirectoryError):
+        return 0
+    except PermissionError:
+        return stat.S_IFREG
+
+
+def _read(path: str) -> None:
+    """Read the first block from the storage itself, because the page cache answers long after a failure. Raises OSError."""
+    try:
+        with open(os.open(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file, mmap.mmap(-1, BLOCK) as block:
+            os.preadv(file.fileno(), [block], 0)
+    except OSError as error:
+        if error.errno not in ANSWERED:
+            raise OSError(error.errno, error.strerror, path) from None
+
+
+class Probe:
+    """Tests a storage. `mounted_at`: its mount point when it last worked. `volumes`: the physical volumes of its group."""
+
+    def __init__(self, mounted_at: str = "") -> None:
+        self.mounted_at = mounted_at
+        self.volumes: list[str] = []
+
+    def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
+        """Return why the storage has failed, or ''."""
+        try:
+            if (path.startswith("/dev/") and not path.startswith("/dev/shm")) or _kind(path) == stat.S_IFBLK:
+                self._devices(path, [each for each, _ in disks])
+            else:
+                self._directory(path, disks)
+        except Failed as error:
+            return str(error)
+        except OSError as error:
+            self.volumes = []
+            return f"{error.filename}: " * (error.filename not in (None, path)) + (error.strerror or str(error))
+        return ""
+
+    def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
+        real = os.path.realpath(path)
+        point = _deepest([row[4] for row in _rows(MOUNTS)], real)
+        listed = [row[1] for row in _rows(FSTAB) if len(row) > 3 and "noauto" not in row[3].split(",")]
+        if len(expected := _deepest([*listed, self.mounted_at], real)) > len(point):
+            raise Failed(f"{expected} is not mounted")
+        read_only = os.statvfs(path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server every time, unlike for stat
+        if read_only and any(written for _, written in disks):
+            raise Failed("it is mounted read-only")
+        kinds = {each: _kind(each) for each, _ in disks}
+        if disks and not any(kinds.values()) and not os.listdir(path):
+            raise Failed("it is empty, so it is probably not mounted")
+        files = [each for each, kind in kinds.items() if kind == stat.S_IFREG]
+        for each in (*files[:1], *(each for each, kind in kinds.items() if kind == stat.S_IFBLK)):
+            _read(each)
+        self.mounted_at = point
+
+    def _devices(self, path: str, disks: list[str]) -> None:
+        there = [each for each in dict.fromkeys((path, *disks)) if _kind(each) == stat.S_IFBLK]
+        there = there or self._physical_volumes(disks[0] if disks else path)
+        if not there and (disks or not os.path.isdir(path)):
+            raise Failed("there is no such device")
+        for each in there:
+            _read(each)
+
+    def _physical_volumes(self, path: str) -> list[str]:
+        """Return the devices of the volume group that a path names. An inactive volume has no device node of its own."""
+        group = volume_path(path).split("/")[2]
+        if not self.volumes and re.fullmatch(r"[\w+][\w+.-]*", group) and group not in NOT_GROUPS and os.path.exists(LVM):
+            import subprocess
+
+            ask = [LVM, "vgs", "--readonly", "--noheadings", "-o", "pv_name", group]
+            found = subprocess.run(ask, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout.split()
+            self.volumes = [each for each in found if each.startswith("/")]
+        return self.volumes
+
+
+def main() -> None:
+    """Answer requests until there are no more. The mount point travels with them, so that it outlives this process."""
+    probe = Probe()
+    while request := os.read(0, 1 << 18):
+        path, disks, probe.mounted_at = json.loads(request)
+        os.write(0, json.dumps([probe.test(path, disks), probe.mounted_at]).encode())
+
+
+if __name__ == "__main__":
+    main()

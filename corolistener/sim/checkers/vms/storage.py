@@ -1,0 +1,101 @@
+"""Checks what the cluster does when storage fails (safety rule 30), against the true state of the paths."""
+
+from corolistener.core.model.reports import Pause
+from corolistener.core.protocol.actions import ResumeVm, StartVm, TicketedAction
+from corolistener.core.protocol.messages import Absent, Append, Message
+from corolistener.core.state import State
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.machine.vm_jobs import name_of
+from corolistener.sim.world.options import STORAGE
+from corolistener.sim.world.storage import NOTICE_MS
+
+NEWS_MS = 1000
+MOVED_MS, FENCED_MS = 45_000, 75_000
+"""The time after the limit within which a VM must run elsewhere, and the additional time if that needs a fence."""
+
+
+class StorageChecker(VmRule):
+    """No late write, no move and no fence without another node that reaches the storage, and progress with one."""
+
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.paths = {node: at.path for node, at in self.vm_world.nodes.items()}
+
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+        if not isinstance(action, StartVm | ResumeVm):
+            return None
+        name = name_of(action)
+        for node, at in self.vm_world.nodes.items():
+            if node != machine.id and name in at.hypervisor.writing:
+                return f"{name} starts on node {machine.id}, and a write of its process on node {node} may still land"
+        if isinstance(action, StartVm) and STORAGE in action.vm.storages and self._known_bad(machine.id):
+            return f"{name} starts on node {machine.id}, whose storage has failed"
+        return None
+
+    def _known_bad(self, node: NodeId) -> bool:
+        """Return whether the node's path has been broken long enough for every member to know it."""
+        path = self.paths[node]
+        return bool(path.state) and self.world.heap.now > path.changes[-1][0] + NOTICE_MS + NEWS_MS
+
+    def _reached(self, node: NodeId, for_ms: int) -> bool:
+        """Return whether another node has reached the storage for this time, ending so recently that its end may be unknown."""
+        now, others = self.world.heap.now, [path for other, path in self.paths.items() if other != node]
+        ends = range(now - NOTICE_MS - 2 * NEWS_MS, now + 1, NEWS_MS)
+        return any(path.worked(end - for_ms, end) for path in others for end in ends)
+
+    def decided(self, node: NodeId, message: Message) -> str | None:
+        if isinstance(message, Absent) and message.node == node:
+            return self._steps_aside(node)
+        rows = self.world.daemons[node].pump.core.state.replica.ledger.placements
+        for row in message.rows.placed if isinstance(message, Append) and not self.vm_world.ordered else ():
+            before = rows.get(row.vm.name)
+            if before is None or before.to or not row.to or STORAGE not in row.vm.storages or not self._known_bad(row.node):
+                continue
+            runs = row.vm.name in self.vm_world.nodes[row.node].hypervisor.instances
+            drained = row.node in self.vm_world.newest().maintenance
+            limit_ms = self.vm_world.options.storage_ms - NOTICE_MS - 3 * NEWS_MS if runs and not drained else 0
+            if not self._reached(row.node, limit_ms):
+                return f"{row.vm.name} is moved from node {row.node}, although no other node has reached its storage for long"
+        return None
+
+    def _steps_aside(self, node: NodeId) -> str | None:
+        """Check a node that asks to be fenced."""
+        if not self._reached(node, 0):
+            return f"node {node} has itself fenced, although no other node reaches the storage"
+        s, hypervisor = self.world.daemons[node].pump.core.state, self.vm_world.nodes[node].hypervisor
+        others = [each for each in s.group.present if each != node and not self._aside(each)]
+        if not s.quorum.holds(others):
+            return f"node {node} has itself fenced, and the others lose their quorum"
+        healthy = [name for name, each in hypervisor.instances.items() if each.running and not hypervisor.cut(each.vm)]
+        if self._calm() and (healthy or self.world.machines[node].service):
+            return f"node {node} has itself fenced while it runs {', '.join(healthy) or 'the service'}"
+        return None
+
+    def _aside(self, node: NodeId) -> bool:
+        return node in self.world.daemons and self.world.daemons[node].pump.core.state.standing.aside
+
+    def _calm(self) -> bool:
+        """Return whether storage has been the only trouble of this run."""
+        struck = (what.split()[0] for _, what in self.world.struck)
+        return all(each.startswith(("storage-", "vm-created", "events-late")) for each in struck) and not self.vm_world.ordered
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        """Check that a VM leaves a node that is alone with its failure."""
+        broken = [node for node, path in self.paths.items() if path.state]
+        options, now = self.vm_world.options, self.world.heap.now
+        if len(broken) != 1 or not options.storage_ms or len(self.paths) < 3 or not self._calm():
+            return None
+        node, since = broken[0], max(path.changes[-1][0] for path in self.paths.values() if path.changes)
+        fences = bool(self.vm_world.nodes[node].hypervisor.writing) or not self.world.machines[node].powered
+        provable = options.agents or (options.watchdog_ms and not options.weak)
+        if (fences and not provable) or now < since + NOTICE_MS + options.storage_ms + MOVED_MS + FENCED_MS * fences:
+            return None
+        stay = [row.vm.name for row in self.vm_world.newest().on(node) if row.on and STORAGE in row.vm.storages]
+        return next((f"{name} stays on node {node}, whose storage has failed" for name in stay if self._free(node, name)), None)
+
+    def _free(self, node: NodeId, name: VmName) -> bool:
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
+        paused = instance is not None and name in self.vm_world.users.paused and instance.pause is Pause.CALL
+        return not paused and self.vm_world.users.vms[name].nodes is None

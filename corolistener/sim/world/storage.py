@@ -1,0 +1,36 @@
+"""The path of one simulated machine to the shared storage, and the test that reports its failures to the daemon."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.model.health import StorageFailure
+from corolistener.core.protocol.events import StoragesChanged
+from corolistener.sim.world.options import STORAGE
+
+FAILURES = {
+    "hangs": StorageFailure(STORAGE, "it hangs", hangs=True),
+    "fails": StorageFailure(STORAGE, "Input/output error"),
+    "unmounted": StorageFailure(STORAGE, "it is not mounted"),
+}
+"""The ways in which the path can fail. After an unmount, the running VMs still have their open files."""
+NOTICE_MS = 11_000
+"""The longest time that the test needs to notice a change."""
+
+
+@dataclass(slots=True)
+class Path:
+    """`state`: a key of FAILURES, or '' while the path works. `noticed`: the state that the last test has found.
+
+    `changes` lists each state with the time at which it began.
+    """
+
+    state: str = ""
+    noticed: str = ""
+    changes: list[tuple[int, str]] = field(default_factory=list)
+
+    def report(self) -> StoragesChanged:
+        return StoragesChanged((FAILURES[self.noticed],) if self.noticed else ())
+
+    def worked(self, since: int, until: int) -> bool:
+        """Return whether the path worked for all of this time."""
+        before = [state for at, state in self.changes if at <= since][-1:]
+        return not any(before) and not any(state for at, state in self.changes if since < at <= until)

@@ -1,0 +1,100 @@
+"""The test of a storage on real mounts and devices, and the names under which a block device belongs to a storage."""
+
+import asyncio
+import os
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from lab import disk
+
+from corolistener.effects.vm import storage_watch
+from corolistener.effects.vm.storage_watch import HANGS, Worker
+from corolistener.effects.vm.storages import Disk, storage_of
+from corolistener.host import storage_probe
+from corolistener.host.storage_probe import Probe
+
+
+class Node:
+    name = "n1"
+
+
+@pytest.fixture
+def share(tmp_path: Path) -> Iterator[Path]:
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
+    (share := tmp_path / "the share").mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "share", share], check=True)
+    (share / "web.img").write_bytes(bytes(8192))
+    yield share
+    subprocess.run(["umount", share], check=False, capture_output=True)
+
+
+def test_a_share_that_was_unmounted_has_failed_even_with_stale_files_below_it(share: Path) -> None:
+    probe, disks = Probe(), [(f"{share}/web.img", True)]
+    assert probe.test(str(share), disks) == ""
+    subprocess.run(["umount", share], check=True)
+    assert "empty" in Probe().test(str(share), disks)
+    assert Probe().test(str(share), []) == "", "a new storage is empty too"
+    (share / "web.img").touch()
+    assert probe.test(str(share), disks) == f"{share} is not mounted"
+
+
+def test_fstab_names_a_mount_that_never_happened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(storage_probe, "FSTAB", str(fstab := tmp_path / "fstab"))
+    (tmp_path / "a b/images").mkdir(parents=True)
+    fstab.write_text(f"# nas\nnas:/vms {tmp_path}/a\\040b nfs hard 0 0\n/dev/x none swap sw\n")
+    assert Probe().test(f"{tmp_path}/a b/images", []) == f"{tmp_path}/a b is not mounted"
+    assert Probe().test(str(tmp_path), []) == ""
+    assert Probe().test(f"{tmp_path}/nowhere", []) == "No such file or directory"
+
+
+def test_read_only_is_a_failure_only_for_disks_that_are_written(share: Path) -> None:
+    subprocess.run(["mount", "-o", "remount,ro", share], check=True)
+    assert Probe().test(str(share), [(f"{share}/web.img", False), (f"{share}/deleted.img", False)]) == ""
+    assert "read-only" in Probe().test(str(share), [(f"{share}/web.img", True)])
+
+
+def test_a_device_that_hangs_leaves_one_process_behind_and_recovers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    if why := disk.cannot():
+        pytest.skip(why)
+
+    async def story(shared: disk.SharedDisk, worker: Worker) -> None:
+        device = shared.device(Node())
+        assert await worker.test(device, []) == ""
+        shared.set(disk.Manner.FAILS, Node())
+        assert await worker.test(device, []) == "Input/output error"
+        shared.set(disk.Manner.HANGS, Node())
+        with monkeypatch.context() as patch:
+            patch.setattr(storage_watch, "HANG_S", 1)
+            assert [await worker.test(device, []) for _ in range(8)] == [HANGS] * 8
+        assert len(worker._left) <= 4
+        shared.set(disk.Manner.WORKS, Node())
+        async with asyncio.timeout(60):
+            while await worker.test(device, []):  # noqa: ASYNC110 - the end of a killed process sets no event
+                await asyncio.sleep(0.05)
+        worker.close()
+
+    with disk.SharedDisk(tmp_path) as shared:
+        Path(shared.device(Node())).read_bytes()  # the page cache must not answer
+        asyncio.run(story(shared, Worker(str(tmp_path / "lock"))))
+
+
+@pytest.mark.parametrize(
+    ("device", "storage", "holds"),
+    [
+        ("/dev/mapper/my--vg-web--1", "/dev/my-vg", True),
+        ("/dev/my-vg/web-1", "/dev/mapper/my--vg-web--1", True),
+        ("/dev/mapper/my--vg2-web", "/dev/my-vg", False),
+        ("{link}", "/dev/disk/by-id/wwn-1", True),
+        ("{link}", "/dev/disk/by-id/wwn-2", False),
+    ],
+)
+def test_a_block_device_has_several_names(device: str, storage: str, holds: bool, tmp_path: Path) -> None:
+    (link := tmp_path / "link").symlink_to("/dev/disk/by-id/wwn-1")
+    assert storage_of(Disk("vda", "block", device.format(link=link)), [storage], {}) == (storage if holds else None)
+
+
+def test_a_device_that_is_missing_has_failed() -> None:
+    assert Probe().test("/dev/disk/by-id/no-such-wwn", []) == "there is no such device"
