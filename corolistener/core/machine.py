@@ -228,14 +228,7 @@ class Core(Questions):
 
     def _told(
         self,
-        event: HoldingsFound
-        | Probed
-        | CorosyncConfigVersion
-        | WatchdogArmed
-        | Linked
-        | LinksSurveyed
-        | StoragesChanged
-        | Watched,
+        event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
         now: Instant,
     ) -> None:
         """Handle an event that reports a change on the local machine."""

@@ -2,6 +2,8 @@
 
 from typing import Any
 
+from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.messages import Absent
 from corolistener.core.recovery import stranded
 from corolistener.core.vms import outages, self_fencing
 from corolistener.core.vms.instance import Instance
@@ -9,6 +11,12 @@ from corolistener.core.vms.instance import Instance
 
 def _killed(s: Any) -> dict[Any, Any]:
     return {name: each.killed_at + self_fencing.STUCK_MS for name, each in s.instances.vms.items() if each.killed}
+
+
+def _goes(s: Any, since: Any, now: Any) -> None:
+    s.standing.step_aside(True)
+    if s.me in s.group.peers and s.storages.declared.changed(s.group.ring):
+        s.out.do(Multicast(Absent(s.group.ring, s.me)))
 
 
 STORAGE: dict[str, list[tuple[Any, str, Any]]] = {
@@ -20,7 +28,10 @@ STORAGE: dict[str, list[tuple[Any, str, Any]]] = {
     "a node is fenced although no other reaches the storage": [(self_fencing, "_stuck", _killed)],
     "a node whose process hangs is never fenced": [(self_fencing, "proceed", lambda s, now: None)],
     "a node is fenced with its healthy VMs": [(self_fencing, "_drain", lambda s, now: None), (self_fencing, "_emptied", bool)],
-    "a node is fenced although the quorum needs it": [(self_fencing, "obstacle", lambda s, node: "")],
+    "a node is fenced although the quorum needs it": [
+        (self_fencing, "obstacle", lambda s, node: ""),
+        (self_fencing, "_stay_aside", _goes),
+    ],
     "a killed process is gone when the hypervisor says so": [
         (Instance, "there", property(lambda it: it.state is not None or it.doubt or it.risky or it.ended_at is not None))
     ],

@@ -51,7 +51,7 @@ class StorageChecker(VmRule):
         rows = self.world.daemons[node].pump.core.state.replica.ledger.placements
         for row in message.rows.placed if isinstance(message, Append) and not self.vm_world.ordered else ():
             before = rows.get(row.vm.name)
-            if before is None or before.to or not row.to or STORAGE not in row.vm.storages or not self._known_bad(row.node):
+            if before is None or before.to or not row.to or STORAGE not in row.vm.storages or not self.paths[row.node].noticed:
                 continue
             runs = row.vm.name in self.vm_world.nodes[row.node].hypervisor.instances
             drained = row.node in self.vm_world.newest().maintenance
