@@ -13,11 +13,9 @@ import stat
 
 BLOCK = 4096
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
-LVM = "/sbin/lvm"
+NO_DEVICE = "there is no such device"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
-NOT_GROUPS = ("disk", "mapper", "md", "drbd", "rbd", "zvol", "block", "shm")
-"""Directories in /dev that are no volume groups."""
 MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)+)-((?:[^-/]|--)+)")
 
 
@@ -68,11 +66,10 @@ def _read(path: str) -> None:
 
 
 class Probe:
-    """Tests a storage. `mounted_at`: its mount point when it last worked. `volumes`: the physical volumes of its group."""
+    """Tests a storage. `mounted_at`: its mount point when it last worked."""
 
     def __init__(self, mounted_at: str = "") -> None:
         self.mounted_at = mounted_at
-        self.volumes: list[str] = []
 
     def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
         """Return why the storage has failed, or ''."""
@@ -84,16 +81,20 @@ class Probe:
         except Failed as error:
             return str(error)
         except OSError as error:
-            self.volumes = []
             return f"{error.filename}: " * (error.filename not in (None, path)) + (error.strerror or str(error))
         return ""
 
-    def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
+    def _mount_point(self, path: str) -> str:
+        """Return the mount point of a directory. Raises Failed if a mount below that point is missing."""
         real = os.path.realpath(path)
         point = _deepest([row[4] for row in _rows(MOUNTS)], real)
         listed = [row[1] for row in _rows(FSTAB) if len(row) > 3 and "noauto" not in row[3].split(",")]
         if len(expected := _deepest([*listed, self.mounted_at], real)) > len(point):
             raise Failed(f"{expected} is not mounted")
+        return point
+
+    def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
+        point = self._mount_point(path)
         read_only = os.statvfs(path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server every time, unlike for stat
         if read_only and any(written for _, written in disks):
             raise Failed("it is mounted read-only")
@@ -107,22 +108,10 @@ class Probe:
 
     def _devices(self, path: str, disks: list[str]) -> None:
         there = [each for each in dict.fromkeys((path, *disks)) if _kind(each) == stat.S_IFBLK]
-        there = there or self._physical_volumes(disks[0] if disks else path)
         if not there and (disks or not os.path.isdir(path)):
-            raise Failed("there is no such device")
+            raise Failed(NO_DEVICE)
         for each in there:
             _read(each)
-
-    def _physical_volumes(self, path: str) -> list[str]:
-        """Return the devices of the volume group that a path names. An inactive volume has no device node of its own."""
-        group = volume_path(path).split("/")[2]
-        if not self.volumes and re.fullmatch(r"[\w+][\w+.-]*", group) and group not in NOT_GROUPS and os.path.exists(LVM):
-            import subprocess
-
-            ask = [LVM, "vgs", "--readonly", "--noheadings", "-o", "pv_name", group]
-            found = subprocess.run(ask, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False).stdout.split()
-            self.volumes = [each for each in found if each.startswith("/")]
-        return self.volumes
 
 
 def main() -> None:

@@ -14,16 +14,20 @@ from corolistener.ids import Instant, NodeId, VmName
 def moves(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move. A VM that no other member can take stays as it is."""
     for node in s.group.present:
-        rows = storage.stranded(s, node)
-        due = [row for row in rows if _due(s, row, now)]
-        planned = inputs.choose(s, [row for row in due if _may_migrate(s, row)], {node}, live=True)
-        names = {each.vm.name for each in planned.placements}
-        live = [row for row in due if row.vm.name in names]
-        room = migration.PARALLEL_MOVES - sum(1 for row in rows if row.to and row.live)
-        cold = [row for row in due if row.vm.name not in names]
-        if found := _begin(s, node, cold, len(cold), live=False) or _begin(s, node, live, room, live=True):
+        if found := _next(s, node, now):
             return found
     return {}
+
+
+def _next(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Placed]:
+    rows = storage.stranded(s, node)
+    due = [row for row in rows if _due(s, row, now)]
+    planned = inputs.choose(s, [row for row in due if _may_migrate(s, row)], {node}, live=True)
+    names = {each.vm.name for each in planned.placements}
+    live = [row for row in due if row.vm.name in names]
+    room = migration.PARALLEL_MOVES - sum(1 for row in rows if row.to and row.live)
+    cold = [row for row in due if row.vm.name not in names]
+    return _begin(s, node, cold, len(cold), live=False) or _begin(s, node, live, room, live=True)
 
 
 def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:

@@ -317,16 +317,21 @@ def _owed(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tu
         return "panic", ()
     if row.frozen:
         return "frozen", ()
-    if state == "none" and _without_storage(s, row):
-        return "storage", ()
     if state == "none":
-        return ("disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""), ()
+        return _not_started(s, row, members), ()
     if any(ledger.proven(node) is None for node in row.holders):
         return "no-proof", ()
     if members.refused is None:
         members.refused = _refused(s)
     refusals = members.refused.get(row.vm.name)
     return ("no-room", refusals) if refusals is not None else ("manager" if s.config.serving.relocates else "soon", ())
+
+
+def _not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
+    """Return why a member does not start its VM, or ''."""
+    if _without_storage(s, row):
+        return "storage"
+    return "disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
 
 
 def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:

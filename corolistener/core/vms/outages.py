@@ -97,6 +97,8 @@ def must_kill(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> boo
 
     A guest cannot shut down without its disks. A live migration gets the usual limit, because it may be almost complete.
     """
+    if instance.killed or s.replica.ledger.panic is not None:
+        return False
     if not row.to or row.frozen or s.me not in row.holders or not (instance.there or not s.instances.known):
         return False
     if not row.live:

@@ -243,7 +243,7 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
             rogues.found(s, instance, row)
         failures.troubled(s, instance, row)
         arrivals.follow(s, instance, row, now)
-        if not instance.killed and s.replica.ledger.panic is None and outages.must_kill(s, instance, row, now):
+        if outages.must_kill(s, instance, row, now):
             instance.killed_at = now
     if instance.killed:
         return Target.DESTROY

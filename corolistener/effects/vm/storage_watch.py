@@ -130,6 +130,8 @@ class StorageWatch:
                     if inputs is not self.rows:
                         disks, inputs = await detached(partial(self._disks, storage, self.rows))
                     why = await worker.test(path, disks)
+                    if why == storage_probe.NO_DEVICE and storage in self._settings.volume_groups:
+                        why = ""  # no volume is active here; the storage hook reports whether the group is reached
                     # A single error may be an image that is being replaced.
                     if why is not None and (why in ("", HANGS) or last != ""):
                         self._record(storage, why)

@@ -19,12 +19,12 @@ def _breaks(state: str, world: World, node: NodeId, words: Sequence[str]) -> Und
     if world.vm_world is None:
         return None
     late_ms = next((int(word.removeprefix("notice=")) for word in words if word.startswith("notice=")), NOTICE_MS)
-    hypervisor = world.vm_world.nodes[node].hypervisor
-    world.vm_world.set_path(node, state, late_ms)
+    path, hypervisor = world.vm_world.nodes[node].path, world.vm_world.nodes[node].hypervisor
+    path.set(state, late_ms)
     if state == "hangs" and "writing" in words:
         hypervisor.writing |= {name for name, each in hypervisor.instances.items() if each.running and hypervisor.cut(each.vm)}
         hypervisor.forgets = "forgotten" in words
-    return partial(world.vm_world.set_path, node, "", late_ms)
+    return partial(path.set, "", late_ms)
 
 
 STORAGE_FAULTS = {f"storage-{state}": Fault(partial(_breaks, state)) for state in ("hangs", "fails", "unmounted")}

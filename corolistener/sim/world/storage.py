@@ -1,9 +1,12 @@
 """The path of one simulated machine to the shared storage, and the test that reports its failures to the daemon."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.protocol.events import StoragesChanged
+from corolistener.sim.heap import Heap
+from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.world.options import STORAGE
 
 FAILURES = {
@@ -23,9 +26,28 @@ class Path:
     `changes` lists each state with the time at which it began.
     """
 
+    heap: Heap
+    hypervisor: Hypervisor
+    tell: Callable[[StoragesChanged], None]
     state: str = ""
     noticed: str = ""
     changes: list[tuple[int, str]] = field(default_factory=list)
+
+    def set(self, state: str, late_ms: int) -> None:
+        """Change the state. The daemon notices that after `late_ms`."""
+        if state == self.state:
+            return
+        self.state = state
+        self.changes.append((self.heap.now, state))
+        self.hypervisor.set_path(STORAGE, state)
+        turn = len(self.changes)
+
+        def notice() -> None:
+            if turn == len(self.changes):
+                self.noticed = state
+                self.tell(self.report())
+
+        self.heap.after(late_ms, notice)
 
     def report(self) -> StoragesChanged:
         return StoragesChanged((FAILURES[self.noticed],) if self.noticed else ())

@@ -5,7 +5,7 @@ the checkers compare the cluster's state with that record.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
@@ -78,7 +78,7 @@ class Node:
     hypervisor: Hypervisor
     watchdog: Watchdog
     agent: Agent
-    path: Path = field(default_factory=Path)
+    path: Path
 
 
 class VmWorld:
@@ -119,6 +119,7 @@ class VmWorld:
             hypervisor,
             Watchdog(world.heap, self.options.watchdog_ms, partial(self._reset, node, "the watchdog bites")),
             Agent(node, world.heap, world.chance, partial(self._reset, node, "is switched off by its fence agent")),
+            Path(world.heap, hypervisor, partial(self._event, node)),
         )
 
     def _reach(self, node: NodeId, other: NodeId, anyway: bool) -> Hypervisor | None:
@@ -193,23 +194,6 @@ class VmWorld:
         if not frozen:
             hypervisor.go_on()
             self.nodes[node].watchdog.go_on()
-
-    def set_path(self, node: NodeId, state: str, late_ms: int) -> None:
-        """Change the state of a node's path to the storage. Its daemon notices that after `late_ms`."""
-        path, heap = self.nodes[node].path, self.world.heap
-        if state == path.state:
-            return
-        path.state = state
-        path.changes.append((heap.now, state))
-        self.nodes[node].hypervisor.set_path(STORAGE, state)
-        turn = len(path.changes)
-
-        def notice() -> None:
-            if turn == len(path.changes):
-                path.noticed = state
-                self._event(node, path.report())
-
-        heap.after(late_ms, notice)
 
     def go_on(self, node: NodeId) -> None:
         """Resume this node's hypervisor after a fault has been cleared."""
@@ -404,7 +388,7 @@ class VmWorld:
             self.world.machines[node].memory.full = False
             self.measure(node)
             at.hypervisor.storages.add(STORAGE)
-            self.set_path(node, "", 0)
+            at.path.set("", 0)
             at.agent.manner, at.agent.latency_ms = Manner.WORKS, None
             self.users.ended |= put_right(at.hypervisor, self.newest())
             self.start_hypervisor(node)

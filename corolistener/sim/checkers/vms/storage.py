@@ -40,10 +40,11 @@ class StorageChecker(VmRule):
         return bool(path.state) and self.world.heap.now > path.changes[-1][0] + NOTICE_MS + NEWS_MS
 
     def _reached(self, node: NodeId, for_ms: int) -> bool:
-        """Return whether another node has reached the storage for this time, ending so recently that its end may be unknown."""
+        """Return whether another node has reached the storage for this time during the failure, until a moment ago."""
         now, others = self.world.heap.now, [path for other, path in self.paths.items() if other != node]
         ends = range(now - NOTICE_MS - 2 * NEWS_MS, now + 1, NEWS_MS)
-        return any(path.worked(end - for_ms, end) for path in others for end in ends)
+        failed_at = self.paths[node].changes[0][0] if for_ms > 0 else -now
+        return any(path.worked(end - for_ms, end) for path in others for end in ends if end - for_ms >= failed_at)
 
     def decided(self, node: NodeId, message: Message) -> str | None:
         if isinstance(message, Absent) and message.node == node:
@@ -84,16 +85,17 @@ class StorageChecker(VmRule):
     def look(self, able: dict[NodeId, State]) -> str | None:
         """Check that a VM leaves a node that is alone with its failure."""
         broken = [node for node, path in self.paths.items() if path.state]
-        options, now = self.vm_world.options, self.world.heap.now
-        if len(broken) != 1 or not options.storage_ms or len(self.paths) < 3 or not self._calm():
-            return None
-        node, since = broken[0], max(path.changes[-1][0] for path in self.paths.values() if path.changes)
-        fences = bool(self.vm_world.nodes[node].hypervisor.writing) or not self.world.machines[node].powered
-        provable = options.agents or (options.watchdog_ms and not options.weak)
-        if (fences and not provable) or now < since + NOTICE_MS + options.storage_ms + MOVED_MS + FENCED_MS * fences:
+        if len(broken) != 1 or len(self.paths) < 3 or not self._calm() or not self._overdue(node := broken[0]):
             return None
         stay = [row.vm.name for row in self.vm_world.newest().on(node) if row.on and STORAGE in row.vm.storages]
         return next((f"{name} stays on node {node}, whose storage has failed" for name in stay if self._free(node, name)), None)
+
+    def _overdue(self, node: NodeId) -> bool:
+        options, since = self.vm_world.options, max(path.changes[-1][0] for path in self.paths.values() if path.changes)
+        fences = bool(self.vm_world.nodes[node].hypervisor.writing) or not self.world.machines[node].powered
+        provable = options.agents or (options.watchdog_ms and not options.weak)
+        late = self.world.heap.now >= since + NOTICE_MS + options.storage_ms + MOVED_MS + FENCED_MS * fences
+        return bool(late and options.storage_ms and (provable or not fences))
 
     def _free(self, node: NodeId, name: VmName) -> bool:
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
