@@ -28,6 +28,7 @@ STORIES = {
         "ledger a_panic_outlives_a_loss_of_all_power_and_is_ended_by_a_human",
         "backup a_restored_state_directory_makes_no_vm_forgotten",
     ],
+    "a lost majority": ["recover one_of_three_nodes_goes_on_by_the_operators_word"],
     "fence agents": ["fence", "fence_ipmi a_node_with_two_power_supplies_is_off_only_when_both_are"],
     "the disk as arbiter": ["arbiter a_split_has_one_winner_that_suspends_nothing"],
     "watchdog of an idle node": ["idle_node"],

@@ -144,6 +144,7 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.VolumeReport: st.builds(messages.VolumeReport, _unique(_text, None), _unique(_text, None), awaits=_nodes),
     messages.Alarm: st.builds(messages.Alarm, st.booleans(), _text, _text),
     messages.OpenLedger: st.builds(messages.OpenLedger, _rings, _text),
+    messages.Recover: st.builds(messages.Recover, _rings, _nodes, _nodes, _text, _counts, _counts),
     messages.Verdict: st.builds(messages.Verdict, _ids, _text),
     messages.Proposed: st.builds(messages.Proposed, _counts, _changes),
     messages.RequestForwarded: st.builds(messages.RequestForwarded, _counts, _orders, _text),

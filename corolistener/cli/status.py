@@ -214,6 +214,8 @@ def _config(status: Status) -> str:
 def _ledger(ledger: Ledger) -> str:
     """Show the ledger's version and the number of VMs in it. If a majority has not stored the ledger, show the reason."""
     text = f"version {ledger['version']}, {vm_text.count(ledger['placements'])} placed"
+    if ledger["without"]:
+        text += f"; recovered without {vm_text.enumerated([f'node {node}' for node in ledger['without']])}"
     if ledger["doubt"]:
         text += f"; this node is no witness: {ledger['doubt']}"
     if ledger["waits"]:

@@ -41,7 +41,7 @@ VERBS = {
     "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",
     "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
     "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
-    "recover": "leave panic mode and resume managing VMs",
+    "recover": "leave panic mode, or go on without a majority that is gone",
     "nodes": "list the nodes with their state and the time when they joined",
     "services": "list the programs that are connected to this node's daemon",
     "wait": "wait until this node is a member; -q: until the cluster has a quorum",

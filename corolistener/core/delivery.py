@@ -6,7 +6,7 @@ from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator
 from corolistener.core.disk import paths
 from corolistener.core.fencing import proofs, vm_witness
-from corolistener.core.ledger import replication, witnesses
+from corolistener.core.ledger import recovered, replication, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
 from corolistener.core.model.lifecycle import Mode
@@ -36,6 +36,7 @@ from corolistener.core.protocol.messages import (
     PingRequest,
     PingResult,
     Proposed,
+    Recover,
     Refused,
     Released,
     RequestForwarded,
@@ -83,7 +84,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
             _of_presence(s, sender, message, now)
-        case Term() | Append() | Confirm() | Alarm() | OpenLedger():
+        case Term() | Append() | Confirm() | Alarm() | OpenLedger() | Recover():
             _of_ledger(s, sender, message, now)
         case Proposed() | ConfigRequest() | ConfigContent() | Stored() | Unstored() | Committed():
             _of_configuration(s, sender, message, now)
@@ -148,7 +149,7 @@ def _of_presence(
             assert_never(message)
 
 
-def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alarm | OpenLedger, now: Instant) -> None:
+def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alarm | OpenLedger | Recover, now: Instant) -> None:
     """Handle ledger changes, and operator requests that lead to ledger changes."""
     match message:
         case Term():
@@ -162,6 +163,9 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
             relocation.alarmed(s, message)
         case OpenLedger():
             witnesses.ordered(s, message)
+        case Recover():
+            if proven := recovered.ordered(s, message):
+                replication.open_term(s, proven)
         case _:
             assert_never(message)
 

@@ -16,6 +16,7 @@ from corolistener.core.membership import admission, cluster_identity, connectivi
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
+from corolistener.core.operators.pending import LedgerRequest
 from corolistener.core.protocol.actions import Action, DropAddress, KillService, Lock, ReleaseLock
 from corolistener.core.protocol.events import (
     AddressAppeared,
@@ -54,6 +55,7 @@ from corolistener.core.protocol.events import (
     Listed,
     Probed,
     QuorumChanged,
+    RecoveryAsked,
     RequestMade,
     RingChanged,
     RingLinksChanged,
@@ -173,7 +175,7 @@ class Core(Questions):
                 address.heard(s, event, now)
             case Configured(config, reloaded):
                 self._configured(config, reloaded)
-            case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
                 self._asked(event, now)
             case LedgerRecalled():
                 replication.recalled(s, event)
@@ -209,9 +211,7 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _asked(
-        self, event: LeaveAsked | ChangeAsked | RequestMade | LedgerAsked | ConfirmAsked | AlarmAsked, now: Instant
-    ) -> None:
+    def _asked(self, event: LeaveAsked | ChangeAsked | RequestMade | LedgerRequest, now: Instant) -> None:
         """Handle a request that was made at this node."""
         s = self.state
         match event:
@@ -221,7 +221,7 @@ class Core(Questions):
                 change_requests.asked(s, event, now)
             case RequestMade():
                 vm_requests.asked(s, event, now)
-            case LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
                 ledger_requests.asked(s, event, now)
             case _:
                 assert_never(event)

@@ -71,7 +71,8 @@ def changes_nothing(s: State, event: Event) -> bool:
     """Return whether the event is quiet, which means that it needs no full pass.
 
     Nearly all events are quiet:
-    - timer ticks, and heartbeats unless the master waits until their sender has stored an adoption;
+    - timer ticks, and heartbeats unless the master waits until their sender has stored an adoption, or the ledger
+      after a recovery;
     - the completion of a watchdog feed, of a beat on the disk, or of storing a definition;
     - inventories, unless this node is the acting master or follows a request;
     - new placements that arrive during a ledger write, because a full pass follows that write anyway.
@@ -97,8 +98,9 @@ def changes_nothing(s: State, event: Event) -> bool:
 
 
 def _awaits_store(s: State, node: NodeId) -> bool:
-    """Return whether this master waits until the member has stored a VM that was adopted in an earlier term."""
-    return s.role.acting and node in s.planning.unread and bool(adopted.inherited(s, node))
+    """Return whether this master waits until the member has stored an adoption of an earlier term, or is back in sync."""
+    returns = any(node in each for each in s.replica.without)
+    return s.role.acting and (returns or (node in s.planning.unread and bool(adopted.inherited(s, node))))
 
 
 def _reads_every_change(s: State) -> bool:

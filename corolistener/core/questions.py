@@ -10,6 +10,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
+from corolistener.core.operators import lost_majority
 from corolistener.core.placement import contradictions
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
@@ -151,6 +152,10 @@ class Questions:
     def failover(self) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
         """Return the losses that the cluster should survive, each with what would prevent its failover."""
         return survey(self.state)
+
+    def recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
+        """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""
+        return lost_majority.prospect(self.state, nodes, alive, now)
 
     def contradiction(self, request: PolicyRequest) -> str:
         """Return why no placement can satisfy this policy; '' if the policy can be satisfied."""

@@ -9,7 +9,7 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, vm_witness
-from corolistener.core.ledger import lone_start, replication, sync
+from corolistener.core.ledger import lone_start, recovered, replication, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -155,7 +155,9 @@ def _fencing(s: State, now: Instant) -> Deadlines:
 
 def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
-    relocation.decide(s, now, lambda: sync.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s))
+    relocation.decide(
+        s, now, lambda: sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s)
+    )
     return migration.due(s) if s.role.acting else ()
 
 
@@ -172,7 +174,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
     eviction.end(s, now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
-    return *eviction.deadline(s), recount.deadline(s), lone_start.proceed(s, now), *connectivity.deadline(s)
+    return *eviction.deadline(s), *recount.deadline(s), lone_start.proceed(s, now), *connectivity.deadline(s)
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (

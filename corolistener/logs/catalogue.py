@@ -444,6 +444,12 @@ CATALOGUE: dict[str, Entry] = {
         "Compare `corolistener vm list` with the VMs that are actually running.",
         fields=("by",),
     ),
+    "recovered-without": Entry(
+        WARNING,
+        "An operator has declared these nodes off. The members go on without their votes, and lose what only they had.",
+        "Compare `corolistener vm list` with the VMs that you expect. Then repair, replace or remove the nodes.",
+        fields=("nodes", "by"),
+    ),
     "ledger-not-stored": Entry(
         ERROR,
         "The ledger cannot be written to the disk of this node.",

@@ -71,6 +71,7 @@ NAMES: dict[type, str] = {
     messages.Definition: "name definition text",
     messages.DefinitionRequest: "of definitions",
     messages.OpenLedger: "ring by",
+    messages.Recover: "ring members nodes by wall_s file",
     messages.DatabaseReport: "report",
     messages.DiskReport: "works",
     messages.DutiesReleased: "pid",

@@ -50,6 +50,7 @@ TYPES: dict[int, type[messages.Message]] = {
     31: messages.OpenLedger,
     36: messages.PingRequest,
     37: messages.PingResult,
+    32: messages.Recover,
     38: messages.VolumeReport,
     40: messages.DutiesReleased,
     41: messages.Able,

@@ -63,14 +63,14 @@ def test_it_is_told_when_announcements_have_had_their_time_and_again_if_that_did
     assert told(s, 0) == []
     heard(s, False, 100)
     assert told(s, 100) == []
-    due = recount.deadline(s)
+    (due,) = recount.deadline(s)
     assert due == 100 + recount.ARRIVES_MS
     assert [each.votes for each in told(s, due) if isinstance(each, TellExpected)] == [3]
     assert told(s, due + recount.ARRIVES_MS - 1) == []
     heard(s, False, due)  # a repeated event that changes nothing
     assert len(told(s, due + recount.ARRIVES_MS)) == 1
     assert told(s, 100 + recount.WATCHED_MS) == []
-    assert recount.deadline(s) is None
+    assert not recount.deadline(s)
 
 
 def test_what_comes_by_itself_is_left_alone() -> None:
@@ -80,7 +80,7 @@ def test_what_comes_by_itself_is_left_alone() -> None:
     told(s, 100)
     s.quorum.needed = 2
     assert told(s, 100 + recount.ARRIVES_MS) == []
-    assert recount.deadline(s) is None
+    assert not recount.deadline(s)
 
 
 @pytest.mark.parametrize("how", ["lost with a node", "never had", "another ring since", "had again"])

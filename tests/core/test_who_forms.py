@@ -12,6 +12,7 @@ from corolistener.core.membership.formation import form
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.reports import Inventory
+from corolistener.core.model.rows import RINGS, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.events import GroupChanged, RingChanged
@@ -264,3 +265,11 @@ def test_what_a_member_has_changes_nothing_else_that_is_known_of_it() -> None:
     group.peers[NodeId(3)] = before
     group.inventoried(NodeId(3), said)
     assert group.peers[NodeId(3)] == replace(before, inventory=said)
+
+
+def test_a_recovery_wins_over_a_majority_with_a_later_epoch_ledger_and_file() -> None:
+    recovered = replace(BASE, protocol=4, epoch=Epoch(8, 0), ledger=Version(RINGS + 8), master=NodeId(3), view=(NodeId(3),))
+    named = replace(BASE, protocol=4, epoch=Epoch(400, 0), ledger=Version(400), agreed=ConfigId(10**10, "x"))
+    formed = form(hellos(n1=named, n2=named, n3=recovered), BASE.ring)
+    assert {node for node, peer in formed.peers.items() if peer.disallowed} == formed.left_behind == nodes(1, 2)
+    assert (formed.master, formed.agreed) == (3, BASE.agreed)

@@ -65,6 +65,7 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "panic": ({"reason": "somebody fuzzes"},),
     "recover": ({},),
     "open-ledger": ({},),
+    "recover-without": ({"nodes": [NOBODY], "confirmed": False},),
     "vm-start": ({"vm": "fuzz", "node": 1},),
     "vm-stop": ({"vm": "fuzz", "force": True},),
     "vm-move": ({"vm": "fuzz", "live": True, "to": 2},),

@@ -51,6 +51,7 @@ from .sabotages_identity import IDENTITY
 from .sabotages_messages import MESSAGES
 from .sabotages_pauses import PAUSES
 from .sabotages_processes import PROCESSES
+from .sabotages_recovery import RECOVERY
 from .sabotages_service import SERVICE
 from .sabotages_storage import STORAGE
 from .sabotages_votes import VOTES
@@ -292,6 +293,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
 }
 
 SABOTAGES |= sabotages_ledger.SABOTAGES
+SABOTAGES |= RECOVERY
 
 
 def _escaped(name: str, error: Exception) -> InvariantViolation:

@@ -1,5 +1,6 @@
 """The `--json` output of each command, as types (see wire/answers). scripts/json-page makes the manual page from them."""
 
+from corolistener.wire.answers.changes import Recovery
 from corolistener.wire.answers.members import Info, Member, Versions
 from corolistener.wire.answers.programs import Program
 from corolistener.wire.answers.status import Database, FileVersion, RolledBack, Status
@@ -288,6 +289,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "vm list": (VmList, OBJECT),
     "vm show": (Vm, OBJECT),
     "plan": (Plan, OBJECT),
+    "recover": (Recovery, f"{OBJECT} It needs --without."),
     "events": (Event, LINES),
     "incident last": (Report, OBJECT),
     "incident show": (Report, OBJECT),

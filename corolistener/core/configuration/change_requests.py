@@ -160,13 +160,16 @@ def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEn
     """Return (votes of the members, all votes) for the nodelist in which the members' majority is smallest.
 
     The candidates are the nodelist of `cluster` and the nodelists in `more`. Nodes in the ledger count too, even if no nodelist
-    contains them (core/model/quorum). Return (1, 1) for a `two_node` cluster, in which one vote is enough.
+    contains them (core/model/quorum). Return (1, 1) for a `two_node` cluster, in which one vote is enough,
+    and for the members of a recovery.
     """
     known = (frozenset(s.replica.ledger.known), s.replica.sure)
     found = wholes((cluster.nodes, *more), known, s.quorum.votes, max(s.quorum.offered, cluster.device))
     if s.quorum.two_node and not cluster.device and len(frozenset[NodeId]().union(*(whole.nodes for whole in found))) <= 2:
         return 1, 1
     device = replace(s.quorum, wholes=found).cast(s.group.present)
+    if s.quorum.without and replace(s.quorum, wholes=found).most(s.group.present, device):
+        return 1, 1
     counts = [(whole.of(s.group.present) + min(device, whole.device), whole.all + whole.device) for whole in found]
     return min(counts, key=lambda count: 2 * count[0] - count[1])
 

@@ -7,6 +7,7 @@ from corolistener.core.configuration.changes import InForce, Probation, Rollback
 from corolistener.core.configuration.local_file import Meaning, meaning
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
+from corolistener.core.ledger import recovered, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, NodesLost, QuorumLost, ViewFormed
 from corolistener.core.model.config import Cluster, ConfigId, OnTakeover
@@ -214,8 +215,14 @@ def _goal(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> ConfigId | No
         return s.in_force.file
     if not s.role.acting or not s.transaction.idle:
         return None
-    newest = max((file for file in files.values() if not s.changes.is_withdrawn(file)), default=s.in_force.file)
+    newest = max((file for file in _eligible(s, files) if not s.changes.is_withdrawn(file)), default=s.in_force.file)
     return newest if newest.version > max(own, s.in_force.file.version) else None
+
+
+def _eligible(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> list[ConfigId]:
+    """Return the members' files that may come into force: not those of nodes that a recovery has gone on without."""
+    named = sync.named(s.replica.ledger)
+    return [file for node, file in files.items() if node not in named]
 
 
 def _begin(s: ConfigurationScope, request: Request) -> None:
@@ -234,11 +241,15 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
             _begin(s, Request(Cause.ROLLED_BACK, RevertTo(watch.base.version)))
             return
     withdrawn = s.changes.withdrawn.config if s.changes.withdrawn is not None else None
-    match meaning(file, agreed, files.values(), withdrawn, s.local_file.failures >= GIVE_UP_NEWER):
+    unusable = s.local_file.failures >= GIVE_UP_NEWER or max(files.values(), default=None) not in _eligible(s, files)
+    match meaning(file, agreed, files.values(), withdrawn, unusable):
         case Meaning.NEXT:
             s.transaction.roll_forward(s.local_file.cluster, agreed, files, now, s.config.timing, s.out)
         case Meaning.DIVERGED:
             _begin(s, Request(Cause.DIVERGED, BumpVersion()))
+        case Meaning.IN_FORCE if agreed.version < (least := recovered.file_version(s.replica.ledger)):
+            s.changes.highest_version = max(s.changes.highest_version, least - 1)
+            _begin(s, Request(Cause.RECOVERED, BumpVersion()))
         case Meaning.IN_FORCE:
             _swap_priorities(s)
             if s.transaction.idle and not s.transaction.queue and tie_break.due(s, now):

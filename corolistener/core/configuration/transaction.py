@@ -36,6 +36,7 @@ class Cause(Enum):
     ARBITER = "arbiter"
     DIVERGED = "diverged"
     ROLLED_BACK = "rolled-back"
+    RECOVERED = "recovered"
 
 
 class Stage(Enum):

@@ -13,11 +13,14 @@ AGAIN_MS = 1000
 
 
 def proceed(s: LedgerScope, now: Instant) -> Instant | None:
-    """Cancel wait_for_all if only that withholds the quorum from members that can commit. Return when to try again."""
+    """Cancel wait_for_all if only that withholds the quorum from members that can commit. Return when to try again.
+
+    After `recover --without`, core/membership/recount lowers the expected votes, which has the same effect.
+    """
     quorum, replica = s.quorum, s.replica
     if quorum.said or not s.matched or not s.group.settled or replica.doubt or not sync.voters(s):
         return None
-    if not quorum.holds(s.group.present) or not replication.enough(s, s.group.present):
+    if quorum.without or not quorum.holds(s.group.present) or not replication.enough(s, s.group.present):
         return None
     if now >= replica.cancels_at:
         replica.cancels_at = Instant(now + AGAIN_MS)

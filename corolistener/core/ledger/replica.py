@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.rows import Ledger, Placed, Rows, Version
 from corolistener.core.model.view import Epoch
+from corolistener.core.protocol.messages import Recover
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
@@ -43,6 +44,10 @@ class Replica:
     """Why this replica does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
     trusted: bool = False
     """True if an operator has forced the ledger open, even though an absent node may have a newer replica."""
+    recovery: Recover | None = None
+    """An operator's order that the next term of this view carries out."""
+    without: tuple[frozenset[NodeId], ...] = ()
+    """The nodes that are not in sync, and those of them that are not returning; () unless an operator has named one."""
     unproven: bool = False
     """True if this process was in a committed term, and no timeout about this node can have been a proof since."""
     lapsed_at: Instant | None = None
@@ -75,7 +80,7 @@ class Replica:
     def close(self) -> None:
         """Close the replica, because the view has changed. It accepts no changes before the next term opens."""
         self.open = self.proposing = self.trusted = False
-        self.opening, self.committed = None, -1
+        self.opening, self.recovery, self.committed = None, None, -1
         self.acks.clear()
         self.changed.clear()
 

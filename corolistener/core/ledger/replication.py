@@ -10,7 +10,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import sync, witnesses
+from corolistener.core.ledger import recovered, sync, witnesses
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
@@ -37,6 +37,7 @@ def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.version = s.replica.stored = event.version
     s.replica.blank = event.version == Version()
     s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
+    recovered.track(s)
     if event.doubt:
         s.out.note(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
 
@@ -164,21 +165,18 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
         return
+    order = recovered.carried_out(s, message)
     if replica.open:  # the missing nodes have left the view, but not the ring
         replica.close()
-    base, seq = message.base, max(message.base.seq, s.group.ring.seq)
+    base, seq = message.base, recovered.seq(s, message.base, order)
     replica.version = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
     if message.whole:
         replica.take(message.rows, whole=True)
     replica.sure = frozenset(replica.ledger.known)
-    present = tuple(node for node in s.group.present if node in replica.ledger.proofs)
-    for node in present:
-        _log_if_refuted(s, replica.ledger.proofs[node])
-    without = [each.node for each in message.proven]
-    rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=sync.at_term(s, without))
+    present = _voided(s)
+    rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=recovered.sync_rows(s, message, order))
     replica.take(_owned(s, rows, message.opener))
-    if without:
-        s.out.note(NoteCode.ALONE, without=",".join(map(str, without)))
+    recovered.track(s)
     if replica.doubt:
         replica.doubt, replica.whole = "", True
         replica.nothing_unwritten()
@@ -190,6 +188,14 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     owner, owned = replica.ledger.cluster, replica.ledger.owned
     s.group.ledger_opened(replica.version, owner, owned)
     s.out.note(NoteCode.LEDGER, version=replica.version, vms=len(replica.ledger.placements))
+
+
+def _voided(s: LedgerScope) -> tuple[NodeId, ...]:
+    """Return the members about which the ledger still has a proof."""
+    present = tuple(node for node in s.group.present if node in s.replica.ledger.proofs)
+    for node in present:
+        _log_if_refuted(s, s.replica.ledger.proofs[node])
+    return present
 
 
 def _owned(s: LedgerScope, rows: Rows, opener: str) -> Rows:
@@ -236,6 +242,8 @@ def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
         if row is None or row.vm.definition != vm.definition:
             replica.new_texts.add((vm.name, vm.definition))
     replica.take(message.rows)
+    if message.rows.extras:
+        recovered.track(s)
     if message.rows.owned:
         s.group.ledger_owned()
     _track_changed(s, message.rows)

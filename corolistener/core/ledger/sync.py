@@ -35,6 +35,8 @@ from corolistener.ids import Instant, NodeId
 KIND = "sync"
 OUT, RETURNING = '"out"', '"returning"'
 """The texts of a node's row. A node that is in sync has the row `_in_sync`, or no row."""
+NAMED = "recovered"
+"""The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/recovered)."""
 
 
 def row(node: NodeId, text: str = "") -> Extra:
@@ -54,6 +56,11 @@ def _text(ledger: Ledger, node: NodeId) -> str:
 def marked(ledger: Ledger, *texts: str) -> frozenset[NodeId]:
     """Return the nodes whose row is one of OUT and RETURNING, as given."""
     return frozenset(NodeId(int(each.key)) for each in ledger.extras.values() if each.kind == KIND and each.text in texts)
+
+
+def named(ledger: Ledger) -> frozenset[NodeId]:
+    """Return the nodes that are not in sync because an operator has named them in `recover --without`."""
+    return frozenset(NodeId(int(key)) for kind, key in ledger.extras if kind == NAMED)
 
 
 def voters(s: LedgerScope) -> list[frozenset[NodeId]]:
@@ -144,7 +151,7 @@ def at_term(s: LedgerScope, without: Iterable[NodeId]) -> tuple[Extra, ...]:
     changes = dict.fromkeys(without, OUT)
     for node in s.group.present:
         text = _text(s.replica.ledger, node)
-        if text == OUT:
+        if text == OUT and node not in named(s.replica.ledger):
             changes[node] = RETURNING
         elif s.group.peers[node].leaving and text not in ("", RETURNING):
             changes[node] = ""
@@ -155,21 +162,27 @@ def next_rows(s: LedgerScope) -> Rows:
     """Return the master's change that records returning nodes as in sync, and the boot ids of the members.
 
     The master proposes only after the start of the term is committed, so a node that has its row knows of that commit.
+    After a recovery, a change makes a node returning, and that change must be committed.
     """
     ledger, wanted = s.replica.ledger, dict.fromkeys(marked(s.replica.ledger, RETURNING), "")
-    if s.group.level < ALONE_SINCE:
+    if s.group.level < ALONE_SINCE or (s.replica.without and s.replica.committed < s.replica.version.index):
         return Rows()
     for node in sorted(wanted):
         s.out.note(NoteCode.IN_SYNC, node=node)
-    for node in s.group.present if halves(s) or ledger.extras else ():
+    for node in set(s.group.present) - marked(ledger, OUT) if halves(s) or ledger.extras else ():
         peer = s.group.peers[node]
         wanted[node] = _in_sync(peer.boot) if halves(s) and not peer.leaving else ""
-    return Rows(extras=tuple(row(node, text) for node, text in sorted(wanted.items()) if text != _text(ledger, node)))
+    changed = (row(node, text) for node, text in sorted(wanted.items()) if text != _text(ledger, node))
+    return Rows(extras=(*changed, *_unnamed(ledger, wanted)))
+
+
+def _unnamed(ledger: Ledger, nodes: Iterable[NodeId]) -> list[Extra]:
+    return [Extra(NAMED, str(node)) for node in sorted(named(ledger).intersection(nodes))]
 
 
 def removed(s: LedgerScope, node: NodeId) -> tuple[Extra, ...]:
-    """Return the change for a node that leaves the cluster for good."""
-    return (row(node),) if _text(s.replica.ledger, node) else ()
+    """Return the change that removes a node's rows, for example because it leaves the cluster for good."""
+    return (row(node), *_unnamed(s.replica.ledger, (node,))) if _text(s.replica.ledger, node) else ()
 
 
 def left_out(s: LedgerScope, node: NodeId) -> bool:

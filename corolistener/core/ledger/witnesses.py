@@ -68,12 +68,12 @@ def view_formed(s: LedgerScope, fact: ViewFormed, now: Instant) -> None:
             s.tell(f"doubted-{node}", NoteCode.LEDGER_WENT_BACK, node=node, why=why)
 
 
-def versions(s: LedgerScope) -> dict[NodeId, Version]:
+def versions(s: LedgerScope, trusted: bool = False) -> dict[NodeId, Version]:
     """Return the ledger version of each member; `NOTHING` for a member whose ledger is not trusted.
 
-    If an operator has forced the ledger open, every ledger is trusted unless it belongs to another cluster.
+    If `trusted`, or if an operator has forced the ledger open, every ledger is trusted unless it belongs to another cluster.
     """
-    peers, trusted = s.group.peers, s.replica.trusted
+    peers, trusted = s.group.peers, trusted or s.replica.trusted
     aliens = _strangers(s)
     believed = {node for node in s.group.present if node not in aliens and (trusted or not peers[node].doubt)}
     return {node: peers[node].ledger if node in believed else NOTHING for node in s.group.present}

@@ -25,6 +25,9 @@ POSITIONS_MOST = 800
 """Enough reports of the primary for the longest `max_lag`."""
 STEPS = 1 << 16
 """More than the views that one ring usually has."""
+RECOVERY_RINGS = 1 << 12
+"""A recovery's number counts as this many rings, so that later promotions outrank those of the nodes that it has named. The
+number is a Unix time, and a term has at most 18 digits."""
 
 
 def heard(s: MastershipScope, event: DatabaseSeen | DataReplaced, now: Instant) -> None:
@@ -184,7 +187,7 @@ def succession(s: MastershipScope, now: Instant) -> str:
             lineage=state.unrecorded or replicas.lineage(s),
             others=tuple(Server(it.node, it.name, it.address, it.state, it.system, it.empty) for it in others),
             # The epoch rises with each master. So this term is higher than that of a promotion which nobody has heard of.
-            term=epoch.seq * STEPS + min(epoch.step, STEPS - 1),
+            term=(s.replica.version.recovery * RECOVERY_RINGS + epoch.seq) * STEPS + min(epoch.step, STEPS - 1),
             waited_ms=now - state.wanted_since,
             holding=s.duties.database.established and replicas.lineage(s).node == s.me,
             overruled=now < state.overruled_until,

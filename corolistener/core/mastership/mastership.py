@@ -1,7 +1,7 @@
 """Decides which node is master and whether this node may act as master. Acquires and releases the master's duties."""
 
 from corolistener.core.fencing import agents, eviction, proofs
-from corolistener.core.ledger import replication, sync
+from corolistener.core.ledger import adopted, replication, sync
 from corolistener.core.mastership import (
     address,
     database,
@@ -327,8 +327,11 @@ def _admit(s: MastershipScope) -> None:
 
 
 def _reconciled(s: MastershipScope, node: NodeId) -> bool:
-    """Return whether `node` has destroyed its instances of VMs that are placed elsewhere, and is not being fenced."""
-    if agents.in_flight(s, node):
+    """Return whether `node` has destroyed its instances of VMs that are placed elsewhere, and is not being fenced.
+
+    A node that a recovery has named must also have stored the ledger, because its own may say that it can go on alone.
+    """
+    if agents.in_flight(s, node) or (node in sync.named(s.replica.ledger) and not adopted.has_term(s, node)):
         return False
     if not s.group.peers[node].inventory.instances:
         return True

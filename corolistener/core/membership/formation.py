@@ -5,12 +5,13 @@ from these Hellos alone. All members receive the same Hellos in the same order a
 members, no new exchange of Hellos (a round) is needed. During a round, the previous view stays in force without its lost nodes.
 """
 
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.health import Health
-from corolistener.core.model.levels import FIRST, STAYING_SINCE
+from corolistener.core.model.levels import ALONE_SINCE, FIRST, STAYING_SINCE
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
@@ -114,14 +115,16 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     The newest epoch wins, and a node with an older epoch counts as left behind. There are two exceptions: only the node's
     daemon restarted (the other members list it as `pending`), or the node never left the view (`_staying`). A node that was
     left behind and held master duties or VMs is quarantined (`disallowed`) until the master readmits it. If all nodes would be
-    quarantined, the nodes with the newest epoch are exempt.
+    quarantined, the nodes with the newest epoch are exempt. Missing a recovery quarantines a node, whatever its epoch.
     """
-    current, pending, behind = _by_epoch(hellos)
+    doubtful = stale_replicas.doubted(hellos)
+    overruled = _overruled(hellos, doubtful)
+    current, pending, behind = _by_epoch({node: hello for node, hello in hellos.items() if node not in overruled})
+    behind |= overruled
     first = hellos[min(current, key=lambda node: (-hellos[node].agreed.version, node))]
     force = committed if committed is not None and committed.config.version > first.agreed.version else None
-    shut_out = _quarantined(hellos, current, behind)
+    shut_out = _quarantined(hellos, current, behind, overruled)
     holders, unattended = _possible_holders(hellos, current)
-    doubtful = stale_replicas.doubted(hellos)
     return Formed(
         peers={n: peer_of(n, hello, n in shut_out, doubtful.get(n, ""), n in behind) for n, hello in sorted(hellos.items())},
         agreed=force.config if force is not None else first.agreed,
@@ -140,6 +143,14 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     )
 
 
+def _overruled(hellos: dict[NodeId, Hello], doubtful: Collection[NodeId]) -> frozenset[NodeId]:
+    """Return the nodes whose ledger is from before the last `recover --without` that a member knows (safety rule 30)."""
+    if any(hello.protocol < ALONE_SINCE for hello in hellos.values()):
+        return frozenset()  # all members must compute the same view
+    last = max((hello.ledger.recovery for node, hello in hellos.items() if node not in doubtful), default=0)
+    return frozenset(node for node, hello in hellos.items() if hello.ledger != Version() and hello.ledger.recovery < last)
+
+
 def _by_epoch(hellos: dict[NodeId, Hello]) -> tuple[list[NodeId], frozenset[NodeId], frozenset[NodeId]]:
     """Return three groups of nodes: those with the newest epoch (sorted), those that are restarting, and those left behind."""
     key = {node: (hello.epoch, not hello.lease_expired) for node, hello in hellos.items()}
@@ -151,12 +162,14 @@ def _by_epoch(hellos: dict[NodeId, Hello]) -> tuple[list[NodeId], frozenset[Node
     return current, pending, behind
 
 
-def _quarantined(hellos: dict[NodeId, Hello], current: list[NodeId], behind: frozenset[NodeId]) -> set[NodeId]:
+def _quarantined(
+    hellos: dict[NodeId, Hello], current: list[NodeId], behind: frozenset[NodeId], overruled: frozenset[NodeId]
+) -> set[NodeId]:
     """Return the nodes that must wait until the master readmits them."""
     shut_out = {
         node
         for node, hello in hellos.items()
-        if hello.disallowed or (node in behind and (hello.held_resources or hello.holding))
+        if hello.disallowed or node in overruled or (node in behind and (hello.held_resources or hello.holding))
     }
     if shut_out >= set(hellos):
         shut_out -= set(current)

@@ -60,6 +60,7 @@ class Group:
     epoch: Epoch = Epoch()
     formed_once: bool = False
     ring_wall_s: int = 0
+    ring_since: Instant = Instant(0)
     gone: dict[NodeId, str] = field(default_factory=dict)
     """Why each node last left the view, for operators."""
     news: int = 0
@@ -153,7 +154,7 @@ class Group:
     def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
         """Enter a new ring; return the nodes that left the view. Restart timeouts, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
-        self.ring, self.ring_nodes, self.ring_wall_s = event.ring, event.nodes, event.wall_s
+        self.ring, self.ring_nodes, self.ring_wall_s, self.ring_since = event.ring, event.nodes, event.wall_s, now
         self._fresh()
         self.down.clear()
         lost = self._lose(node for node in {*self.peers, *self.pending} if node not in event.nodes)

@@ -21,11 +21,13 @@ class Recount:
     - `until`: when this node stops monitoring votequorum. Monitoring starts when quorum is lost in an unchanged ring: no node
       was lost, so the cause must be a reload or an operator.
     - `since`: the time since which votequorum's quorum threshold has been too high.
+    - `lower_at`: the earliest time at which the expected votes are lowered again after a recovery.
     """
 
     had: RingId = NO_RING
     until: Instant | None = None
     since: Instant | None = None
+    lower_at: Instant = Instant(0)
     runs: CorosyncConfigVersion | None = None
     """The configuration that the local corosync reports; None before its first report."""
 

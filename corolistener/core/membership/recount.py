@@ -5,6 +5,9 @@ Only such an announcement can lower the quorum threshold. While the nodes have d
 For example, all nodes can end up expecting 3 votes while quorum still needs 4. Later reloads do not correct this, because no
 number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects
 (design.md#recount). core/model/quorum checks for a majority of all votes.
+
+After `recover --without`, the ledger says which nodes are a quorum. votequorum forgets a lowered number at every reload and
+restart, so the daemon does not depend on it. It lowers the number only for corosync's other clients (safety rule 30).
 """
 
 from collections.abc import Collection
@@ -37,13 +40,38 @@ def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
 
     The threshold is too high if it exceeds both a majority of the locally expected votes and a majority of the present votes.
     """
-    there = sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
-    return quorum.own > 0 and max(quorum.own, there) // 2 + 1 < quorum.needed
+    return quorum.own > 0 and max(quorum.own, _there(quorum, nodes)) // 2 + 1 < quorum.needed
+
+
+def _there(quorum: Quorum, nodes: Collection[NodeId]) -> int:
+    return sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
+
+
+def granted(s: MembershipScope) -> bool:
+    """Return whether the ring may be quorate if it has the votes: by votequorum's report, or by an operator's recovery."""
+    if not s.quorum.without:
+        return s.quorum.said
+    return s.quorum.quorate or (s.matched and s.pace.last_step >= _heard_at(s))
+
+
+def _heard_at(s: MembershipScope) -> Instant:
+    """Return when a recovered node goes on after a boot. While it was off, another node may have been recovered without it.
+    That node needs some seconds to join the ring."""
+    known, timing = s.replica.ledger.known.get(s.me), s.config.timing
+    booted = known is None or known.boot != s.config.boot
+    return Instant(s.group.ring_since + timing.lease_ms + timing.grace_ms if booted else 0)
+
+
+def _lowers(s: MembershipScope) -> bool:
+    return s.quorate and not s.quorum.said and s.me == min(s.group.present, default=0)
 
 
 def reconcile(s: MembershipScope, now: Instant) -> None:
     """Set the expected votes if votequorum does not correct itself. Retry if the change was refused or had no effect."""
     recount, quorum = s.recount, s.quorum
+    if _lowers(s) and now >= recount.lower_at:
+        recount.lower_at = Instant(now + ARRIVES_MS)
+        s.out.do(TellExpected(s.out.ticket(), _there(quorum, s.group.ring_nodes), lowers=True))
     watched = recount.until is not None and now < recount.until and s.group.ring == quorum.ring
     if not watched or not asks_too_much(quorum, s.group.ring_nodes):
         recount.since = None
@@ -56,6 +84,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
         s.out.do(TellExpected(s.out.ticket(), quorum.own))
 
 
-def deadline(s: MembershipScope) -> Instant | None:
-    """Return when the wait for votequorum to correct itself ends; None if this node is not waiting."""
-    return Instant(s.recount.since + ARRIVES_MS) if s.recount.since is not None else None
+def deadline(s: MembershipScope) -> list[Instant]:
+    """Return when the wait for votequorum to correct itself ends, and the deadlines of a recovered node."""
+    at = [Instant(s.recount.since + ARRIVES_MS)] if s.recount.since is not None else []
+    return [*at, _heard_at(s), s.recount.lower_at] if s.quorum.without else at

@@ -36,7 +36,7 @@ def _went_back(hello: Hello, witness: NodeId, remembered: Version) -> bool:
     Exception: the sender already shares a view with the witness, and the reported version is from this ring. The sender's
     heartbeat can then have overtaken its Hello, and reported a newer version than the Hello.
     """
-    overtaken = witness in hello.view and remembered.seq == hello.ring.seq
+    overtaken = witness in hello.view and remembered.ring == hello.ring.seq
     return NOTHING < hello.ledger < remembered and not overtaken
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from corolistener.core.membership import admission, cluster_identity
+from corolistener.core.membership import admission, cluster_identity, recount
 from corolistener.core.membership.facts import (
     CorosyncGone,
     Facts,
@@ -92,12 +92,16 @@ def weigh(s: MembershipScope) -> Facts:
     quorum = s.quorum
     yield from _weigh_all(s)
     _follow_arbiter(s)
-    enough = not s.matched or not quorum.needed or quorum.most(s.group.ring_nodes, quorum.cast(s.group.ring_nodes))
+    enough = (
+        not s.matched
+        or not (quorum.needed or quorum.without)
+        or quorum.most(s.group.ring_nodes, quorum.cast(s.group.ring_nodes))
+    )
     if why := cluster_identity.foreign(s):
         s.tell("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
     else:
         s.out.told.pop("foreign", None)
-    granted = quorum.said and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0))
+    granted = recount.granted(s) and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0))
     quorum.deciding = not granted and not why and _may_win(s, s.group.ring_nodes)
     if quorum.said and not enough and not quorum.deciding:
         here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
@@ -123,6 +127,7 @@ def _follow_arbiter(s: MembershipScope) -> None:
 def _weigh_all(s: MembershipScope) -> Facts:
     """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
     quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
+    quorum.without = () if s.replica.doubt else s.replica.without
     if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
         return
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)

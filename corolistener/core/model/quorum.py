@@ -123,6 +123,8 @@ class Quorum:
     deciding: bool = False
     """True while the arbiter may still give this ring its quorum. That counts as part of the ring change."""
     wholes: tuple[Whole, ...] = ()
+    without: tuple[frozenset[NodeId], ...] = ()
+    """After `recover --without`: sets of nodes whose votes do not count. A quorum must hold without each set."""
     weighed: Memo = field(default_factory=Memo)
     """The inputs from which `wholes` was computed."""
 
@@ -131,7 +133,7 @@ class Quorum:
         `most`). The quorum device counts if it votes for this partition."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
         device = self.cast(nodes)
-        return bool(self.needed) and self._of(nodes) + device >= self.needed and self.most(nodes, device)
+        return self._reaches(nodes, device) and self.most(nodes, device)
 
     def cast(self, nodes: Collection[NodeId]) -> int:
         """Return the votes that the quorum device casts for these nodes.
@@ -146,12 +148,26 @@ class Quorum:
     def trusts(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether `nodes` have quorum without the quorum device. If so, they overlap with every earlier primary view."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
-        return bool(self.needed) and self._of(nodes) >= self.needed and self.most(nodes, 0)
+        return self._reaches(nodes, 0) and self.most(nodes, 0)
 
     def most(self, nodes: Collection[NodeId], device: int) -> bool:
         """Return whether `nodes`, plus `device` votes of the quorum device, have a majority of every node list, so that no
-        other partition can have a majority. Always True for two_node."""
+        other partition can have a majority. Always True for two_node.
+
+        After a recovery, only the nodes that are in sync count, and all of them together are enough (safety rule 30).
+        """
+        if not self.without:
+            return self._most(nodes, device)
+        every = {node for whole in self.wholes for node, votes in whole.votes if votes}
+        parts = ((every - out, (every - out).intersection(nodes)) for out in self.without)
+        return all(here and (here == voters or self._most(here, device)) for voters, here in parts)
+
+    def _most(self, nodes: Collection[NodeId], device: int) -> bool:
         return not self.exclusive or all(whole.most(nodes, device) for whole in self.wholes)
+
+    def _reaches(self, nodes: Iterable[NodeId], device: int) -> bool:
+        """Return whether the votes reach votequorum's threshold. After a recovery it is ignored: every reload raises it."""
+        return bool(self.needed) and (bool(self.without) or self._of(nodes) + device >= self.needed)
 
     def _of(self, nodes: Iterable[NodeId]) -> int:
         """Return the votes of these nodes. This function must be fast, because it runs for every heartbeat."""

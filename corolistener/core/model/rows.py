@@ -15,13 +15,18 @@ from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 
 NO_NODE = NodeId(0)
+RINGS = 10**9
+"""More than the sequence number of any ring."""
+RECOVERY_MOST = 3 * 10**9
+"""The latest Unix time that numbers a recovery. A version must fit into 63 bits, even if a clock is absurd."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Version:
     """A position in the history of the ledger.
 
-    - `seq`: the sequence number of the ring.
+    - `seq`: the sequence number of the ring, plus RINGS times the number of the last recovery. So every comparison of versions,
+      even by an older daemon, prefers the history of the later recovery (core/ledger/recovered).
     - `term`: the number of the term within that ring.
     - `opener`: the incarnation of the daemon that opened the term. It distinguishes terms that were opened with the same number
       in different partitions.
@@ -34,6 +39,16 @@ class Version:
 
     def __str__(self) -> str:
         return f"{self.seq}.{self.term}.{self.index}"
+
+    @property
+    def recovery(self) -> int:
+        """The number of the last `recover --without` in this history; 0 if there was none."""
+        return self.seq // RINGS
+
+    @property
+    def ring(self) -> int:
+        """The sequence number of the ring."""
+        return self.seq % RINGS
 
 
 def same_term(one: Version, other: Version) -> bool:

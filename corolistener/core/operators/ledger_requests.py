@@ -1,4 +1,4 @@
-"""Operator requests that change the ledger as a whole: `fence --confirm`, `panic`, `recover`, `recover --ledger`.
+"""Operator requests that change the ledger as a whole: `fence --confirm`, `panic`, and `recover` in all its forms.
 
 These requests are accepted even if there is no master: every member keeps the request until the request can be executed. The
 operator gets the answer when the ledger change is committed.
@@ -9,13 +9,14 @@ from typing import assert_never
 
 from corolistener.core.fencing import agents, alone, proofs
 from corolistener.core.fencing.kinds import ByOperator
-from corolistener.core.ledger import replication, witnesses
+from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
+from corolistener.core.operators import lost_majority
 from corolistener.core.operators.pending import LedgerRequest, Uncommitted
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.protocol.actions import Answer, Multicast
-from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked
-from corolistener.core.protocol.messages import Alarm, Confirm, OpenLedger
+from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked, RecoveryAsked
+from corolistener.core.protocol.messages import Alarm, Confirm, OpenLedger, Recover
 from corolistener.ids import Instant, NodeId
 
 WAIT_MS = 10_000
@@ -25,7 +26,7 @@ because the commit can still happen when quorum returns."""
 
 def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
     """Refuse a request at once if it is impossible, else send it to all members."""
-    message: Confirm | Alarm | OpenLedger
+    message: Confirm | Alarm | OpenLedger | Recover
     delay_ms = 0
     match event:
         case ConfirmAsked(_, node, by):
@@ -37,6 +38,8 @@ def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
             why, message = needless if _applied(s, event) else "", Alarm(calm, reason, at)
         case LedgerAsked(_, by):
             why, message = _against_opening(s), OpenLedger(s.group.ring, by)
+        case RecoveryAsked():
+            why, message = lost_majority.order(s, event, now)
         case _:
             assert_never(event)
     if why or not s.group.joined:
@@ -95,5 +98,7 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
             return calm == (s.replica.ledger.panic is None)
         case LedgerAsked():
             return s.replica.open
+        case RecoveryAsked(nodes=nodes):
+            return sync.named(s.replica.ledger).issuperset(nodes)
         case _:
             assert_never(event)

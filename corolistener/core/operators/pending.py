@@ -3,13 +3,13 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.model.rows import Placed, Version
-from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked
+from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked, RecoveryAsked
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.open_requests import OpenRequests
 from corolistener.core.protocol.requests import FollowedRequest
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
-LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked
+LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked | RecoveryAsked
 
 
 @dataclass(frozen=True, slots=True)

@@ -395,10 +395,14 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class TellExpected:
-    """Set the expected votes of votequorum on every member. Lane `corosync`."""
+    """Set the expected votes of votequorum on every member. Lane `corosync`.
+
+    Unless `lowers` is set, the action fails if the local corosync expects another number by then.
+    """
 
     ticket: Ticket
     votes: int
+    lowers: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -450,6 +450,20 @@ class LedgerAsked:
 
 
 @dataclass(frozen=True, slots=True)
+class RecoveryAsked:
+    """The operator `by` says that `nodes` (sorted) are off, and asks the members to go on without them (`recover --without`).
+
+    `alive`: the nodes that have just answered on a link. `wall_s`: the Unix time, which orders independent recoveries.
+    """
+
+    request: int
+    nodes: tuple[NodeId, ...]
+    by: str
+    alive: tuple[NodeId, ...] = ()
+    wall_s: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class TimePassed:
     """The deadline that the core requested has been reached."""
 
@@ -523,5 +537,6 @@ Event = (
     | AlarmAsked
     | RequestMade
     | LedgerAsked
+    | RecoveryAsked
     | TimePassed
 )

@@ -118,6 +118,7 @@ class NoteCode(Enum):
     LEDGER_WAITS = "ledger-waits"
     ALONE = "ledger-alone"
     IN_SYNC = "node-in-sync"
+    WITHOUT = "recovered-without"
     LEDGER_FORCED = "ledger-forced-open"
     NOT_RECORDED = "ledger-not-stored"
     VM_STARTED = "vm-started"

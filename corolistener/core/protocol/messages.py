@@ -271,6 +271,21 @@ class OpenLedger:
 
 
 @dataclass(frozen=True, slots=True)
+class Recover:
+    """The operator `by` says that `nodes` are off, and orders the `members` of this ring to go on without them.
+
+    `wall_s` is the Unix time of the order, and `file` the config_version that corosync.conf must get.
+    """
+
+    ring: RingId
+    members: tuple[NodeId, ...]
+    nodes: tuple[NodeId, ...]
+    by: str
+    wall_s: int
+    file: int
+
+
+@dataclass(frozen=True, slots=True)
 class Verdict:
     """The master readmits a quarantined node."""
 
@@ -420,6 +435,7 @@ Message = (
     | VolumeReport
     | Alarm
     | OpenLedger
+    | Recover
     | Verdict
     | Proposed
     | RequestForwarded

@@ -37,14 +37,20 @@ def _dismissed(s: RecoveryScope) -> Rows:
 
     The node's votes count until it is removed. Only one node is removed at a time, after all earlier changes are committed.
     This ensures that every majority before the removal overlaps with every majority after the removal.
+    A node that is out of sync stays so until its removal is committed, because that commit would otherwise need its vote.
     """
     if replication.committed(s) < s.replica.version.index or s.local_file.file != s.in_force.file or not s.transaction.idle:
         return EMPTY
     listed = {entry.id for entry in s.in_force.nodes}
-    for node in sorted(s.replica.ledger.known.keys() - listed):
-        if not presence.here(s, node) and node not in s.group.ring_nodes and not s.replica.ledger.at.get(node):
+    ledger = s.replica.ledger
+    out = sync.marked(ledger, sync.OUT)
+    for node in sorted({*ledger.known, *out} - listed):
+        if presence.here(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
+            continue
+        if node in ledger.known:
             s.out.note(NoteCode.DISMISSED, node=node)
-            return Rows(dismissed=(node,), extras=sync.removed(s, node))
+        stays_out = node in out and node in ledger.known
+        return Rows(dismissed=(node,), extras=() if stays_out else sync.removed(s, node))
     return EMPTY
 
 

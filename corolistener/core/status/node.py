@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from corolistener.core.fencing import agents, alone, proofs, start_grace, vm_witness
-from corolistener.core.ledger import replication, witnesses
+from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.mastership.differences import Difference
 from corolistener.core.membership import cluster_identity
@@ -57,6 +57,7 @@ class LedgerStatus:
     - `doubt`: why this replica may lack committed changes, or ''.
     - `waits`: why the members must not open the ledger now, or ''.
     - `owner`: the cluster that the ledger belongs to.
+    - `without`: the nodes that have no vote since `recover --without`.
     """
 
     version: Version
@@ -67,6 +68,7 @@ class LedgerStatus:
     doubt: str = ""
     waits: str = ""
     owner: str = ""
+    without: tuple[NodeId, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,6 +251,7 @@ def _ledger(s: StatusScope) -> LedgerStatus:
         placements=len(replica.ledger.placements),
         doubt=replica.doubt,
         owner=replica.ledger.cluster,
+        without=tuple(sorted(sync.named(replica.ledger))),
         waits=witnesses.obstacle(s, replication.enough, replication.told)
         if s.quorate and s.group.settled and s.group.present and not replica.open and not replication.stranded(s)
         else "",

@@ -83,13 +83,16 @@ def roster_of(s: StatusScope) -> Roster:
     quorum = s.quorum
     device = max(quorum.offered, s.local_file.cluster.device)
     expected = max(quorum.expected, device + sum(entry.votes for entry in entries.values()))
+    needed = max(quorum.needed, expected // 2 + 1 if quorum.exclusive else 1)
+    if quorum.without:
+        needed = min(needed, sum(entry.votes for node, entry in entries.items() if node not in quorum.without[-1]))
     return Roster(
         me=s.me,
         seats={node: _seat(s, entries[node]) for node in sorted(entries)},
         config=s.in_force.file,
         quorate=quorum.quorate,
         expected=expected,
-        needed=max(quorum.needed, expected // 2 + 1 if quorum.exclusive else 1),
+        needed=needed,
         device=device,
         cast=quorum.device if s.group.ring_nodes else 0,
         two_node=quorum.two_node,

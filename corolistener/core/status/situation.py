@@ -70,7 +70,7 @@ def situation_of(s: StatusScope, now: Instant) -> Situation:
     return Situation(
         epoch=s.standing.epoch,
         left_behind=s.standing.left_behind,
-        newest_ring=max((peer.ledger.seq for peer in peers.values() if peer.ledger.seq < s.group.ring.seq), default=0),
+        newest_ring=max((peer.ledger.ring for peer in peers.values() if peer.ledger.ring < s.group.ring.seq), default=0),
         leased=leased,
         members=tuple(peers),
         complete=s.group.settled and not s.group.pending,

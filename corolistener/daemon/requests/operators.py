@@ -2,13 +2,23 @@
 
 import asyncio
 import itertools
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
 
 from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
 from corolistener.core.protocol.actions import Answer
-from corolistener.core.protocol.events import AlarmAsked, ChangeAsked, ConfirmAsked, Event, LedgerAsked, RequestMade, StartAsked
+from corolistener.core.protocol.events import (
+    AlarmAsked,
+    ChangeAsked,
+    ConfirmAsked,
+    Event,
+    LedgerAsked,
+    RecoveryAsked,
+    RequestMade,
+    StartAsked,
+)
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
     FenceRequest,
@@ -26,20 +36,22 @@ from corolistener.core.protocol.requests import (
 from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
+from corolistener.daemon.node import stale_config_hint
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.waiting import until
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
+from corolistener.effects.peer.links import signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
 from corolistener.wire import listing
-from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dumped, JoinToken, Prepared
+from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dumped, JoinToken, Prepared, Recovery
 from corolistener.wire.answers.status import Status, Table
 from corolistener.wire.answers.vms import Accepted, Failover, MayStart, Plan, Vms
 from corolistener.wire.control import requests
-from corolistener.wire.control.arguments import Frame, node_in, number_in, yes_in
+from corolistener.wire.control.arguments import Frame, node_in, nodes_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.status import status_frame
 from corolistener.wire.control.vms import failover_frame, plan_frame, vms_frame
@@ -228,6 +240,28 @@ class Operators:
     async def _open_ledger(self, request: Request) -> Committed:
         """Open the ledger with the data of the current members, even if committed changes may be missing."""
         return await self._commit(request, partial(LedgerAsked, by=self._by(request)))
+
+    @verb("recover-without")
+    async def _recover_without(self, request: Request) -> Recovery:
+        """Report what going on without the lost majority `nodes` would do. With `confirmed`: true, do it: the caller vouches
+        that these nodes are off and stay off. Refused if one shows a sign of life."""
+        nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
+        if confirmed and not (early := self.node.core.recovery(nodes, (), now())).refusal:
+            await asyncio.sleep(early.wait_ms / 1000)
+        alive = await signs_of_life(lambda: stale_config_hint.answers(self.node))
+        found = self.node.core.recovery(nodes, alive, now())
+        if found.refusal:
+            raise RequestRefused("refused", found.refusal)
+        asked = partial(RecoveryAsked, nodes=nodes, by=self._by(request), alive=alive, wall_s=int(time.time()))
+        return {
+            "without": list(nodes),
+            "members": list(found.members),
+            "ledger": str(found.version),
+            "source": found.source,
+            "newer": list(found.newer),
+            "vms": list(found.vms),
+            "in_force": confirmed and (await self._commit(request, asked))["in_force"],
+        }
 
     @verb("panic")
     async def _panic(self, request: Request) -> Committed:

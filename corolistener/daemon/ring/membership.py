@@ -416,7 +416,7 @@ class Membership:
                 case KillNode():
                     await asyncio.to_thread(kill, action.node, EVICTED)
                 case TellExpected():
-                    await asyncio.to_thread(_expect, action.votes)
+                    await asyncio.to_thread(set_expected if action.lowers else _expect, action.votes)
                 case CancelWaitForAll():
                     await asyncio.to_thread(_cancel_wait)
                 case CastVote():

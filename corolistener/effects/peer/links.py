@@ -64,6 +64,17 @@ async def linked(node: NodeId) -> bool:
     return node in await detached(linked_nodes)
 
 
+async def signs_of_life(answers: Callable[[], Iterable[Answered]]) -> tuple[NodeId, ...]:
+    """Return the nodes whose daemon answers now, or to which any of them or this node has a connected link, sorted.
+
+    `answers` queries the other nodes, and blocks.
+    """
+    found = {node for each in await detached(answers) for node in (each.node, *each.hears)}
+    with contextlib.suppress(EffectError):  # corosync is down or forms a ring, and then the core refuses by itself
+        found.update(await detached(linked_nodes))
+    return tuple(sorted(found))
+
+
 class RecentLinks:
     """A callable that returns this node's links for the surveys of other nodes, even while corosync is busy. Thread-safe.
 

@@ -10,7 +10,8 @@ from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.machine.machines import Machine
 
 JUMP_MOST = 2000
-"""The largest allowed increase of config_version in one step. It allows for the versions that an offline node has missed."""
+"""The largest allowed increase of config_version in one step. It allows for the versions that an offline node has missed.
+`recover --without` may also raise the version to the Unix time."""
 
 
 class AgreementChecker(Rule):
@@ -30,7 +31,7 @@ class AgreementChecker(Rule):
         file = machine.disk.load()[0].id
         if file != before and file.version <= before.version and not isinstance(action, WithdrawConfig):
             return f"node {machine.id}: {file} replaced {before} by {type(action).__name__}"
-        if file.version > before.version + JUMP_MOST:
+        if file.version > max(before.version, self.world.wall_s if self.world.named else 0) + JUMP_MOST:
             return f"node {machine.id}: {file} replaced {before}: config_version increased by too much"
         return None
 

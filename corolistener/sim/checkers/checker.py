@@ -25,6 +25,7 @@ from corolistener.sim.checkers.manager import ManagerChecker
 from corolistener.sim.checkers.master import MasterChecker
 from corolistener.sim.checkers.messages import MessageChecker
 from corolistener.sim.checkers.progress import ProgressChecker
+from corolistener.sim.checkers.recovery import RecoveryChecker
 from corolistener.sim.checkers.restart import RestartChecker
 from corolistener.sim.checkers.rule import Records, Rule, VmRule
 from corolistener.sim.checkers.service import ServiceChecker
@@ -72,6 +73,7 @@ RULES: tuple[type[Rule], ...] = (
     ManagerChecker,
     ProgressChecker,
     HalfChecker,
+    RecoveryChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 

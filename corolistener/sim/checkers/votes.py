@@ -51,7 +51,7 @@ class ClaimChecker(Rule):
         first = all(other is machine or other.disk.text != machine.disk.text for other in world.machines.values())
         votes = {entry.id: entry.votes for entry in machine.disk.load()[0].nodes}
         here, every = sum(votes.get(node, 0) for node in corosync.ring.nodes), sum(votes.values())
-        if first and 2 * here <= every:
+        if first and 2 * here <= every and not accounts.recovered(world, corosync.ring.nodes, machine.id):
             return f"node {machine.id} installs a file in which its ring has {here} of {every} votes"
         return None
 

@@ -264,4 +264,5 @@ def told(ring: Members, votes: int) -> bool:
         return False
     for each in ring.values():
         expect(each, votes, there)
+        each.waits = each.waits and votes != there
     return True

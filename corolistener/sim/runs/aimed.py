@@ -28,6 +28,7 @@ STORAGE_MS = 110_000
 FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
 HALVES = ((2, 0), (2, 0), (2, 1), (2, 1), (4, 1))
 """The clusters in which a half can go on: their nodes, and the votes of their quorum device."""
+CLUSTERS = {"halves": HALVES, "arbiter": HALVES, "recovery": (*HALVES[1:], (3, 0), (3, 0), (3, 0), (4, 0), (5, 0))}
 ARBITER_FAULTS = ("disk-cut", "disk-hangs", "disk-slow", "disk-tears", "disk-late")
 LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
 LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
@@ -245,6 +246,36 @@ def _storage(aim: Aim) -> Iterator[Entry]:
             yield Entry(at, "operator-moves", "n1", ("v1", "n0", "cold"))
 
 
+def _recovery(aim: Aim) -> Iterator[Entry]:
+    """Half of the nodes or more are gone, perhaps after they went on alone. An operator recovers the victim's part.
+
+    That part has faults meanwhile, but not once the named nodes could form a majority: they must reach it when they return.
+    """
+    dice, now = aim.dice, BEGIN_MS
+    others = dice.sample([node for node in aim.nodes if node != aim.victim], len(aim.nodes) - 1)
+    named = others[: dice.randint((len(aim.nodes) + 1) // 2, len(others))]
+    yield from (_created("v1", aim.victim), _created("v2", named[0]))
+    if dice.random() < 0.5:
+        apart_ms = dice.choice((4500, 12_000, 26_000))
+        yield Entry(now, "cut", f"n{named[0]}", tuple(f"n{node}" for node in named[1:]), apart_ms + 100)
+        now += apart_ms
+    if aim.device and dice.random() < 0.7:
+        yield Entry(now, "device-lost", "n1", (), dice.choice((20_000, None)))
+    yield Entry(now, "majority-lost", f"n{aim.victim}", tuple(f"n{node}" for node in named))
+    for _ in range(dice.choice((0, 1, 2))):
+        name = dice.choice(("daemon-killed", "daemon-restarted", "daemon-crashes", "power-off", "corosync-stopped"))
+        yield aim.fault(now + 8000 + aim.delay() // 2, name, dice.choice((None, "recording")))
+    now += 22_000
+    for node in named:
+        now += dice.choice((0, 0, aim.delay()))
+        yield Entry(now, "named-returns", f"n{node}")
+        if dice.random() < 0.5:
+            name, when = dice.choice(("daemon-killed", "daemon-crashes", "cut")), dice.choice((None, "recording"))
+            yield replace(
+                aim.fault(now + aim.delay() // 4, "daemon-killed" if len(named) > 2 else name, when), target=f"n{node}"
+            )
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
@@ -256,6 +287,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "disk": _disk,
     "halves": _halves,
     "arbiter": _arbiter,
+    "recovery": _recovery,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -263,13 +295,13 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
 def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
-    count, device = dice.choice(HALVES) if name in ("halves", "arbiter") else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
+    count, device = dice.choice(CLUSTERS[name]) if name in CLUSTERS else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
     nodes = [NodeId(number) for number in range(1, count + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
     words += ("storage-timeout=30s", "two-storages") if name == "storage" else ()
-    database = name in ("service", "duties", "halves", "disk", "arbiter") and dice.random() < 0.4
+    database = name in ("service", "duties", "halves", "disk", "arbiter", "recovery") and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
     options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)

@@ -253,9 +253,12 @@ class VmVerbs:
         self.vm_world.alarm(_node(name), calm=False, reason=" ".join(reason))
 
     def do_recover(self, name: str, *words: str) -> None:
-        """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open, using only the available replicas."""
+        """`recover n1` ends a panic. `recover n1 ledger` forces the ledger open, using only the available replicas.
+        `recover n1 without n2 n3` goes on without these nodes."""
         if words == ("ledger",):
             self.vm_world.open_ledger(_node(name))
+        elif words[:1] == ("without",):
+            self.vm_world.recover(_node(name), tuple(sorted(map(_node, words[1:]))))
         else:
             self.vm_world.alarm(_node(name), calm=True)
 

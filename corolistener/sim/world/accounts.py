@@ -122,7 +122,17 @@ def in_most(world: Nodes, node: NodeId, every: Voters) -> bool:
         return False
     machine, device = world.machines[node], world.totem.has_device(corosync.ring)
     known = frozenset(machine.memory.ledger.known)
-    return _in_most(corosync.ring.nodes, device, every, _listed(machine.disk.text, world.options.quorum), known)
+    own = _listed(machine.disk.text, world.options.quorum)
+    return _in_most(corosync.ring.nodes, device, every, own, known) or recovered(world, corosync.ring.nodes, node)
+
+
+def recovered(world: Nodes, nodes: Collection[NodeId], asked: NodeId) -> bool:
+    """Return whether only such nodes are missing that an operator has named, and that are out of sync in `asked`'s ledger."""
+    daemon = world.daemons.get(asked)
+    if not world.named or daemon is None:
+        return False
+    out = world.named & sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT)
+    return bool(out) and asked not in out and voters(world).nodes - out <= set(nodes)
 
 
 @lru_cache(maxsize=512)

@@ -236,6 +236,8 @@ class Nodes(ABC):
         self.offset = {node: 1_000_000 * node for node in self.machines}
         self.told: list[tuple[int, NodeId, Note | Answer | TicketedAction | str]] = []
         self.looked, self.requests = -PULSE_MS, 0
+        self.named: set[NodeId] = set()
+        """The nodes that were off when an operator named them in `recover --without`."""
         self.manager: dict[VmName, NodeId] = {}
         """The node of each VM in the records of the manager."""
         self.sent: dict[type[Message], tuple[int, NodeId]] = {}
@@ -445,6 +447,11 @@ class Nodes(ABC):
         if node in self.daemons:
             self.daemons[node].asked.append(self.heap.now)
             self.daemons[node].take(LeaveAsked())
+
+    @property
+    def wall_s(self) -> int:
+        """The Unix time."""
+        return 1_800_000_000 + self.heap.now // 1000
 
     def ask(self, node: NodeId, change: Change) -> int:
         """Send an operator request to this node. Returns the request's number."""

@@ -38,6 +38,7 @@ from corolistener.core.protocol.events import (
     Event,
     LedgerAsked,
     Outcome,
+    RecoveryAsked,
     RequestMade,
     Result,
     WatchdogArmed,
@@ -349,6 +350,14 @@ class VmWorld:
         self.world.requests += 1
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
+
+    def recover(self, at: NodeId, nodes: tuple[NodeId, ...]) -> None:
+        """Run `corolistener recover --without` on the node `at`. A node answers on a link if its corosync or daemon runs."""
+        world = self.world
+        world.requests += 1
+        world.named.update(node for node in nodes if node in world.machines and not world.machines[node].powered)
+        alive = tuple(node for node in sorted({*world.daemons, *world.totem.nodes}) if world.totem.hears(at, node))
+        self._event(at, RecoveryAsked(world.requests, nodes, "operator", alive, world.wall_s))
 
     def request(self, at: NodeId, request: OperatorRequest, wait_ms: int | None = None) -> int:
         """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in

@@ -23,6 +23,18 @@ class Committed(TypedDict):
     in_force: Annotated[bool, "Whether a majority has the change on disk."]
 
 
+class Recovery(TypedDict):
+    """What `recover --without` does, or would do."""
+
+    without: Annotated[list[int], "Ids of the nodes that count as off, and lose their votes."]
+    members: Annotated[list[int], "Ids of the nodes that go on."]
+    ledger: Annotated[str, "The version of the ledger that they continue. Later changes are lost."]
+    source: Annotated[int, "Id of the member that has this version."]
+    newer: Annotated[list[int], "Ids of the named nodes that are known to have later changes."]
+    vms: Annotated[list[str], "The VMs of the named nodes, which are restarted on the members."]
+    in_force: Annotated[bool, "Whether all members have the recovery on disk."]
+
+
 class Confirmed(Committed):
     """The answer to `fence-confirm`."""
 

@@ -98,6 +98,7 @@ class Ledger(TypedDict):
     doubt: Annotated[str | None, "Why this node's ledger may lack committed changes. Null if it is complete."]
     waits: Annotated[str | None, "Why the ledger cannot be opened for changes yet. Null if nothing prevents it."]
     owner: Annotated[str | None, "Id of the cluster that the ledger belongs to. Null if it was never opened."]
+    without: Annotated[list[int], "Ids of the nodes that have had no vote since recover --without."]
 
 
 class Debt(TypedDict):

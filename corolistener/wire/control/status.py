@@ -194,6 +194,7 @@ def _ledger_frame(ledger: LedgerStatus) -> answers.Ledger:
         "doubt": ledger.doubt or None,
         "waits": ledger.waits or None,
         "owner": ledger.owner or None,
+        "without": list(ledger.without),
     }
 
 

@@ -134,13 +134,16 @@ def lose_the_majority(site: Site) -> None:
     second.power_off()
     third.power_off()
     site.until(lambda: not status(first)["quorate"], "the survivor has no quorum")
-    site.take_place(site.reinstall(1), *manual.commands("troubleshooting", "The majority is lost"))
-    site.until(lambda: members(first) == 2, "two are members")
-    site.until(lambda: "are no majority" in first.run(["corolistener", "status"]).stdout, "the ledger waits")
-    site.play(first, "troubleshooting", "The ledger does not open")
-    assert not site.witness.running_on("web")
-    site.play(first, "troubleshooting", "A lost node is not proven off")
+    recover, listing = manual.commands("troubleshooting", "The majority is lost")
+    assert "this may be lost" in site.type(first, recover, code=1)
+    site.type(first, f"{recover} --yes")
     site.until(lambda: site.witness.running_on("web") and first.holds(CLOUD_IP), "VM and cloud IP are back")
+    assert "web" in site.type(first, listing)
+    _, add, join, _ = manual.commands("operations", "Replace a dead node")
+    site.take_place(site.reinstall(1), add.replace("192.0.2.3", "192.0.2.2"), join)
+    site.until(lambda: members(first) == 2 and len(status(first)["ledger"]["without"]) == 1, "the new node has its vote")
+    assert "the ledger is open" in site.type(first, manual.commands("troubleshooting", "The ledger does not open")[0], code=1)
+    site.play(first, "troubleshooting", "A lost node is not proven off")
 
 
 def change_the_file(site: Site) -> None:

@@ -8,11 +8,12 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from corolistener.core.ledger import replication
+from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory
-from corolistener.core.model.rows import Ledger, Placed, Rows, Version, same_term
+from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, same_term
 from corolistener.core.protocol.actions import FeedWatchdog, Fence, ResumeVm, StartVm, StopVm, TicketedAction, Until
-from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Term
+from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Recover, Term
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.checkers.allowances import Allowance
@@ -50,6 +51,12 @@ class VmChecker(VmRule):
         self.suspect: dict[Version, tuple[Append, str]] = {}
         """Invalid ledger changes that a master has proposed, each with its violation, by the version that they would create."""
         self.top = Version()
+        self.orders: dict[object, list[Version]] = {}
+        """For the last `recover --without` in each ring, the versions on the disks of the nodes that it does not name."""
+        self.opening: dict[str, tuple[Version, list[Version]]] = {}
+        """For each daemon that has sent the term of such an order: the term's base, and those versions."""
+        self.recoveries: dict[Version, list[Version]] = {}
+        """Those versions for each such term that has begun, until it is committed."""
         self.sure: dict[NodeId, int] = {}
         """For each node, the time since which its ledger has been open and the ledger's term has been stored by a majority.
         Before that time, the node cannot detect that a VM was started by hand."""
@@ -299,7 +306,9 @@ class VmChecker(VmRule):
             case Farewell():
                 self.found(locked_at_farewell(self.world, node) or vote_needed(self.world, node))
             case Term():
-                self._opens(message)
+                self._opens(node, message)
+            case Recover():
+                self.orders[message.ring] = [m.memory.version for n, m in self.world.machines.items() if n not in message.nodes]
             case OpenLedger():
                 self.top = Version()  # committed versions may be lost when an operator forces the ledger open
             case _:
@@ -376,9 +385,12 @@ class VmChecker(VmRule):
 
     # -- the ledger
 
-    def _opens(self, message: Term) -> None:
-        base = message.base
-        seq = max(base.seq, message.line.seq)
+    def _opens(self, node: NodeId, message: Term) -> None:
+        base, group = message.base, self.world.daemons[node].pump.core.state.group
+        if message.proven and group.ring in self.orders:
+            self.opening[message.opener] = base, self.orders.pop(group.ring)  # the core chooses its version
+            return
+        seq = max(base.seq, message.line.seq + RINGS * base.recovery * (group.level >= ALONE_SINCE))
         opened = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
         if self.parents.setdefault(opened, base) != base:
             self.found(f"term {opened} continues {self.parents[opened]} and {base}")
@@ -391,6 +403,8 @@ class VmChecker(VmRule):
         if self.versions.get(node) == (daemon, kept.version):
             return
         self.versions[node] = daemon, kept.version
+        if kept.version.opener in self.opening and (term := replace(kept.version, index=0)) not in self.parents:
+            self.parents[term], self.recoveries[term] = self.opening.pop(term.opener)
         self.records.placed |= {image_of(row.vm) for row in kept.ledger.placements.values()}
         message, why = self.suspect.get(kept.version, (None, ""))
         if message is not None and all(kept.ledger.placements.get(row.vm.name) == row for row in message.rows.placed):
@@ -447,12 +461,20 @@ class VmChecker(VmRule):
         if upto == self.top.index and same_term(s.replica.version, self.top):
             return
         version = replace(s.replica.version, index=upto)
+        for each in [each for each in self.recoveries if self.contains(version, each)]:
+            self.top = self._spared(self.recoveries.pop(each))
         if self.contains(version, self.top):
             if not self._kept(version, node):
                 self.found(f"node {node} treats version {version} as committed, but only {self._disks(version)} have it")
             self.top = version
         elif not self.contains(self.top, version):
             self.found(f"version {self.top} was committed and is lost: node {node} has committed {version} instead")
+
+    def _spared(self, disks: list[Version]) -> Version:
+        """Return the newest committed version that a recovery must keep: only what the named nodes alone had may be lost."""
+        terms = self.ancestry(self.top)
+        versions = (replace(term, index=index) for term in terms for index in range(term.index, -1, -1))
+        return next((each for each in versions if any(self.contains(had, each) for had in disks)), Version())
 
 
 def _version_of(s: State, name: VmName) -> Version:

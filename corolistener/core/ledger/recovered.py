@@ -1,0 +1,95 @@
+"""Records an operator's word that nodes are off, so that the others go on without a majority (safety rule 30).
+
+The recovery is a term that takes the named nodes out of sync (core/ledger/sync). Two things set it apart:
+
+- Its version is higher than every version of the named nodes, whatever they have committed (`Version.recovery`).
+- Each named node has a row here. While there is such a row, the nodes that are in sync are also a quorum (core/model/quorum).
+"""
+
+import json
+
+from corolistener.core.ledger import adopted, sync, witnesses
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.later import Extra
+from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.rows import EMPTY, RINGS, Ledger, Proven, Rows, Version
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import Recover, Term
+from corolistener.ids import NodeId
+
+
+def track(s: LedgerScope) -> None:
+    """Keep `Replica.without`. Call this whenever the ledger's extra rows have changed."""
+    ledger = s.replica.ledger
+    sets = sync.marked(ledger, sync.OUT, sync.RETURNING), sync.marked(ledger, sync.OUT)
+    s.replica.without = sets if sync.named(ledger) else ()
+
+
+def file_version(ledger: Ledger) -> int:
+    """Return the config_version that corosync.conf must reach, so that it is newer than the files of the named nodes."""
+    return max((json.loads(ledger.extras[sync.NAMED, str(node)].text)["file"] for node in sync.named(ledger)), default=0)
+
+
+def ordered(s: LedgerScope, message: Recover) -> tuple[Proven, ...]:
+    """Take in an operator's order. Return the proofs with which this node must open a term, if it has the newest ledger.
+
+    The order is void if the view has changed since the operator gave it.
+    """
+    replica, ledger = s.replica, s.replica.ledger
+    if (message.ring, message.members) != (s.group.ring, s.group.present) or not s.group.settled:
+        return ()
+    replica.recovery, replica.trusted = message, True
+    versions = witnesses.versions(s)
+    if s.me != max(sorted(versions), key=versions.__getitem__):
+        return ()
+    boots = ((node, ledger.known[node].boot if node in ledger.known else "") for node in message.nodes)
+    return tuple(ledger.proven(node) or Proven(node, boot, ProofKind.OPERATOR, message.by) for node, boot in boots)
+
+
+def carried_out(s: LedgerScope, message: Term) -> Recover | None:
+    """Return the order that this term carries out, or None."""
+    order, s.replica.recovery = s.replica.recovery, None
+    return order if message.proven else None
+
+
+def seq(s: LedgerScope, base: Version, order: Recover | None) -> int:
+    """Return `Version.seq` of the next term. A recovery is numbered by its time: if two nodes were each recovered without the
+    other, the operator's later word counts. An older daemon knows no recoveries, and must compute the same version."""
+    recovery = base.recovery if order is None else max(base.recovery + 1, order.wall_s)
+    return max(base.seq, s.group.ring.seq + (recovery * RINGS if s.group.level >= ALONE_SINCE else 0))
+
+
+def sync_rows(s: LedgerScope, message: Term, order: Recover | None) -> tuple[Extra, ...]:
+    """Return and log what the term changes about the nodes that are in sync."""
+    without = [each.node for each in message.proven]
+    if order is not None:
+        s.out.note(NoteCode.WITHOUT, nodes=",".join(map(str, order.nodes)), by=order.by)
+        return _at_term(s, order)
+    if without:
+        s.out.note(NoteCode.ALONE, without=",".join(map(str, without)))
+    return sync.at_term(s, without)
+
+
+def _at_term(s: LedgerScope, order: Recover) -> tuple[Extra, ...]:
+    """Return the changes with which the term of a recovery begins. All members are in sync from then on."""
+    text = json.dumps({"by": order.by, "file": order.file})
+    out = (row for node in order.nodes for row in (sync.row(node, sync.OUT), Extra(sync.NAMED, str(node), text)))
+    return *out, *(row for node in s.group.present for row in sync.removed(s, node))
+
+
+def next_rows(s: LedgerScope) -> Rows:
+    """Return the master's change that makes named nodes *returning*: those that are readmitted and have stored the ledger.
+
+    From then on the others may need such a node for their quorum. A quarantined node may yet be evicted.
+    """
+    replica = s.replica
+    if not replica.without:
+        return EMPTY
+    members = sync.named(replica.ledger) & sync.marked(replica.ledger, sync.OUT) & set(s.group.present)
+    return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(members) if _up_to_date(s, node)))
+
+
+def _up_to_date(s: LedgerScope, node: NodeId) -> bool:
+    peer = s.group.peers[node]
+    return not peer.disallowed and adopted.has_term(s, node) and peer.file == s.local_file.file

@@ -1,0 +1,138 @@
+"""Judges `recover --without`: whether the members may go on without the named nodes, and what follows (safety rule 30)."""
+
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from corolistener.core.fencing import proofs
+from corolistener.core.fencing.kinds import ByOperator
+from corolistener.core.ledger import replication, witnesses
+from corolistener.core.membership import cluster_identity, presence
+from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.rows import RECOVERY_MOST, Version
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.events import RecoveryAsked
+from corolistener.core.protocol.messages import Recover
+from corolistener.ids import Instant, NodeId, VmName
+
+FILE_STEP = 1000
+"""A recovery raises config_version to the Unix time, or by this much if it is higher already. corosync exits if it meets a
+higher version after its start. The named nodes may have changed the file meanwhile, even by a recovery of their own."""
+
+
+@dataclass(frozen=True, slots=True)
+class Prospect:
+    """What a recovery would do.
+
+    - `refusal`: why it must not be done, or ''.
+    - `source`, `version`: the member with the newest ledger, and that ledger's version.
+    - `newer`: the named nodes that are known to have stored a newer version.
+    - `vms`: the VMs that should run on the named nodes, by this node's ledger.
+    - `wait_ms`: how long the ring must still last, so that a living node has shown itself or let go (safety rule 19).
+    """
+
+    refusal: str
+    members: tuple[NodeId, ...]
+    source: NodeId
+    version: Version
+    newer: tuple[NodeId, ...]
+    vms: tuple[VmName, ...]
+    wait_ms: int
+
+
+def prospect(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> Prospect:
+    """Return what a recovery without these nodes would do. `alive`: the nodes that answer on a link."""
+    found, ledger = witnesses.versions(s, trusted=True), s.replica.ledger
+    version = max(found.values(), default=Version())
+    delay_ms = max((ByOperator().delay_ms(proofs.announced(s, node)) for node in nodes), default=0)
+    return Prospect(
+        refusal=_unready(s) or _misnamed(s, nodes, alive, now) or _needless(s) or _unnamed(s, nodes) or _unable(s, version),
+        members=s.group.present,
+        source=min((node for node in found if found[node] == version), default=s.me),
+        version=version,
+        newer=tuple(node for node in sorted(nodes) if _heard_newer(s, node, version)),
+        vms=tuple(sorted({row.vm.name for node in nodes for row in ledger.on(node) if row.on})),
+        wait_ms=max(0, s.group.ring_since + delay_ms - now),
+    )
+
+
+def order(s: OperatorsScope, event: RecoveryAsked, now: Instant) -> tuple[str, Recover]:
+    """Return why the request is refused, or '', and the message that carries it out."""
+    found = prospect(s, event.nodes, event.alive, now)
+    early = f"the ring has just changed: try again in {-(-found.wait_ms // 1000)} s" if found.wait_ms else ""
+    wall_s, highest = min(event.wall_s, RECOVERY_MOST), s.changes.highest_version
+    file = wall_s if wall_s > highest else highest + FILE_STEP
+    return found.refusal or early, Recover(s.group.ring, found.members, event.nodes, event.by, wall_s, file)
+
+
+def _heard_newer(s: OperatorsScope, node: NodeId, version: Version) -> bool:
+    """The version in a member's record is from the start of a term, so this node's own version may be higher."""
+    return s.replica.heard.get(node, Version()) > max(version, s.replica.version)
+
+
+def _every(s: OperatorsScope) -> set[NodeId]:
+    return {node for whole in s.quorum.wholes for node in whole.nodes}
+
+
+def _names(s: OperatorsScope, nodes: Iterable[NodeId]) -> str:
+    return ", ".join(presence.called(s, node) for node in sorted(nodes))
+
+
+def _unready(s: OperatorsScope) -> str:
+    if not s.group.joined:
+        return "corosync is not connected: start it on this node"
+    if not s.group.settled or s.me not in s.group.peers or not s.quorum.needed:
+        return "the members are just forming a view: try again in a moment"
+    return cluster_identity.foreign(s)
+
+
+def _misnamed(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[NodeId], now: Instant) -> str:
+    """Return why one of the nodes must not be named; '' if none shows a sign of life."""
+    for node in sorted(nodes):
+        name = presence.called(s, node)
+        if node == s.me:
+            return f"{name} is this node: name the nodes that are gone"
+        if node not in _every(s):
+            return f"there is no node {node}; there are {_names(s, _every(s))}"
+        if presence.here(s, node):
+            return f"{name} is a member: name only the nodes that are gone"
+        if sign := _sign_of_life(s, node, alive, now):
+            return f"{name} is not off: {sign}; bring it back into the cluster, or switch it off"
+    return ""
+
+
+def _sign_of_life(s: OperatorsScope, node: NodeId, alive: Collection[NodeId], now: Instant) -> str:
+    if node in s.group.ring_nodes:
+        return "its corosync is in the ring"
+    beat_at = s.disk.moved.get(node, 0)
+    if s.config.disk is not None and beat_at > max(s.group.ring_since, now - s.config.disk.stale_ms):
+        return "it writes to the heartbeat disk"
+    return "it answers on a link" if node in alive else ""
+
+
+def _needless(s: OperatorsScope) -> str:
+    if not s.quorate or not replication.enough(s, s.group.present):
+        return ""
+    instead = "`corolistener fence --confirm NODE` proves a lost node off" if s.replica.open else "see `corolistener status`"
+    return f"no recovery is needed, because the members are enough to go on; {instead}"
+
+
+def _unnamed(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
+    """Return why the absent nodes that are not named forbid the recovery. They could go on with a named node's votes."""
+    absent = _every(s) - set(s.group.present)
+    if silent := absent.intersection(s.group.ring_nodes):
+        return f"corosync runs on {_names(s, silent)}, but no daemon answers there: start it first"
+    if missing := absent.difference(nodes):
+        return (
+            f"also absent: {_names(s, missing)}; start these nodes, or name all: --without {','.join(map(str, sorted(absent)))}"
+        )
+    return ""
+
+
+def _unable(s: OperatorsScope, newest: Version) -> str:
+    if older := [node for node, peer in s.group.peers.items() if peer.protocol < ALONE_SINCE]:
+        return f"the daemon on {_names(s, older)} is too old for a recovery: upgrade it first"
+    if ByOperator.kind not in s.config.vms.proofs:
+        return "an operator's word is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
+    if newest == Version():
+        return "no member has a ledger of this cluster: bring back a node that has one, or set the cluster up again"
+    return ""

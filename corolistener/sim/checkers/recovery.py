@@ -1,0 +1,41 @@
+"""Checks what follows `recover --without` (safety rule 30). sim/checkers/vms checks which committed changes it may lose."""
+
+from corolistener.core.ledger import sync
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.checkers.progress import TASK_MS
+from corolistener.sim.checkers.rule import VmRule
+from corolistener.sim.machine.conffile import cluster_of
+
+
+class RecoveryChecker(VmRule):
+    """Judges by the disks: a named node is *outdated* until it has stored a ledger of the last recovery."""
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        for node, s in able.items() if self.world.named else ():
+            last = self.world.machines[node].memory.version.recovery
+            outdated = [each for each in sorted(self.world.named) if self.world.machines[each].memory.version.recovery < last]
+            if why := self._kept_out(node, s, outdated) or self._overdue(node, s, outdated):
+                return why
+        return None
+
+    def _kept_out(self, node: NodeId, s: State, outdated: list[NodeId]) -> str | None:
+        """Check that an outdated node has no vote, and is quarantined if it is a member."""
+        ledger = self.world.machines[node].memory.ledger
+        for each in set(outdated) & ledger.known.keys():
+            if each not in sync.marked(ledger, sync.OUT):
+                return f"node {node} counts the vote of node {each}, which has not stored the recovery"
+            if s.group.settled and each in s.group.peers and not s.group.peers[each].disallowed:
+                return f"node {each} has not stored the recovery, and is not quarantined"
+        return None
+
+    def _overdue(self, node: NodeId, s: State, outdated: list[NodeId]) -> str | None:
+        """Check that a working majority outdates the files of the named nodes, and gives its members their votes back."""
+        health, machines = self.records.health, self.world.machines
+        if not health.works(node) or health.steady_ms() < TASK_MS or s.replica.ledger.panic is not None:
+            return None
+        for each in (each for each in outdated if not machines[each].powered):
+            if cluster_of(machines[each].disk.text).id.version >= cluster_of(machines[node].disk.text).id.version:
+                return f"the corosync.conf of node {each} is not older than that of node {node}, which was recovered without it"
+        waiting = sorted(sync.named(health.ledger()).intersection(health.members))
+        return f"node {waiting[0]} has been back since {health.since} ms, and has no vote" if waiting else None

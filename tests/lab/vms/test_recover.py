@@ -1,0 +1,159 @@
+"""`recover --without` on real nodes: a majority is gone, and the operator lets the rest go on (safety rule 30)."""
+
+import json
+from functools import partial
+
+import pytest
+
+from lab import qdevice
+from lab.cluster import Node, plain_conf
+from lab.stories import everything, in_force, noted, refused, status
+from lab.vm_stories import Vms, vms
+from lab.waiting import stays, wait_for
+
+NO_AGENTS = {"agent": None}
+
+
+@pytest.fixture(autouse=True)
+def can(machine_can: None) -> None:
+    """Skip the test, with the reason, if this machine cannot run a lab."""
+
+
+def without(node: Node) -> list[int] | None:
+    """Return the nodes that have no vote by this node's committed ledger; None while it has no such ledger."""
+    ledger = status(node).get("ledger", {})
+    return ledger["without"] if ledger.get("committed") else None
+
+
+def recover(survivor: Node, *gone: Node) -> dict[str, object]:
+    """Wait until the nodes show no sign of life, and go on without them."""
+    words = "recover", "--without", ",".join(node.name for node in gone)
+    wait_for(lambda: survivor.cli(*words, "--dry-run", check=False).returncode == 0, "the recovery is possible", every=0.5)
+    answer = json.loads(survivor.cli(*words, "--yes", "--json").stdout)
+    assert answer["in_force"]
+    return answer
+
+
+def serves(made: Vms, node: Node, *names: str) -> None:
+    """Wait until the node has the VMs and the duties, and corosync's own tools see a quorum."""
+    for name in names:
+        made.runs_on(name, node)
+    wait_for(lambda: everything(node) and node.quorate(), f"{node.name} serves")
+
+
+def reboot(made: Vms, node: Node, *names: str) -> None:
+    node.power_off()
+    for name in names:
+        made.witness.await_still(name)
+    made.power.switch_on(node)
+    serves(made, node, *names)
+
+
+def test_one_of_three_nodes_goes_on_by_the_operators_word() -> None:
+    with vms(fencing=NO_AGENTS) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n2)
+        n3.power_off()
+        made.cluster.wait_quorate([n1, n2])
+        assert f"{n2.name} is a member" in refused(n1, "recover", "--without", "2,3", "--yes")
+        n2.power_off()
+        wait_for(lambda: not status(n1)["quorate"], "the survivor has no quorum")
+        assert recover(n1, n2, n3)["vms"] == ["web"]
+        serves(made, n1, "web")
+        assert "recovered without node 2 and node 3" in n1.cli("status").stdout
+        made.power.switch_on(n2)
+        wait_for(lambda: without(n1) == without(n2) == [3], "n2 has its vote back")
+        assert noted(n1, "disallowed", node=2)
+        assert made.witness.starts("web") == 2
+
+
+def test_the_recovery_lasts_and_wins_over_a_longer_history() -> None:
+    """n1 and n2 go on without n3, and are then lost. n3 is recovered from its old ledger, and restarts in every way."""
+    with vms(fencing=NO_AGENTS) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n1)
+        n3.power_off()
+        made.cluster.wait_quorate([n1, n2])
+        assert "no recovery is needed" in refused(n1, "recover", "--without", n3.name)
+        n1.cli("panic", "--reason", "only two nodes know it")
+        n1.cli("node", "edit", "2", "--priority", "99")
+        for node in (n1, n2):
+            node.power_off()
+        made.power.switch_on(n3)
+        wait_for(lambda: status(n3).get("nodes") and noted(n3, "ring"), "n3 is up")
+        wait_for(lambda: n3.cli("recover", "--without", "1,2", "--dry-run", check=False).returncode == 0, "a view", every=0.5)
+        assert "is this node" in refused(n3, "recover", "--without", "1,2,3")
+        assert "there is no node 9" in refused(n3, "recover", "--without", "1,2,9")
+        assert "there is no node 'db'" in refused(n3, "recover", "--without", "1,db")
+        assert "name all: --without 1,2" in refused(n3, "recover", "--without", "1")
+        assert "need --without" in refused(n3, "recover", "--yes", status=2)
+        unconfirmed = n3.cli("recover", "--without", "1,2", check=False)
+        assert (unconfirmed.returncode, "add --yes" in unconfirmed.stderr) == (1, True)
+        assert "restart these VMs: web" in unconfirmed.stdout
+        assert not status(n3)["quorate"]
+
+        n2.power_on()
+        n2.start_daemon()
+        wait_for(lambda: "answers on a link" in n3.cli("recover", "--without", "1,2", check=False).stderr, "a sign of life")
+        n2.power_off()
+
+        recover(n3, n1, n2)
+        serves(made, n3, "web")
+        print(n3.cli("status").stdout, n3.cli("check", check=False).stdout)
+        n3.kill_daemon()
+        n3.start_daemon()
+        wait_for(lambda: without(n3) == [1, 2], "the new daemon goes on")
+        stays(lambda: made.witness.running_on("web") == [n3.name], "the VM is not paused", 3)
+        n3.stop_corosync()
+        made.witness.await_still("web")
+        n3.start_corosync()
+        serves(made, n3, "web")
+        reboot(made, n3, "web")
+
+        starts = made.witness.starts("web")
+        for node in (n1, n2):
+            made.power.switch_on(node)
+        wait_for(lambda: all(without(node) == [] for node in made.cluster.nodes), "both have their votes back")
+        in_force(made.cluster, n3.config_version())
+        assert not any(status(node)["panic"] for node in made.cluster.nodes)
+        assert 99 not in [each["priority"] for each in status(n1)["nodes"]]
+        assert (made.witness.running_on("web"), made.witness.starts("web")) == ([n3.name], starts)
+
+        n3.power_off()
+        made.cluster.wait_quorate([n1, n2])
+        n1.cli("fence", "--confirm", n3.name)
+        made.runs_on("web", n1, n2)
+
+
+def test_the_survivor_of_two_nodes_has_booted() -> None:
+    with vms(2, conf=partial(plain_conf, quorum="\ttwo_node: 1\n"), fencing=NO_AGENTS) as made:
+        n1, n2 = made.cluster.nodes
+        made.start("web", n1)
+        for node in (n1, n2):
+            node.power_off()
+        made.power.switch_on(n2)
+        recover(n2, n1)
+        serves(made, n2, "web")
+        reboot(made, n2, "web")
+        made.power.switch_on(n1)
+        wait_for(lambda: without(n1) == without(n2) == [], "n1 has its vote back")
+        assert made.witness.running_on("web") == [n2.name]
+
+
+def test_the_quorum_device_is_gone_too() -> None:
+    made = Vms(2, conf=qdevice.conf, fencing=NO_AGENTS).up()
+    try:
+        n1, n2 = made.cluster.nodes
+        server = qdevice.Qnetd(made.cluster)
+        for node in (n1, n2):
+            qdevice.start(node)
+        server.await_votes()
+        made.start("web", n1)
+        server.stop()
+        n1.power_off()
+        wait_for(lambda: not status(n2)["quorate"], "the survivor has no quorum")
+        recover(n2, n1)
+        serves(made, n2, "web")
+        reboot(made, n2, "web")
+    finally:
+        made.down()
