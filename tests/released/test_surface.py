@@ -20,6 +20,9 @@ CONTRADICTED = {
     "control refusal not-excused",  # not-in-maintenance; a refusal has only one code
 }
 """Lines of one release that a later release has replaced, and that cannot hold beside their successors. It must not grow."""
+PROOFS = 'setting fencing.proofs default ["farewell", "agent", "watchdog", "operator"'
+EXTENDED = {PROOFS + "]": PROOFS + ', "disk"]'}
+"""Defaults that have only gained a value, which has no effect without a new setting: the released line, and that of today."""
 OLD_STORY = """\
 # A story with the first names.
 
@@ -55,7 +58,8 @@ def test_each_release_has_a_snapshot() -> None:
 
 
 def test_nothing_is_gone(released: set[str], today: set[str]) -> None:
-    assert sorted(line for line in released - today - CONTRADICTED if ": needs " not in line) == []
+    wanted = {EXTENDED.get(line, line) for line in released}
+    assert sorted(line for line in wanted - today - CONTRADICTED if ": needs " not in line) == []
 
 
 def test_no_further_argument_is_required(released: set[str], today: set[str]) -> None:
