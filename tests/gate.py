@@ -28,7 +28,9 @@ STORIES = {
         "ledger a_panic_outlives_a_loss_of_all_power_and_is_ended_by_a_human",
         "backup a_restored_state_directory_makes_no_vm_forgotten",
     ],
+    "a lost majority": ["recover one_of_three_nodes_goes_on_by_the_operators_word"],
     "fence agents": ["fence", "fence_ipmi a_node_with_two_power_supplies_is_off_only_when_both_are"],
+    "the disk as arbiter": ["arbiter a_split_has_one_winner_that_suspends_nothing"],
     "watchdog of an idle node": ["idle_node"],
     "definitions of VMs": [
         "vms_definitions an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not",
@@ -50,6 +52,7 @@ STORIES = {
         "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
     ],
     "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],
+    "storage": ["storage an_unmounted_share_is_shown_everywhere_and_its_vm_migrates"],
     "identity of VMs": ["identity two_vms_of_one_name_are_told_and_neither_is_touched"],
     "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it"],
     "the manager's hooks": ["relocate_hook", "vmmanager we_relocate_and_tell_the_manager"],

@@ -16,11 +16,11 @@ from corolistener.core.state import State
 CORE = Path(__file__).resolve().parent.parent / "corolistener" / "core"
 OWNERS = {
     "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "bad"},
-    "disk": {"disk"},
+    "disk": {"disk", "arbiter"},
     "ledger": {"replica", "definitions"},
     "fencing": {"fencing", "hearings"},
     "configuration": {"in_force", "changes", "transaction", "local_file"},
-    "vms": {"instances", "volumes", "watchdog", "departure"},
+    "vms": {"instances", "storages", "volumes", "watchdog", "departure"},
     "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},
     "recovery": {"planning"},
     "operators": {"requests"},

@@ -16,6 +16,7 @@ from corolistener.core.membership import admission, cluster_identity, connectivi
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
+from corolistener.core.operators.pending import LedgerRequest
 from corolistener.core.protocol.actions import Action, DropAddress, KillService, Lock, ReleaseLock
 from corolistener.core.protocol.events import (
     AddressAppeared,
@@ -54,12 +55,14 @@ from corolistener.core.protocol.events import (
     Listed,
     Probed,
     QuorumChanged,
+    RecoveryAsked,
     RequestMade,
     RingChanged,
     RingLinksChanged,
     SendingLost,
     Speaking,
     StartAsked,
+    StoragesChanged,
     TimePassed,
     UplinksChanged,
     VotesCounted,
@@ -69,11 +72,13 @@ from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.state import State
-from corolistener.core.vms import abandonment, departure, reconciler, watchdog
+from corolistener.core.vms import abandonment, departure, outages, reconciler, watchdog
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
-Watched = DatabaseSeen | DataReplaced | DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed
+Watched = (
+    DatabaseSeen | DataReplaced | DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed | StoragesChanged
+)
 
 
 class Core(Questions):
@@ -160,6 +165,7 @@ class Core(Questions):
                 | DatabaseSeen()
                 | DataReplaced()
                 | UplinksChanged()
+                | StoragesChanged()
                 | RingLinksChanged()
                 | KeeperSeen()
                 | KeeperActed()
@@ -169,7 +175,7 @@ class Core(Questions):
                 address.heard(s, event, now)
             case Configured(config, reloaded):
                 self._configured(config, reloaded)
-            case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
                 self._asked(event, now)
             case LedgerRecalled():
                 replication.recalled(s, event)
@@ -205,9 +211,7 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _asked(
-        self, event: LeaveAsked | ChangeAsked | RequestMade | LedgerAsked | ConfirmAsked | AlarmAsked, now: Instant
-    ) -> None:
+    def _asked(self, event: LeaveAsked | ChangeAsked | RequestMade | LedgerRequest, now: Instant) -> None:
         """Handle a request that was made at this node."""
         s = self.state
         match event:
@@ -217,7 +221,7 @@ class Core(Questions):
                 change_requests.asked(s, event, now)
             case RequestMade():
                 vm_requests.asked(s, event, now)
-            case LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
                 ledger_requests.asked(s, event, now)
             case _:
                 assert_never(event)
@@ -252,6 +256,8 @@ class Core(Questions):
                 database.heard(s, event, now)
             case DutyChecked():
                 health.checked(s, event, now)
+            case StoragesChanged():
+                outages.changed(s, event)
             case UplinksChanged():
                 ability.uplinks_changed(s, event, now)
             case RingLinksChanged():

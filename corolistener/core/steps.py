@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable
 
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
-from corolistener.core.disk import beats, paths
+from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, vm_witness
-from corolistener.core.ledger import lone_start, replication, sync
+from corolistener.core.ledger import lone_start, recovered, replication, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -27,7 +27,7 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders
-from corolistener.core.vms import activation, departure, poison, reconciler, watchdog
+from corolistener.core.vms import activation, departure, outages, poison, reconciler, self_fencing, watchdog
 from corolistener.ids import Instant
 
 Deadlines = Iterable[Instant | None]
@@ -37,6 +37,22 @@ def _departure(s: State, now: Instant) -> Deadlines:
     """Advance a graceful leave. This step runs first, because every later step depends on whether this node is leaving."""
     departure.proceed(s, now)
     return departure.deadline(s)
+
+
+def _arbiter(s: State, now: Instant) -> Deadlines:
+    """Decide between two halves. This step runs before membership, because the quorum depends on it."""
+    before = s.arbiter.won, s.arbiter.refusal
+    arbiter.proceed(s, sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING) if s.arbitrated else (), now)
+    if before != (s.arbiter.won, s.arbiter.refusal):
+        reactions.take(s, view_changes.weigh(s), now)
+    return arbiter.deadline(s)
+
+
+def _storage(s: State, now: Instant) -> Deadlines:
+    """Follow the outages of storage. This step runs before membership, which must know whether this node stays in the view."""
+    outages.track(s, now)
+    self_fencing.proceed(s, now)
+    return *outages.expiries(s), *self_fencing.deadline(s)
 
 
 def _membership(s: State, now: Instant) -> Deadlines:
@@ -139,7 +155,9 @@ def _fencing(s: State, now: Instant) -> Deadlines:
 
 def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
-    relocation.decide(s, now, lambda: sync.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s))
+    relocation.decide(
+        s, now, lambda: sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s)
+    )
     return migration.due(s) if s.role.acting else ()
 
 
@@ -156,11 +174,13 @@ def _corosync(s: State, now: Instant) -> Deadlines:
     eviction.end(s, now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
-    return *eviction.deadline(s), recount.deadline(s), lone_start.proceed(s, now), *connectivity.deadline(s)
+    return *eviction.deadline(s), *recount.deadline(s), lone_start.proceed(s, now), *connectivity.deadline(s)
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _departure,
+    _arbiter,
+    _storage,
     _membership,
     _mastership,
     _configuration,

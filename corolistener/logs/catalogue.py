@@ -280,6 +280,24 @@ CATALOGUE: dict[str, Entry] = {
         "No action is needed if `admitted` follows. Otherwise, `corolistener status` shows what is outdated on that node.",
         fields=("node", "epoch"),
     ),
+    "arbiter-cannot-vote": Entry(
+        ERROR,
+        "corosync refuses the daemon as this node's quorum device. This node has no quorum in half of the cluster.",
+        "Stop any other quorum device, such as corosync-qdevice, and restart corosync on this node.",
+        fields=("why",),
+    ),
+    "arbiter-free": Entry(INFO, "The nodes that this node had left out are in sync again. Either half can win the next split."),
+    "arbiter-refused": Entry(
+        WARNING,
+        "The members are half of the cluster, and the heartbeat disk does not give them its vote. They have no quorum.",
+        "Bring the other nodes back. If they are off and stay off, run `corolistener recover --without NODE`.",
+        fields=("why",),
+    ),
+    "arbiter-won": Entry(
+        INFO,
+        "The members are half of the cluster, and have won the heartbeat disk's vote. The other half cannot go on alone.",
+        fields=("without",),
+    ),
     "disk-back": Entry(INFO, "This node can write and read the heartbeat disk again."),
     "disk-gone": Entry(
         WARNING,
@@ -425,6 +443,12 @@ CATALOGUE: dict[str, Entry] = {
         "An operator has forced the ledger open, using only the data of the current members.",
         "Compare `corolistener vm list` with the VMs that are actually running.",
         fields=("by",),
+    ),
+    "recovered-without": Entry(
+        WARNING,
+        "An operator has declared these nodes off. The members go on without their votes, and lose what only they had.",
+        "Compare `corolistener vm list` with the VMs that you expect. Then repair, replace or remove the nodes.",
+        fields=("nodes", "by"),
     ),
     "ledger-not-stored": Entry(
         ERROR,
@@ -733,6 +757,25 @@ CATALOGUE: dict[str, Entry] = {
         "A node cannot perform the duties of a master, for the reason shown.",
         "Fix the reported problem on that node. Until then, another node takes over.",
         fields=("node", "why"),
+    ),
+    "storage-back": Entry(INFO, "This node reaches a shared storage again.", fields=("storage",)),
+    "storage-failed": Entry(
+        ERROR,
+        "A shared storage hangs, fails or is not mounted on this node. The node gets no VMs that need it.",
+        "Repair the mount or the path. `corolistener status` lists the affected VMs.",
+        fields=("storage", "why"),
+    ),
+    "storage-fencing": Entry(
+        ERROR,
+        "The processes of VMs do not end, because their storage hangs. This node moves its other VMs away, and is then fenced.",
+        "Repair the storage path before the node gets VMs again.",
+        fields=("vms",),
+    ),
+    "storage-stuck": Entry(
+        ERROR,
+        "The processes of VMs do not end, because their storage hangs. This node cannot be fenced, for the reason shown.",
+        "Repair the storage path, or switch the node off and run `corolistener fence --confirm NODE`.",
+        fields=("vms", "why"),
     ),
     "uplink-back": Entry(INFO, "A network device reaches the network again, or was removed.", fields=("device",)),
     "uplink-lost": Entry(

@@ -197,6 +197,7 @@ class Vms:
     reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent")] = 10
     max_per_node: Annotated[int | None, kinds.whole(1, 10_000)] = None
     parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
+    storage_timeout_s: Annotated[int, kinds.STORAGE_TIMEOUT] = VmConfig().storage_ms // 1000
     on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
     migrate_tls: Annotated[bool, kinds.FLAG] = True
     activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"
@@ -215,10 +216,12 @@ class Disk:
     device: Annotated[str | None, kinds.PATH] = None
     beat_ms: Annotated[int, kinds.milliseconds(100, 60_000)] = DiskConfig().beat_ms
     stale_ms: Annotated[int, kinds.milliseconds(300, 600_000)] = DiskConfig().stale_ms
+    arbiter: Annotated[bool, kinds.FLAG] = True
+    prefer: Annotated[str, kinds.PREFERRED] = DiskConfig().prefer
 
     def config(self) -> DiskConfig | None:
         """Return the core's settings for the disk."""
-        return None if self.device is None else DiskConfig(self.beat_ms, self.stale_ms)
+        return None if self.device is None else DiskConfig(self.beat_ms, self.stale_ms, self.arbiter, self.prefer)
 
 
 @dataclass(frozen=True, slots=True)

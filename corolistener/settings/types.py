@@ -165,6 +165,12 @@ def _storage(value: object) -> str:
     return _path(name)
 
 
+def _storage_timeout(value: object) -> int:
+    if type(value) is not int or not (value == 0 or 15 <= value <= 86_400):
+        raise ValueError
+    return value
+
+
 def _store(value: object) -> str:
     """Validate and return the URL of the event store. Rejects a URL with a password, which must not be in the settings."""
     url = _text(value)
@@ -187,6 +193,13 @@ def one_of(*words: str) -> Kind:
         return value
 
     return Kind("one of " + ", ".join(f"'{word}'" for word in words), accept)
+
+
+def _preferred(value: object) -> str:
+    text = str(value) if type(value) is int else value
+    if not isinstance(text, str) or not re.fullmatch("master|lowest|[1-9][0-9]{0,9}", text):
+        raise ValueError
+    return text
 
 
 def _flag(value: object) -> bool:
@@ -246,6 +259,7 @@ def _lag(value: object) -> str:
 
 LAG = Kind("a time such as '30s' or '5min' (at most an hour), a size such as '16MB' (B, kB, MB, GB), or 'off'", _lag)
 FLAG = Kind("true or false", _flag)
+PREFERRED = Kind("'master', 'lowest', or the id of a node", _preferred)
 PATH = Kind("an absolute path", _path)
 RUN_DIRECTORY = Kind(f"an absolute path of at most {SOCKET_DIRECTORY_MOST} bytes", _run_directory)
 ADDRESS = Kind("an IPv4 or IPv6 address that a node can have, without mask", _address)
@@ -265,6 +279,7 @@ OPTIONS = Kind(
     _options,
     secret=True,
 )
+STORAGE_TIMEOUT = Kind("0 (never), or a whole number from 15 to 86400 (seconds)", _storage_timeout)
 STORAGES = Kind("a list of absolute paths, 'pool:NAME', 'rbd' and 'iscsi', each once", _storages)
 STORE = Kind(
     "'off', sqlite:////PATH, or postgresql+psycopg2://USER@HOST/DATABASE without a password (?passfile=FILE names its file)",

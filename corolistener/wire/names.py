@@ -9,7 +9,8 @@ from corolistener.core.protocol import messages, requests
 NAMES: dict[type, str] = {
     config.ConfigId: "version sha256",
     config.NodeEntry: "id name address priority replication votes",
-    disk.Cell: "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered",
+    disk.Cell: "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered claim",
+    disk.Claim: "ballot mark marked",
     disk.Mail: "node token by incarnation cluster ledger",
     edits.PushText: "text",
     edits.RevertTo: "version",
@@ -20,7 +21,8 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links failed",
+    health.Health: "gave_up uplinks links failed storages? fencing?",
+    health.StorageFailure: "storage why hangs",
     later.Extra: "kind key text",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib"
@@ -69,6 +71,7 @@ NAMES: dict[type, str] = {
     messages.Definition: "name definition text",
     messages.DefinitionRequest: "of definitions",
     messages.OpenLedger: "ring by",
+    messages.Recover: "ring members nodes by wall_s file",
     messages.DatabaseReport: "report",
     messages.DiskReport: "works",
     messages.DutiesReleased: "pid",

@@ -42,6 +42,7 @@ from corolistener.sim.runs import aimed, script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger
+from .sabotages_arbiter import ARBITER
 from .sabotages_disk import DISK
 from .sabotages_doubles import DOUBLES
 from .sabotages_duties import DUTIES
@@ -50,7 +51,9 @@ from .sabotages_identity import IDENTITY
 from .sabotages_messages import MESSAGES
 from .sabotages_pauses import PAUSES
 from .sabotages_processes import PROCESSES
+from .sabotages_recovery import RECOVERY
 from .sabotages_service import SERVICE
+from .sabotages_storage import STORAGE
 from .sabotages_votes import VOTES
 from .sabotages_witness import WITNESS
 
@@ -279,15 +282,18 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **IDENTITY,
     **VOTES,
     **HALVES,
+    **ARBITER,
     **sabotages_care.SABOTAGES,
     **SERVICE,
     **DUTIES,
+    **STORAGE,
     **MESSAGES,
     **PROCESSES,
     **DOUBLES,
 }
 
 SABOTAGES |= sabotages_ledger.SABOTAGES
+SABOTAGES |= RECOVERY
 
 
 def _escaped(name: str, error: Exception) -> InvariantViolation:

@@ -1,5 +1,6 @@
 """The `--json` output of each command, as types (see wire/answers). scripts/json-page makes the manual page from them."""
 
+from corolistener.wire.answers.changes import Recovery
 from corolistener.wire.answers.members import Info, Member, Versions
 from corolistener.wire.answers.programs import Program
 from corolistener.wire.answers.status import Database, FileVersion, RolledBack, Status
@@ -71,7 +72,7 @@ class Event(TypedDict):
 class Failure(TypedDict):
     """One failure in an incident."""
 
-    kind: Annotated[str, "What failed: nodes, power (all nodes), duty, handover, uplink or ring-link."]
+    kind: Annotated[str, "What failed: nodes, power (all nodes), duty, handover, uplink, ring-link or storage."]
     nodes: Annotated[list[int], "Ids of the nodes concerned. A handover has the former and the next master."]
     what: Annotated[str, "The duty (address, database or service), the device, or the link's number. Otherwise empty."]
     why: Annotated[str, "The reason that the node reported, or an empty string."]
@@ -236,6 +237,8 @@ class Disk(TypedDict):
     slots: Annotated[int, "Number of all slots."]
     problem: Annotated[str, "Why this node must not use the disk, or an empty string."]
     nodes: Annotated[list[DiskSlot], "The slots in use."]
+    holders: Annotated[list[int], "The nodes that have won the arbiter's vote."]
+    without: Annotated[list[int], "The nodes that they leave out. These cannot go on alone."]
 
 
 class DiskCell(TypedDict):
@@ -286,6 +289,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "vm list": (VmList, OBJECT),
     "vm show": (Vm, OBJECT),
     "plan": (Plan, OBJECT),
+    "recover": (Recovery, f"{OBJECT} It needs --without."),
     "events": (Event, LINES),
     "incident last": (Report, OBJECT),
     "incident show": (Report, OBJECT),

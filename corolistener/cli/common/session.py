@@ -71,23 +71,29 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     Raises ConfigError, ClientError, RequestRefused.
     """
     from corolistener.coroconf import rekey, restart
-    from corolistener.coroconf.facts import read_facts
 
     answer: Changed = request(config, verb, args, render.Progress())
     print(render.done(answer), flush=True)
     if told := render.probation(answer):
         print(told, flush=True)
     files = _last_change(config, answer["version"])
-    before, after = map(read_facts, files) if files else (None, None)
-    if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
-        complain(render.narrow(answer["votes"], answer["needed"]))
-    if before and after and len(before.nodes) != len(after.nodes) and (told := render.tie(len(after.nodes), after.qdevice)):
-        print(told, flush=True)
+    _tell_votes(answer, files)
     if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
     if files and rekey.changes_crypto(*files):
         complain(rekey.ADVICE)
     return answer
+
+
+def _tell_votes(answer: Changed, files: "tuple[Document, Document] | None") -> None:
+    """Warn if no vote is to spare, and say what the new number of nodes needs. `files`: the result of `_last_change`."""
+    from corolistener.coroconf.facts import read_facts
+
+    before, after = map(read_facts, files) if files else (None, None)
+    if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
+        complain(render.narrow(answer["votes"], answer["needed"]))
+    if before and after and len(before.nodes) != len(after.nodes) and (told := render.tie(len(after.nodes), after.qdevice)):
+        print(told, flush=True)
 
 
 def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":

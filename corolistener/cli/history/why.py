@@ -165,7 +165,7 @@ def _elsewhere(config: str | None, vm: Vm, nodes: list[NodeFacts]) -> Iterator[s
     for node in nodes:
         if node["id"] != vm["node"]:
             yield f"  {names[node['id']]} {_takes(candidates[node['id']]) if node['id'] in candidates else _carries(node)}"
-    if vm["state"] == "running" and any(not each["obstacle"] for each in candidates.values()):
+    if vm["state"] == "running" and not vm["storage_problem"] and any(not each["obstacle"] for each in candidates.values()):
         yield f"a running VM is not moved automatically; `{commands.about_vm('migrate', vm['name'])}` moves it"
 
 
@@ -200,7 +200,7 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if missing := _missing(node):
         yield f"{name} {missing}"
         yield from _on_disk(node)
-        yield from [render.NO_QUORUM] if not facts.cluster["quorate"] else () if facts.alone else _proof(node, name)
+        yield from _absence(facts, node, name)
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"
@@ -208,6 +208,8 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {_obstacles(node)}"
     yield from _on_disk(node)
     yield f"{name} {_carries(node)}"
+    for line in health_text.storages(facts.cluster["health"], vm_text.names_of(facts.nodes), asked):
+        yield f"the storage {line.text}"
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
@@ -215,6 +217,13 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.last_reset(args.config, args.at, asked)
+
+
+def _absence(facts: Facts, node: NodeFacts, name: str) -> Iterator[str]:
+    if not facts.cluster["quorate"]:
+        yield render.NO_QUORUM
+    elif not facts.alone:  # that line has the command that helps
+        yield from _proof(node, name)
 
 
 def _proof(node: NodeFacts, name: str) -> Iterator[str]:

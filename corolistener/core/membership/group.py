@@ -60,10 +60,11 @@ class Group:
     epoch: Epoch = Epoch()
     formed_once: bool = False
     ring_wall_s: int = 0
+    ring_since: Instant = Instant(0)
     gone: dict[NodeId, str] = field(default_factory=dict)
     """Why each node last left the view, for operators."""
     news: int = 0
-    """A counter that increases when a member sends its VM inventory, a view is formed, or a member is readmitted."""
+    """A counter that increases when a member reports its VMs or its storage, a view is formed, or a member is readmitted."""
     _present: tuple[NodeId, ...] = ()
     _present_memo: Memo = field(default_factory=Memo)
     _files: dict[NodeId, ConfigId] = field(default_factory=dict)
@@ -153,7 +154,7 @@ class Group:
     def ring_changed(self, event: RingChanged, now: Instant) -> tuple[NodeId, ...]:
         """Enter a new ring; return the nodes that left the view. Restart timeouts, because the ring change delayed messages."""
         grew = not set(event.nodes) <= set(self.ring_nodes)
-        self.ring, self.ring_nodes, self.ring_wall_s = event.ring, event.nodes, event.wall_s
+        self.ring, self.ring_nodes, self.ring_wall_s, self.ring_since = event.ring, event.nodes, event.wall_s, now
         self._fresh()
         self.down.clear()
         lost = self._lose(node for node in {*self.peers, *self.pending} if node not in event.nodes)
@@ -251,6 +252,7 @@ class Group:
         if sender not in self.peers:
             return False
         before = self.peers[sender]
+        self.news += before.health.storages != message.health.storages
         self.peers[sender] = replace(before, unable=message.why, unfenced=message.unfenced, health=message.health)
         return before.unable != message.why
 

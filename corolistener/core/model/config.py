@@ -44,6 +44,7 @@ class Cluster:
     - `nodes`: the nodelist, sorted by id.
     - `ports`: the ports of ihttpd, in the order in which the file lists them.
     - `device`: the votes of the quorum device; 0 if there is no quorum device.
+    - `arbiter`: True if that device is the arbiter on the heartbeat disk.
     """
 
     id: ConfigId
@@ -51,6 +52,7 @@ class Cluster:
     nodes: tuple[NodeEntry, ...]
     ports: tuple[int, ...] = ()
     device: int = 0
+    arbiter: bool = False
 
     def node(self, node: NodeId) -> NodeEntry | None:
         """The entry with this id, or None."""
@@ -207,6 +209,8 @@ class VmConfig:
     - `weak_watchdogs`: True if the administrator accepts such weak watchdogs as proof anyway.
     - `witness_hold_ms`: how long VMs that answer a ping hold back the fence agents of their node; 0 if no VM is pinged.
     - `activation`: True if the volumes of VMs must be active only where the VMs run.
+    - `disk_storage`: the shared storage that contains the heartbeat disk, or ''.
+    - `storage_ms`: how long a storage may fail on one node before its VMs move; 0 if they move only on request.
     """
 
     hypervisor: bool = False
@@ -227,6 +231,8 @@ class VmConfig:
     agents_by_name: tuple[NodeId, ...] = ()
     witness_hold_ms: int = 0
     activation: bool = False
+    storage_ms: int = 60_000
+    disk_storage: str = ""
 
     @property
     def fences(self) -> tuple[NodeId, ...]:
@@ -236,10 +242,16 @@ class VmConfig:
 
 @dataclass(frozen=True, slots=True)
 class DiskConfig:
-    """The timing of the heartbeat disk: a node writes every `beat_ms`, and a cell that stands still for `stale_ms` is stale."""
+    """The timing of the heartbeat disk: a node writes every `beat_ms`, and a cell that stands still for `stale_ms` is stale.
+
+    - `arbiter`: True if the master makes the disk the quorum device of a cluster with an even number of nodes.
+    - `prefer`: the half that should win a split: that of the "master", of the "lowest" id, or of the node with this id.
+    """
 
     beat_ms: int = 1000
     stale_ms: int = 9000
+    arbiter: bool = False
+    prefer: str = "master"
 
 
 @dataclass(frozen=True, slots=True)

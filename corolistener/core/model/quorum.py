@@ -43,6 +43,10 @@ class Whole:
         """Return whether every majority of nodes includes one of `nodes`. Half of all votes is enough for that."""
         return 2 * self.of(nodes) >= self.all
 
+    def backed(self, nodes: Collection[NodeId], left_out: frozenset[NodeId]) -> bool:
+        """Return whether the arbiter votes for `nodes`: they are a majority, or it has left all other nodes out."""
+        return self.kept(nodes) or self.nodes <= left_out.union(nodes)
+
     def of(self, nodes: Collection[NodeId]) -> int:
         return sum(votes for node, votes in self.votes if node in nodes)
 
@@ -114,7 +118,13 @@ class Quorum:
     offered: int = 0
     unserved: tuple[NodeId, ...] = ()
     """The nodes on which the quorum device does not cast its vote."""
+    left_out: frozenset[NodeId] | None = None
+    """With the arbiter on the heartbeat disk: the nodes without which this node has won its vote. Otherwise None."""
+    deciding: bool = False
+    """True while the arbiter may still give this ring its quorum. That counts as part of the ring change."""
     wholes: tuple[Whole, ...] = ()
+    without: tuple[frozenset[NodeId], ...] = ()
+    """After `recover --without`: sets of nodes whose votes do not count. A quorum must hold without each set."""
     weighed: Memo = field(default_factory=Memo)
     """The inputs from which `wholes` was computed."""
 
@@ -122,17 +132,42 @@ class Quorum:
         """Return whether `nodes` have quorum and also a majority of all votes, which rules out a second quorate partition (see
         `most`). The quorum device counts if it votes for this partition."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
-        return bool(self.needed) and self._of(nodes) + self.device >= self.needed and self.most(nodes, self.device)
+        device = self.cast(nodes)
+        return self._reaches(nodes, device) and self.most(nodes, device)
+
+    def cast(self, nodes: Collection[NodeId]) -> int:
+        """Return the votes that the quorum device casts for these nodes.
+
+        The arbiter votes for every majority, and for a half that has won. corosync's report is not used for that, because
+        votequorum keeps a vote for a while after it was withdrawn.
+        """
+        if self.left_out is None:
+            return self.device
+        return int(all(whole.backed(nodes, self.left_out) for whole in self.wholes))
 
     def trusts(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether `nodes` have quorum without the quorum device. If so, they overlap with every earlier primary view."""
         nodes = nodes if isinstance(nodes, Collection) else frozenset(nodes)
-        return bool(self.needed) and self._of(nodes) >= self.needed and self.most(nodes, 0)
+        return self._reaches(nodes, 0) and self.most(nodes, 0)
 
     def most(self, nodes: Collection[NodeId], device: int) -> bool:
         """Return whether `nodes`, plus `device` votes of the quorum device, have a majority of every node list, so that no
-        other partition can have a majority. Always True for two_node."""
+        other partition can have a majority. Always True for two_node.
+
+        After a recovery, only the nodes that are in sync count, and all of them together are enough (safety rule 30).
+        """
+        if not self.without:
+            return self._most(nodes, device)
+        every = {node for whole in self.wholes for node, votes in whole.votes if votes}
+        parts = ((every - out, (every - out).intersection(nodes)) for out in self.without)
+        return all(here and (here == voters or self._most(here, device)) for voters, here in parts)
+
+    def _most(self, nodes: Collection[NodeId], device: int) -> bool:
         return not self.exclusive or all(whole.most(nodes, device) for whole in self.wholes)
+
+    def _reaches(self, nodes: Iterable[NodeId], device: int) -> bool:
+        """Return whether the votes reach votequorum's threshold. After a recovery it is ignored: every reload raises it."""
+        return bool(self.needed) and (bool(self.without) or self._of(nodes) + device >= self.needed)
 
     def _of(self, nodes: Iterable[NodeId]) -> int:
         """Return the votes of these nodes. This function must be fast, because it runs for every heartbeat."""

@@ -6,6 +6,7 @@ from enum import Enum
 from corolistener.core.model.config import Cluster, Config
 from corolistener.core.model.disk import Reading
 from corolistener.core.model.edits import Change
+from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
@@ -226,6 +227,13 @@ class UplinksChanged:
 
 
 @dataclass(frozen=True, slots=True)
+class StoragesChanged:
+    """The shared storages that have failed on this node, sorted. Sent after each change."""
+
+    failed: tuple[StorageFailure, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class RingLinksChanged:
     """The ring links that are down although another link to the same node works.
 
@@ -442,6 +450,20 @@ class LedgerAsked:
 
 
 @dataclass(frozen=True, slots=True)
+class RecoveryAsked:
+    """The operator `by` says that `nodes` (sorted) are off, and asks the members to go on without them (`recover --without`).
+
+    `alive`: the nodes that have just answered on a link. `wall_s`: the Unix time, which orders independent recoveries.
+    """
+
+    request: int
+    nodes: tuple[NodeId, ...]
+    by: str
+    alive: tuple[NodeId, ...] = ()
+    wall_s: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class TimePassed:
     """The deadline that the core requested has been reached."""
 
@@ -488,6 +510,7 @@ Event = (
     | DatabaseSeen
     | DataReplaced
     | UplinksChanged
+    | StoragesChanged
     | RingLinksChanged
     | CorosyncConfigVersion
     | AddressGone
@@ -514,5 +537,6 @@ Event = (
     | AlarmAsked
     | RequestMade
     | LedgerAsked
+    | RecoveryAsked
     | TimePassed
 )

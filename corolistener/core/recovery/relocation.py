@@ -16,8 +16,9 @@ from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
-from corolistener.core.recovery import adoption, migration
+from corolistener.core.recovery import adoption, migration, stranded
 from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
 
 
@@ -36,14 +37,20 @@ def _dismissed(s: RecoveryScope) -> Rows:
 
     The node's votes count until it is removed. Only one node is removed at a time, after all earlier changes are committed.
     This ensures that every majority before the removal overlaps with every majority after the removal.
+    A node that is out of sync stays so until its removal is committed, because that commit would otherwise need its vote.
     """
     if replication.committed(s) < s.replica.version.index or s.local_file.file != s.in_force.file or not s.transaction.idle:
         return EMPTY
     listed = {entry.id for entry in s.in_force.nodes}
-    for node in sorted(s.replica.ledger.known.keys() - listed):
-        if not presence.here(s, node) and node not in s.group.ring_nodes and not s.replica.ledger.at.get(node):
+    ledger = s.replica.ledger
+    out = sync.marked(ledger, sync.OUT)
+    for node in sorted({*ledger.known, *out} - listed):
+        if presence.here(s, node) or node in s.group.ring_nodes or ledger.at.get(node):
+            continue
+        if node in ledger.known:
             s.out.note(NoteCode.DISMISSED, node=node)
-            return Rows(dismissed=(node,), extras=sync.removed(s, node))
+        stays_out = node in out and node in ledger.known
+        return Rows(dismissed=(node,), extras=() if stays_out else sync.removed(s, node))
     return EMPTY
 
 
@@ -51,17 +58,22 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
     proven = proofs.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
-    due = [at for at in migration.due(s) if now >= at]
-    if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due):
+    due = [at for at in (*migration.due(s), *outages.expiries(s)) if now >= at]
+    if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due, tuple(s.disk.apart)):
         lost = _proven_lost(s, proven)
         # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
         adopts = bool(placed or forgotten)
-        going = {} if adopts else _relocate(s, lost) or migration.given_up(s, now) or migration.drained(s, now)
+        going = {} if adopts else _next_group(s, lost, now)
         placed = going | migration.ended(s, lost, now) | placed
         if not adopts and not going:
             s.planning.retry_at = {name: at for name, at in s.planning.retry_at.items() if now < at}
     rows = tuple(placed[name] for name in sorted(placed))
     return Rows(placed=rows, proven=proven, forgotten=tuple(sorted(forgotten)), recalled=migration.returned(s))
+
+
+def _next_group(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
+    """Return the rows of the most urgent VMs that must leave their nodes."""
+    return _relocate(s, lost) or stranded.moves(s, now) or migration.given_up(s, now) or migration.drained(s, now)
 
 
 def _proven_lost(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:

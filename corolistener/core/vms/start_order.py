@@ -6,9 +6,9 @@ from corolistener.core.ledger import replication
 from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.placement import planner
+from corolistener.core.placement import planner, storage
 from corolistener.core.placement.planner import Placement
-from corolistener.core.vms import activation
+from corolistener.core.vms import activation, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import NodeId, VmName
 
@@ -21,7 +21,7 @@ def startable(s: VmsScope, mine: set[VmName], upto: int) -> frozenset[VmName]:
         return frozenset()
     retried = {name for name in ready if _out_of_turn(s, rows[name])}
     # VMs of other nodes matter only if VMs have different start orders.
-    idle, busy = _not_running(s, rows if s.replica.ledger.ordered else mine)
+    idle, busy = _not_running(s, _unblocked(s, rows if s.replica.ledger.ordered else mine))
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
 
@@ -32,16 +32,23 @@ def _out_of_turn(s: VmsScope, row: Placed) -> bool:
     return bool(instance.failures or instance.crashes) or activation.stalled(s, row)
 
 
+def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
+    rows = s.replica.ledger.placements
+    return [name for name in names if not activation.stalled(s, rows[name])] if s.config.vms.activation else names
+
+
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     """Return whether this VM meets all conditions for a start, apart from waiting for its turn among other VMs."""
     name = row.vm.name
+    if outages.affects(s, row.vm):
+        return False
     return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
 
 def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:
     """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
-    failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
+    failing = _failing(inventories)
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
     idle, busy = list[Placement](), list[Placement]()
@@ -51,10 +58,19 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
             continue
         instance = _there(row, inventories)
         if instance is None:
-            idle += [] if activation.stalled(s, row) else [Placement(row.vm, row.node)]
+            idle += [] if _blocked(s, row) else [Placement(row.vm, row.node)]
         elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):
             busy.append(Placement(row.vm, row.node))
     return idle, busy
+
+
+def _failing(inventories: Mapping[NodeId, Inventory]) -> set[tuple[VmName, NodeId]]:
+    return {(each.name, node) for node, said in inventories.items() for each in said.troubles}
+
+
+def _blocked(s: VmsScope, row: Placed) -> bool:
+    """Return whether the VM's start waits for its storage or its volumes, for an unknown time."""
+    return bool(storage.lost(s, row.vm, row.node)) or activation.stalled(s, row)
 
 
 def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:

@@ -13,6 +13,7 @@ from corolistener.core.protocol.messages import Message
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.agreement import AgreementChecker
+from corolistener.sim.checkers.arbiter import ArbiterChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.commits import CommitChecker
 from corolistener.sim.checkers.disk import DiskChecker
@@ -24,6 +25,7 @@ from corolistener.sim.checkers.manager import ManagerChecker
 from corolistener.sim.checkers.master import MasterChecker
 from corolistener.sim.checkers.messages import MessageChecker
 from corolistener.sim.checkers.progress import ProgressChecker
+from corolistener.sim.checkers.recovery import RecoveryChecker
 from corolistener.sim.checkers.restart import RestartChecker
 from corolistener.sim.checkers.rule import Records, Rule, VmRule
 from corolistener.sim.checkers.service import ServiceChecker
@@ -33,6 +35,7 @@ from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.checkers.vms.cold_start import StartChecker
 from corolistener.sim.checkers.vms.pauses import Pauses
 from corolistener.sim.checkers.vms.promises import Promises
+from corolistener.sim.checkers.vms.storage import StorageChecker
 from corolistener.sim.checkers.votes import ClaimChecker
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world import manager
@@ -53,6 +56,7 @@ RULES: tuple[type[Rule], ...] = (
     DutyChecker,
     CommitChecker,
     AgreementChecker,
+    ArbiterChecker,
     LeaseChecker,
     ClaimChecker,
     RestartChecker,
@@ -64,10 +68,12 @@ RULES: tuple[type[Rule], ...] = (
     Promises,
     DiskChecker,
     Pauses,
+    StorageChecker,
     VmChecker,
     ManagerChecker,
     ProgressChecker,
     HalfChecker,
+    RecoveryChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 

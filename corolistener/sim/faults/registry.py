@@ -12,7 +12,7 @@ from corolistener.ids import NodeId
 from corolistener.sim.faults.basic import BASIC_FAULTS
 from corolistener.sim.faults.clocks import TIME_FAULTS
 from corolistener.sim.faults.cold_start import START_FAULTS
-from corolistener.sim.faults.conditions import CONDITIONS, acting
+from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting
 from corolistener.sim.faults.daemon import CARE_FAULTS
 from corolistener.sim.faults.database import DATABASE_FAULTS
 from corolistener.sim.faults.disk import DISK_CONDITIONS, DISK_FAULTS
@@ -25,7 +25,9 @@ from corolistener.sim.faults.nodelist import LIST_FAULTS
 from corolistener.sim.faults.operator_errors import ERROR_FAULTS
 from corolistener.sim.faults.pauses import PAUSE_FAULTS
 from corolistener.sim.faults.processes import PROCESS_FAULTS
+from corolistener.sim.faults.recovery import RECOVERY_FAULTS
 from corolistener.sim.faults.service import KEEPER_FAULTS, SERVICE_FAULTS
+from corolistener.sim.faults.storage import STORAGE_FAULTS
 from corolistener.sim.faults.user import USER_FAULTS
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
 from corolistener.sim.faults.vms import VM_FAULTS
@@ -41,10 +43,11 @@ EXTRA_FAULTS = USER_FAULTS | ERROR_FAULTS
 """Further faults of runs with VMs. Each has its own random generator, so that a new one leaves the rest of a plan alone."""
 ALL_FAULTS = FAULTS_WITH_VMS | EXTRA_FAULTS | VOTES_FAULTS | IDENTITY_FAULTS | PROCESS_FAULTS | LIST_FAULTS | DUTY_FAULTS
 ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS
+ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS
 """Every fault by its name in stories."""
 CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS
 """The conditions from which a random run with VMs draws. A change of this table changes the plan of every seed."""
-ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS
+ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS | ARBITER_CONDITIONS
 """All conditions by name."""
 
 MASTER, IT = "master", "it"

@@ -17,14 +17,19 @@ from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs import aimed_halves
 from corolistener.sim.runs.seeds import Plan
 from corolistener.sim.world.options import Options, read_options
+from corolistener.sim.world.storage import NOTICE_MS
 
 CREATED_MS, BEGIN_MS = 3000, 7000
 """The times at which the VMs are created, and at which the mechanism begins. The cluster is settled by then."""
 FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
 """How long the faults may last. The longest time exceeds the deadlines of sim/checkers/progress."""
+STORAGE_MS = 110_000
+"""The faults of the storage last longer, because a move and a fence come only after their limits."""
 FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
 HALVES = ((2, 0), (2, 0), (2, 1), (2, 1), (4, 1))
 """The clusters in which a half can go on: their nodes, and the votes of their quorum device."""
+CLUSTERS = {"halves": HALVES, "arbiter": HALVES, "recovery": (*HALVES[1:], (3, 0), (3, 0), (3, 0), (4, 0), (5, 0))}
+ARBITER_FAULTS = ("disk-cut", "disk-hangs", "disk-slow", "disk-tears", "disk-late")
 LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
 LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
 """The durations of a link fault: around the token timeout, the lease and the watchdog's deadline, or until all faults end."""
@@ -180,6 +185,17 @@ def _halves(aim: Aim) -> Iterator[Entry]:
     yield from aimed_halves.losses(aim.dice, aim.nodes, aim.device, BEGIN_MS, BEGIN_MS + max(FAULTS_MS))
 
 
+def _arbiter(aim: Aim) -> Iterator[Entry]:
+    """As `_halves`, but the heartbeat disk decides. It fails, and so do nodes, while a claim is being written."""
+    dice = aim.dice
+    yield from _halves(replace(aim, device=False))
+    for _ in range(dice.randint(0, 8)):
+        name = dice.choice((*ARBITER_FAULTS, *ARBITER_FAULTS, "daemon-killed", "daemon-killed", "daemon-paused", "power-off"))
+        when = dice.choice((None, "bidding", "marking", "marking", "erasing"))
+        entry = aim.fault(BEGIN_MS + dice.randint(0, max(FAULTS_MS) // 2), name, when)
+        yield replace(entry, target=f"n{dice.choice(aim.nodes)}")
+
+
 def _disk(aim: Aim) -> Iterator[Entry]:
     """The victim is cut off again and again, while its daemon, its hypervisor, the disk or the master fail."""
     dice, now = aim.dice, BEGIN_MS
@@ -205,6 +221,61 @@ def _disk(aim: Aim) -> Iterator[Entry]:
         now += dice.choice((500, 5000))
 
 
+def _storage(aim: Aim) -> Iterator[Entry]:
+    """The storage fails for the victim, for two nodes or for all. Each node notices that, and its end, at another time."""
+    dice = aim.dice
+    for number, node in enumerate((aim.victim, aim.victim, aim.other()), 1):
+        yield _created(f"v{number}", node)
+    yield Entry(CREATED_MS, "vm-created", f"n{aim.victim}", ("v4", "storage=other"))
+    name = dice.choice(("storage-hangs",) * 3 + ("storage-fails", "storage-unmounted"))
+    lasts, hit = (
+        dice.choice((None, None, 20_000, 45_000, 70_000)),
+        dice.choice(([aim.victim], [aim.victim, aim.other()], aim.nodes)),
+    )
+    for node in hit:
+        words = (*["writing"] * (dice.random() < 0.7), f"notice={dice.randint(0, NOTICE_MS)}")
+        yield Entry(BEGIN_MS + dice.randint(0, 1000), name, f"n{node}", words, lasts and lasts + dice.randint(0, 15_000))
+    at = BEGIN_MS + NOTICE_MS + 1000 + dice.randint(0, 80_000)
+    match dice.choice(("", "", "link", "daemon", "order")):
+        case "link":
+            yield replace(aim.link(at), target=f"n{dice.choice((aim.victim, aim.other()))}")
+        case "daemon":
+            fault = aim.fault(at, dice.choice(("daemon-killed", "daemon-restarted", "daemon-paused")))
+            yield replace(fault, target=f"n{dice.choice((aim.victim, aim.other()))}")
+        case "order":
+            yield Entry(at, "operator-moves", "n1", ("v1", "n0", "cold"))
+
+
+def _recovery(aim: Aim) -> Iterator[Entry]:
+    """Half of the nodes or more are gone, perhaps after they went on alone. An operator recovers the victim's part.
+
+    That part has faults meanwhile, but not once the named nodes could form a majority: they must reach it when they return.
+    """
+    dice, now = aim.dice, BEGIN_MS
+    others = dice.sample([node for node in aim.nodes if node != aim.victim], len(aim.nodes) - 1)
+    named = others[: dice.randint((len(aim.nodes) + 1) // 2, len(others))]
+    yield from (_created("v1", aim.victim), _created("v2", named[0]))
+    if dice.random() < 0.5:
+        apart_ms = dice.choice((4500, 12_000, 26_000))
+        yield Entry(now, "cut", f"n{named[0]}", tuple(f"n{node}" for node in named[1:]), apart_ms + 100)
+        now += apart_ms
+    if aim.device and dice.random() < 0.7:
+        yield Entry(now, "device-lost", "n1", (), dice.choice((20_000, None)))
+    yield Entry(now, "majority-lost", f"n{aim.victim}", tuple(f"n{node}" for node in named))
+    for _ in range(dice.choice((0, 1, 2))):
+        name = dice.choice(("daemon-killed", "daemon-restarted", "daemon-crashes", "power-off", "corosync-stopped"))
+        yield aim.fault(now + 8000 + aim.delay() // 2, name, dice.choice((None, "recording")))
+    now += 22_000
+    for node in named:
+        now += dice.choice((0, 0, aim.delay()))
+        yield Entry(now, "named-returns", f"n{node}")
+        if dice.random() < 0.5:
+            name, when = dice.choice(("daemon-killed", "daemon-crashes", "cut")), dice.choice((None, "recording"))
+            yield replace(
+                aim.fault(now + aim.delay() // 4, "daemon-killed" if len(named) > 2 else name, when), target=f"n{node}"
+            )
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
@@ -212,8 +283,11 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "service": _service,
     "duties": _duties,
     "database": _database,
+    "storage": _storage,
     "disk": _disk,
     "halves": _halves,
+    "arbiter": _arbiter,
+    "recovery": _recovery,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -221,19 +295,24 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
 def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
-    count, device = dice.choice(HALVES) if name == "halves" else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
+    count, device = dice.choice(CLUSTERS[name]) if name in CLUSTERS else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
     nodes = [NodeId(number) for number in range(1, count + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
-    database = name in ("service", "duties", "halves", "disk") and dice.random() < 0.4
+    words += ("storage-timeout=30s", "two-storages") if name == "storage" else ()
+    database = name in ("service", "duties", "halves", "disk", "arbiter", "recovery") and dice.random() < 0.4
     commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
     database = database or commits is not None
     options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
     options.two_node, options.quorum = count == 2 and not device, QuorumOptions(device=device)
     options.disk = DiskConfig() if name == "disk" else None
+    if name == "arbiter":
+        options.two_node, options.quorum = False, QuorumOptions(device=1, arbiter=True)
+        options.disk = DiskConfig(arbiter=True, prefer=dice.choice(("master", "lowest", "2")))
+        options.timing = replace(options.timing, lease_ms=dice.choice((5130, 7130)))
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim, bool(device)))]
-    ends = BEGIN_MS + dice.choice(FAULTS_MS)
+    ends = BEGIN_MS + dice.choice(FAULTS_MS) + STORAGE_MS * (name == "storage")
     return Plan(
         seed=seed,
         options=options,

@@ -38,6 +38,7 @@ from corolistener.core.protocol.events import (
     Event,
     LedgerAsked,
     Outcome,
+    RecoveryAsked,
     RequestMade,
     Result,
     WatchdogArmed,
@@ -59,6 +60,7 @@ from corolistener.sim.world import accounts, settings
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
+from corolistener.sim.world.storage import Path
 from corolistener.sim.world.users import Down, Rest, Users
 from corolistener.sim.world.volumes import Volumes
 
@@ -77,6 +79,7 @@ class Node:
     hypervisor: Hypervisor
     watchdog: Watchdog
     agent: Agent
+    path: Path
 
 
 class VmWorld:
@@ -104,18 +107,20 @@ class VmWorld:
         """Nodes whose settings differ from those of the other nodes."""
         self.halted: dict[tuple[NodeId, VmName], Daemon] = {}
         """The daemon that last suspended each instance."""
+        self.ordered = False  # True once an operator has made a request
         self.own_network = False  # True if migrations do not use the ring's network
 
     def _node(self, node: NodeId) -> Node:
         world = self.world
         reach = partial(self._reach, node)
         hypervisor = Hypervisor(node, world.heap, world.chance, self.executions, world.machines[node].hung, reach)
-        hypervisor.storages.add(STORAGE)
+        hypervisor.storages |= self.options.storages
         hypervisor.locked = partial(self._locked, node)
         return Node(
             hypervisor,
             Watchdog(world.heap, self.options.watchdog_ms, partial(self._reset, node, "the watchdog bites")),
             Agent(node, world.heap, world.chance, partial(self._reset, node, "is switched off by its fence agent")),
+            Path(world.heap, hypervisor, partial(self._event, node)),
         )
 
     def _reach(self, node: NodeId, other: NodeId, anyway: bool) -> Hypervisor | None:
@@ -142,7 +147,7 @@ class VmWorld:
 
     def vm_config_of(self, node: NodeId) -> VmConfig:
         o = self.options
-        measured = Capacity(node, o.memory_of(node), o.cpus, frozenset({STORAGE}), vm_limit=o.vm_limit)
+        measured = Capacity(node, o.memory_of(node), o.cpus, o.storages, vm_limit=o.vm_limit)
         measured = replace(measured, lacks=self.lacks.get(node, frozenset()))
         capacity = None if node in self.unmeasured | self.blind else measured
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
@@ -151,6 +156,8 @@ class VmWorld:
             vms,
             weak=o.weak,
             weak_watchdogs=o.weak_watchdogs,
+            storage_ms=o.storage_ms,
+            disk_storage=o.disk_storage,
             witness_hold_ms=o.witness_hold_ms,
             activation=o.lvm and node not in self.blind,
         )
@@ -167,6 +174,8 @@ class VmWorld:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
         daemon.take(WatchdogArmed(node.watchdog.open()))
+        if node.path.noticed:
+            daemon.take(node.path.report())
         if node.hypervisor.answers and daemon.machine.id not in self.blind:
             node.hypervisor.connect(daemon.take)
 
@@ -342,10 +351,19 @@ class VmWorld:
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
 
+    def recover(self, at: NodeId, nodes: tuple[NodeId, ...]) -> None:
+        """Run `corolistener recover --without` on the node `at`. A node answers on a link if its corosync or daemon runs."""
+        world = self.world
+        world.requests += 1
+        world.named.update(node for node in nodes if node in world.machines and not world.machines[node].powered)
+        alive = tuple(node for node in sorted({*world.daemons, *world.totem.nodes}) if world.totem.hears(at, node))
+        self._event(at, RecoveryAsked(world.requests, nodes, "operator", alive, world.wall_s))
+
     def request(self, at: NodeId, request: OperatorRequest, wait_ms: int | None = None) -> int:
         """Send an operator request about VMs or nodes. A start or stop request also updates the VM's state in
         `users.wanted`."""
         self.world.requests += 1
+        self.ordered = True
         match request:
             case StopRequest(name):
                 self.users.shut_down.add(name)
@@ -379,6 +397,7 @@ class VmWorld:
             self.world.machines[node].memory.full = False
             self.measure(node)
             at.hypervisor.storages.add(STORAGE)
+            at.path.set("", 0)
             at.agent.manner, at.agent.latency_ms = Manner.WORKS, None
             self.users.ended |= put_right(at.hypervisor, self.newest())
             self.start_hypervisor(node)

@@ -98,6 +98,7 @@ class Ledger(TypedDict):
     doubt: Annotated[str | None, "Why this node's ledger may lack committed changes. Null if it is complete."]
     waits: Annotated[str | None, "Why the ledger cannot be opened for changes yet. Null if nothing prevents it."]
     owner: Annotated[str | None, "Id of the cluster that the ledger belongs to. Null if it was never opened."]
+    without: Annotated[list[int], "Ids of the nodes that have had no vote since recover --without."]
 
 
 class Debt(TypedDict):
@@ -173,6 +174,17 @@ class LostUplink(TypedDict):
     vms: Annotated[list[str], "The first 20 of these VMs."]
 
 
+class FailedStorage(TypedDict):
+    """A shared storage that hangs, fails or is not mounted on a node."""
+
+    node: Annotated[int, "The node on which the storage has failed."]
+    storage: Annotated[str, "The entry of shared_storage."]
+    why: Annotated[str, "How it has failed."]
+    count: Annotated[int, "How many VMs on that node need it."]
+    vms: Annotated[list[str], "The first 20 of these VMs."]
+    reached_by: Annotated[list[int], "The members that reach the storage."]
+
+
 class RingLink(TypedDict):
     """A ring link that is down."""
 
@@ -188,6 +200,7 @@ class Health(TypedDict):
     paused_by: Annotated[str | None, "Who has paused the repairs of service and database. Null if they are not paused."]
     uplinks: Annotated[list[LostUplink], "Bridges and devices of VMs that do not reach the network."]
     links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
+    storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
 
 
 class Replica(TypedDict):
@@ -212,6 +225,15 @@ class Database(TypedDict):
     replicas: Annotated[list[Replica], "The servers of the nodes with a replica. They report every 5 seconds."]
     warnings: Annotated[list[str], "What is wrong with the replication, as human-readable text."]
     overrulable: Annotated[bool, "Whether the promotion waits for a better server, or for an operator who accepts the loss."]
+
+
+class Arbiter(TypedDict):
+    """The arbiter on the heartbeat disk, which decides between two equal halves."""
+
+    state: Annotated[str, "Its state for this node.", "cli.common.render.ARBITER"]
+    why: Annotated[str, "For off, not-ready and refused: the reason, as text. Otherwise empty."]
+    holders: Annotated[list[int], "The nodes that have won its vote."]
+    without: Annotated[list[int], "The nodes that they leave out. These cannot go on alone."]
 
 
 class Status(TypedDict):
@@ -260,6 +282,7 @@ class Status(TypedDict):
     corosync_stopped: Annotated[bool, "Whether this node has stopped corosync until the other node is reachable again."]
     rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
     panic: Annotated[Panic | None, "The panic that stops all decisions about VMs. Null if there is none."]
+    arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
 
 
 class Table(TypedDict):

@@ -29,7 +29,7 @@ def status_frame(
     - `silent`: True if libvirt does not call corolistener's hook, or None if that is not known yet.
     """
     duties = dict(status.duties)
-    return {
+    frame: answers.Status = {
         "version": corolistener.__version__,
         "protocol": PROTOCOL,
         "level": status.level,
@@ -71,6 +71,9 @@ def status_frame(
         if status.panic is None
         else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
     }
+    if (it := status.arbiter) is not None:
+        frame["arbiter"] = {"state": it.state, "why": it.why, "holders": list(it.holders), "without": list(it.without)}
+    return frame
 
 
 def _service_state(status: Status) -> str:
@@ -98,6 +101,17 @@ def _health_frame(health: HealthStatus) -> answers.Health:
             for each in health.uplinks
         ],
         "links": [{"node": node, "other": other, "link": link} for node, other, link in health.links],
+        "storages": [
+            {
+                "node": each.node,
+                "storage": each.storage,
+                "why": each.why,
+                "count": len(each.vms),
+                "vms": list(each.vms[:NAMES_MOST]),
+                "reached_by": list(each.reached_by),
+            }
+            for each in health.storages
+        ],
     }
 
 
@@ -180,6 +194,7 @@ def _ledger_frame(ledger: LedgerStatus) -> answers.Ledger:
         "doubt": ledger.doubt or None,
         "waits": ledger.waits or None,
         "owner": ledger.owner or None,
+        "without": list(ledger.without),
     }
 
 
