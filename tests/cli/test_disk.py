@@ -27,8 +27,7 @@ LAYOUT = Layout(64)
 def disk(tmp_path_factory, monkeypatch):
     if reason := lab_disk.cannot():
         pytest.skip(reason)
-    for name in ("LIMIT_S", "DAEMON_S"):
-        monkeypatch.setattr(f"corolistener.cli.checks.disk.{name}", 60)
+    monkeypatch.setattr("corolistener.cli.checks.disk.DAEMON_S", 60)
     monkeypatch.setattr("corolistener.effects.disk.formatting.time", SimpleNamespace(sleep=lambda _: None, time=lambda: 1))
     with SharedDisk(tmp_path_factory.mktemp("disk"), faults=False) as made:
         made.path = made.device(SimpleNamespace(name="here"))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from corolistener.wire.answers.status import Status
 
 TOPIC = "disk"
-LIMIT_S, DAEMON_S = 1.0, 0.4
+DAEMON_S = 0.4
 KERNEL_NAME = re.compile(r"/dev/((s|v|xv)d[a-z]+[0-9]*|nvme[0-9np]+|dm-[0-9]+)")
 
 
@@ -30,7 +30,7 @@ def look(found: Found) -> Iterator[Finding]:
     if why := unstable(path):
         yield Finding(WARNING, TOPIC, why)
     try:
-        with survey.opened(path, found.settings.paths.run, LIMIT_S) as device:
+        with survey.opened(path, found.settings.paths.run, found.settings.disk.stale_ms / 1000) as device:
             layout, table, slots = survey.survey(device)
         if why := foreign(found.settings, table):
             raise EffectError(path, why)
