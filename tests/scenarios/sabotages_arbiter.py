@@ -27,5 +27,6 @@ ARBITER: dict[str, list[tuple[Any, str, Any]]] = {
     ],
     "the mark is never erased": [(arbiter, "synced", lambda s, in_sync: s.arbiter.claim is None)],
     "the lease relies on votequorum's vote": [(Quorum, "cast", lambda self, nodes: self.device)],
+    "a recovery leaves the former winner's mark": [(arbiter, "overrules", lambda s: False)],
     "a half goes on before it has the disk's vote": [(alone, "voted", lambda s: True)],
 }

@@ -252,10 +252,14 @@ def _own(s: ConfigurationScope, files: dict[NodeId, ConfigId], now: Instant) -> 
             _begin(s, Request(Cause.RECOVERED, BumpVersion()))
         case Meaning.IN_FORCE:
             _swap_priorities(s)
-            if s.transaction.idle and not s.transaction.queue and tie_break.due(s, now):
-                _begin(s, Request(Cause.ARBITER, SetArbiter(not s.local_file.cluster.arbiter)))
+            _switch_arbiter(s, now)
         case Meaning.OUTDATED:
             pass
+
+
+def _switch_arbiter(s: ConfigurationScope, now: Instant) -> None:
+    if s.transaction.idle and not s.transaction.queue and tie_break.due(s, now):
+        _begin(s, Request(Cause.ARBITER, SetArbiter(not s.local_file.cluster.arbiter)))
 
 
 def _swap_priorities(s: ConfigurationScope) -> None:

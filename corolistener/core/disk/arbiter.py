@@ -92,9 +92,15 @@ def _contend(s: DiskScope, side: frozenset[NodeId], now: Instant) -> None:
             _refuse(s, why)
     elif read_back(s):
         claims = _claims(s)
-        _refuse(s, unknown(s, claims) or marked_against(s, claims, side))
+        doubt = s.replica.doubt and f"this node's ledger may be outdated: {s.replica.doubt}"
+        _refuse(s, "" if overrules(s) else unknown(s, claims) or marked_against(s, claims, side) or doubt)
         if not s.arbiter.refusal:
-            _advance(s, claims, now)
+            _advance(s, {s.me: Claim()} | claims, now)
+
+
+def overrules(s: DiskScope) -> bool:
+    """Return whether an operator has let this half go on. Its mark then refuses the former winner, should that return."""
+    return any(s.arbiter.absent <= named for named in s.quorum.without)
 
 
 def unready(s: DiskScope) -> str:

@@ -101,20 +101,29 @@ def weigh(s: MembershipScope) -> Facts:
         s.tell("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
     else:
         s.out.told.pop("foreign", None)
-    granted = recount.granted(s) and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0))
-    quorum.deciding = not granted and not why and _may_win(s, s.group.ring_nodes)
+    was, quorum.quorate = quorum.quorate, not why and _granted(s, enough)
     if quorum.said and not enough and not quorum.deciding:
         here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
         s.tell("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
     else:
         s.out.told.pop("claim", None)
-    was = quorum.quorate
-    quorum.quorate = was if quorum.deciding else granted and not why
     if quorum.quorate != was:
         s.out.note(NoteCode.QUORUM_GAINED if quorum.quorate else NoteCode.QUORUM_LOST, ring=quorum.ring)
         if was:
             yield from end_lease(s, Reason.QUORUM_LOST)
             yield QuorumLost(had=True)
+
+
+def _granted(s: MembershipScope, enough: bool) -> bool:
+    """Return whether the ring is quorate. While the arbiter decides, the former answer stays.
+
+    With the arbiter, corosync's flag may be left from a former process. So it gives no quorum before the votes are checked.
+    """
+    quorum = s.quorum
+    if recount.granted(s) and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0)):
+        return True
+    quorum.deciding = not quorum.without and _may_win(s, s.group.ring_nodes)
+    return quorum.deciding and quorum.quorate
 
 
 def _follow_arbiter(s: MembershipScope) -> None:

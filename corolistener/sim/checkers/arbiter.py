@@ -1,5 +1,6 @@
 """Checks the arbiter on the heartbeat disk: only one half gets a lease, and a half that can win does (safety rule 29)."""
 
+from corolistener.core.ledger import sync
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.progress import LOOK_MS, TASK_MS
@@ -43,6 +44,8 @@ class ArbiterChecker(Rule):
             s = daemon.pump.core.state
             if s.lease.ends is None or self.world.time_of(node, s.lease.ends) - s.lease.duration_ms <= self.whole_at + LOOK_MS:
                 continue
+            if sync.named(s.replica.ledger):  # an operator has overruled the disk
+                self.winner = s.group.ring_nodes
             if self.winner and node not in self.winner:
                 return f"node {node} has a new lease, although the nodes {list(self.winner)} have had one without it"
             self.winner = self.winner or s.group.ring_nodes

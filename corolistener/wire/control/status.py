@@ -71,6 +71,10 @@ def status_frame(
         if status.panic is None
         else {"reason": status.panic.reason, "evidence": status.panic.evidence, "at": status.panic.at},
     }
+    return _with_arbiter(frame, status)
+
+
+def _with_arbiter(frame: answers.Status, status: Status) -> answers.Status:
     if (it := status.arbiter) is not None:
         frame["arbiter"] = {"state": it.state, "why": it.why, "holders": list(it.holders), "without": list(it.without)}
     return frame
