@@ -129,8 +129,7 @@ def disarm(s: VmsScope) -> bool:
         s.watchdog.disarming = True  # no ledger contains the VMs here, so no other node relies on this watchdog
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True
-    unheard = bool(s.quorum.needed) and (not s.quorum.holds(s.group.present) or replication.stranded(s))
-    if unheard and suspended(s) and not s.instances.any:
+    if _unheard(s) and suspended(s) and not s.instances.any:
         # Without quorum, the ledger cannot record the disarming. No VM is here, so it is safe to disarm anyway. Otherwise the
         # watchdog would reset the node during its shutdown.
         s.watchdog.disarming = True
@@ -143,3 +142,8 @@ def disarm(s: VmsScope) -> bool:
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True
     return not s.quorate or replication.stranded(s)
+
+
+def _unheard(s: VmsScope) -> bool:
+    """Return True if the members are too few to record an announcement."""
+    return bool(s.quorum.needed) and (not s.quorum.holds(s.group.present) or replication.stranded(s))

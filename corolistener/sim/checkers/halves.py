@@ -53,6 +53,10 @@ class HalfChecker(VmRule):
         if world.options.quorum.arbiter:  # the disk gives a lease only to a half that is current
             half.current |= {each for each in world.daemons.values() if each.pump.core.state.lease.ends is not None}
         half.look()
+        return self._overdue()
+
+    def _overdue(self) -> str | None:
+        world, half, now = self.world, self.half, self.world.heap.now
         times = [half.proven_at(node) for node in world.machines if half.members and not half.works(node)]
         if not times or None in times:
             return None
