@@ -113,7 +113,7 @@ def _poisoned(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     """Send this node a message that makes the core raise an exception. With the argument `all`, send it to the whole ring."""
     corosync = world.totem.nodes.get(node)
     nodes = corosync.ring.nodes if corosync is not None and words == ("all",) else (node,)
-    hit = {other: world.daemons[other] for other in nodes if other in world.daemons}
+    hit = {other: world.daemons[other] for other in nodes if other in world.daemons and not world.daemons[other].poisoned}
     for other, daemon in hit.items():
         daemon.poisoned = True
         daemon.take(Poison())
