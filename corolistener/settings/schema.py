@@ -197,11 +197,11 @@ class Vms:
     reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent")] = 10
     max_per_node: Annotated[int | None, kinds.whole(1, 10_000)] = None
     parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
-    storage_timeout_s: Annotated[int, kinds.STORAGE_TIMEOUT] = VmConfig().storage_ms // 1000
     on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
     migrate_tls: Annotated[bool, kinds.FLAG] = True
     activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"
     storage_hook: Annotated[str, kinds.PATH] = shipped_hook("storage")
+    storage_timeout_s: Annotated[int, kinds.STORAGE_TIMEOUT] = VmConfig().storage_ms // 1000
 
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""

@@ -281,7 +281,7 @@ def test_vms_and_what_a_lost_node_is_believed_by(tmp_path: Path) -> None:
     told = {each.text: each.level for each in looked(vms("test:///default", str(tmp_path), "/nowhere/at/all", "pool:x"))}
     assert told["test:///default answers"] == "ok"
     assert told["the shared storage directory exists"] == "ok"
-    assert told["no such directory: VMs that are stored in it cannot start on this node"] == "warning"
+    assert told["no such directory or device: VMs that are stored in it cannot start on this node"] == "warning"
     assert told["the watchdog device exists"] == "ok"
     [without] = [text for text in told if text.startswith("no fence agent for")]
     assert "no fence agent for c:" in without

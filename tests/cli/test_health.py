@@ -59,3 +59,14 @@ def test_vms_without_an_uplink(typed: Type, scene: Scene) -> None:
     assert typed("vm", "migrate", "web").status == 0
     assert problems(scene) == [("warning", "uplink")]
     assert "bridge lan" in typed("vm", "migrate", "web", "--to", "n1").err
+
+
+def test_a_storage_that_has_failed(typed: Type, scene: Scene) -> None:
+    scene.play("fault storage-hangs n1 notice=1", "advance 1s")
+    line = "shared on n1 has FAILED: it hangs; 1 VM affected (web); reached by n2 and n3"
+    assert line in typed("status").out
+    assert line in typed("why", "node", "n1").out
+    assert problems(scene) == [("error", "storage")]
+    assert "storage shared has failed on n1: it hangs; it moves after 60 s" in typed("vm", "show", "web").out
+    scene.play("fault storage-hangs n2 notice=1", "fault storage-hangs n3 notice=1", "advance 1s")
+    assert "no other member reaches it, so the VM stays" in typed("vm", "list").out

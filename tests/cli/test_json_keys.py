@@ -130,6 +130,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
             found |= asked(typed, ("-l", "status", "vm list", "vm show web", "node list", "config log"))
     with simulated(str(root / "run"), "nodes 3 database postgresql commits=1", "boot", "advance 12s"):
         found |= asked(typed, ("status", "database status"))
+    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", "fault storage-hangs n3 notice=1", "advance 1s"):
+        found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *WITNESS):
         found |= asked(typed, ("status", "vm show a"))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}

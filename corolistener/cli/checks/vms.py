@@ -15,7 +15,6 @@ from corolistener.cli.common import render, session, vm_text
 from corolistener.client import ClientError, connect_to_read
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
-from corolistener.host.storage_probe import Probe
 
 HOOK = "/etc/libvirt/hooks/qemu.d/corolistener"
 CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"
@@ -62,12 +61,11 @@ def _libvirt(found: Found) -> Iterator[Finding]:
 
 
 def _storage(path: str, found: Found) -> Iterator[Finding]:
-    if not path.startswith("/dev/") and not os.path.exists(path):
-        yield Finding(WARNING, "vms", "no such directory: VMs that are stored in it cannot start on this node", path)
-    elif why := Probe().test(path, []):
-        yield Finding(WARNING, "vms", f"{why}: VMs that are stored on it cannot start on this node", path)
-    else:
+    """Only look for the path. The daemon reads it, because a read that hangs could keep this command from exiting."""
+    if os.path.exists(path):
         yield Finding(OK, "vms", f"the shared storage {'directory' if os.path.isdir(path) else 'device'} exists", path)
+    else:
+        yield Finding(WARNING, "vms", "no such directory or device: VMs that are stored in it cannot start on this node", path)
 
 
 def needs(found: Found) -> Iterator[Finding]:

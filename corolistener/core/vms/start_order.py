@@ -33,7 +33,9 @@ def _out_of_turn(s: VmsScope, row: Placed) -> bool:
 
 
 def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
-    rows = s.replica.ledger.placements
+    """Omit the VMs that wait for their storage or their volumes, for an unknown time."""
+    rows, stranded = s.replica.ledger.placements, {row.vm.name for node in s.group.present for row in storage.stranded(s, node)}
+    names = [name for name in names if name not in stranded] if stranded else names
     return [name for name in names if not activation.stalled(s, rows[name])] if s.config.vms.activation else names
 
 
@@ -48,7 +50,7 @@ def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
 def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:
     """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
-    failing = _failing(inventories)
+    failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
     idle, busy = list[Placement](), list[Placement]()
@@ -58,19 +60,10 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
             continue
         instance = _there(row, inventories)
         if instance is None:
-            idle += [] if _blocked(s, row) else [Placement(row.vm, row.node)]
+            idle.append(Placement(row.vm, row.node))
         elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):
             busy.append(Placement(row.vm, row.node))
     return idle, busy
-
-
-def _failing(inventories: Mapping[NodeId, Inventory]) -> set[tuple[VmName, NodeId]]:
-    return {(each.name, node) for node, said in inventories.items() for each in said.troubles}
-
-
-def _blocked(s: VmsScope, row: Placed) -> bool:
-    """Return whether the VM's start waits for its storage or its volumes, for an unknown time."""
-    return bool(storage.lost(s, row.vm, row.node)) or activation.stalled(s, row)
 
 
 def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
