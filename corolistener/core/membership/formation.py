@@ -5,7 +5,6 @@ from these Hellos alone. All members receive the same Hellos in the same order a
 members, no new exchange of Hellos (a round) is needed. During a round, the previous view stays in force without its lost nodes.
 """
 
-from collections.abc import Collection
 from dataclasses import dataclass
 
 from corolistener.core.membership import stale_replicas
@@ -107,6 +106,8 @@ class Formed:
     """True during cluster startup: no member has yet seen a master that was able to act."""
     first: NodeId
     met: frozenset[NodeId] = frozenset()
+    recovery: int = 0
+    """The number of the last `recover --without` that a member's trusted ledger has."""
 
 
 def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None = None) -> Formed:
@@ -118,7 +119,8 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     quarantined, the nodes with the newest epoch are exempt. Missing a recovery quarantines a node, whatever its epoch.
     """
     doubtful = stale_replicas.doubted(hellos)
-    overruled = _overruled(hellos, doubtful)
+    recovery = max((hello.ledger.recovery for node, hello in hellos.items() if node not in doubtful), default=0)
+    overruled = _overruled(hellos, recovery)
     current, pending, behind = _by_epoch({node: hello for node, hello in hellos.items() if node not in overruled})
     behind |= overruled
     first = hellos[min(current, key=lambda node: (-hellos[node].agreed.version, node))]
@@ -140,14 +142,14 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
         starting=all(hello.epoch == NOWHERE or hello.starting for hello in hellos.values()),
         first=first.first,
         met=frozenset(hellos).union(*(hello.met for hello in hellos.values())),
+        recovery=recovery,
     )
 
 
-def _overruled(hellos: dict[NodeId, Hello], doubtful: Collection[NodeId]) -> frozenset[NodeId]:
+def _overruled(hellos: dict[NodeId, Hello], last: int) -> frozenset[NodeId]:
     """Return the nodes whose ledger is from before the last `recover --without` that a member knows (safety rule 30)."""
     if any(hello.protocol < ALONE_SINCE for hello in hellos.values()):
         return frozenset()  # all members must compute the same view
-    last = max((hello.ledger.recovery for node, hello in hellos.items() if node not in doubtful), default=0)
     return frozenset(node for node, hello in hellos.items() if hello.ledger != Version() and hello.ledger.recovery < last)
 
 

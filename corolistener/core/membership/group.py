@@ -59,6 +59,8 @@ class Group:
     """
     epoch: Epoch = Epoch()
     formed_once: bool = False
+    recovery: int = 0
+    """The number of the last `recover --without` that this process has heard of in any view."""
     ring_wall_s: int = 0
     ring_since: Instant = Instant(0)
     gone: dict[NodeId, str] = field(default_factory=dict)
@@ -303,7 +305,7 @@ class Group:
         self.seen = dict.fromkeys(self.peers, now)
         self.declared.clear()
         self.epoch = formed.epoch
-        self.formed_once = True
+        self.formed_once, self.recovery = True, max(self.recovery, formed.recovery)
         self.news += 1
         return formed
 

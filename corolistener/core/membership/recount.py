@@ -14,6 +14,7 @@ from collections.abc import Collection
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.quorum import Quorum
+from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import TellExpected
 from corolistener.core.protocol.events import QuorumChanged
 from corolistener.core.protocol.log_codes import NoteCode
@@ -49,9 +50,16 @@ def _there(quorum: Quorum, nodes: Collection[NodeId]) -> int:
 
 def granted(s: MembershipScope) -> bool:
     """Return whether the ring may be quorate if it has the votes: by votequorum's report, or by an operator's recovery."""
+    if missed_recovery(s):
+        return False
     if not s.quorum.without:
         return s.quorum.said
     return s.quorum.quorate or (s.matched and s.pace.last_step >= _heard_at(s))
+
+
+def missed_recovery(s: MembershipScope) -> bool:
+    """Return whether this node has heard of a recovery that its ledger lacks. The member that has it may be gone again."""
+    return Version() < s.replica.version and s.replica.version.recovery < s.group.recovery
 
 
 def _heard_at(s: MembershipScope) -> Instant:

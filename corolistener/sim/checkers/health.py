@@ -162,8 +162,8 @@ class Health:
             return False
         ring, every = world.totem.nodes[first].ring, accounts.voters(world)
         counted = len(there) == len(ring.nodes) or every.votes(there) >= votequorum.needed(ring.votes, first)
-        if accounts.recovered(world, there, first):
-            return True
+        if accounts.recovered(world, there, first) or accounts.overruled(world, there):
+            return not accounts.overruled(world, there)
         return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.has_device(ring), every))
 
     def ledger(self) -> Ledger:

@@ -20,13 +20,14 @@ class RecoveryChecker(VmRule):
         return None
 
     def _kept_out(self, node: NodeId, s: State, outdated: list[NodeId]) -> str | None:
-        """Check that an outdated node has no vote, and is quarantined if it is a member."""
+        """Check that an outdated node has no vote, and that a survivor quarantines it until it has received the ledger."""
         ledger = self.world.machines[node].memory.ledger
         for each in set(outdated) & ledger.known.keys():
             if each not in sync.marked(ledger, sync.OUT):
                 return f"node {node} counts the vote of node {each}, which has not stored the recovery"
-            if s.group.settled and each in s.group.peers and not s.group.peers[each].disallowed:
-                return f"node {each} has not stored the recovery, and is not quarantined"
+            peer = s.group.peers.get(each) if s.group.settled and node not in self.world.named else None
+            if peer is not None and not peer.disallowed and peer.ledger.recovery < s.replica.version.recovery:
+                return f"node {each} has not received the recovery, and is not quarantined"
         return None
 
     def _overdue(self, node: NodeId, s: State, outdated: list[NodeId]) -> str | None:

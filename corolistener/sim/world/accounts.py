@@ -126,6 +126,12 @@ def in_most(world: Nodes, node: NodeId, every: Voters) -> bool:
     return _in_most(corosync.ring.nodes, device, every, own, known) or recovered(world, corosync.ring.nodes, node)
 
 
+def overruled(world: Nodes, nodes: Collection[NodeId]) -> bool:
+    """Return whether a recovery has gone on without all of these nodes, and none of them has stored it yet."""
+    last = {node: machine.memory.version.recovery for node, machine in world.machines.items()} if world.named else {}
+    return bool(last) and max(last[node] for node in nodes) < max(last.values())
+
+
 def recovered(world: Nodes, nodes: Collection[NodeId], asked: NodeId) -> bool:
     """Return whether only such nodes are missing that an operator has named, and that are out of sync in `asked`'s ledger."""
     daemon = world.daemons.get(asked)

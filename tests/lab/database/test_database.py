@@ -174,3 +174,25 @@ def test_the_last_node_has_replication_off_and_does_not_serve_its_old_copy(make_
         n4.start_daemon()
         master_is(cluster, n4, limit=LIMIT_S)
         assert sql(n4, "insert into newer values (1) returning n") == "1"
+
+
+def test_a_standby_is_recovered_without_the_two_other_nodes(cluster: Cluster) -> None:
+    """The promotion after `recover --without` outranks all earlier ones, and the named nodes follow it when they return."""
+    master, heir, last = healthy(cluster)
+    sql(master, "create table before_the_fire as select 1 as n")
+    wait_for(lambda: sql(last, "select n from before_the_fire", check=False) == "1", "the survivor has the row")
+    for node in (master, heir):
+        node.power_off()
+    words = "recover", "--without", f"{master.name},{heir.name}", "--yes"
+    wait_for(lambda: last.cli(*words, check=False).returncode == 0, "the recovery is in force", LIMIT_S, every=0.5)
+
+    def promoted() -> bool:
+        last.cli("database", "promote", "--force", check=False)  # the other standby may have confirmed more commits
+        return last.service_running()
+
+    wait_for(promoted, "the survivor serves", LIMIT_S, every=1)
+    sql(last, "set synchronous_commit = local; insert into before_the_fire values (2)")
+    for node in (master, heir):
+        node.power_on(start=True)
+    assert healthy(cluster)[0] is last
+    assert sql(master, "select sum(n) from before_the_fire") == "3"
