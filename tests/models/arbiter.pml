@@ -80,9 +80,8 @@ proctype node(byte me) {
 #ifdef SPLITS
         splits++;
         if
-        :: out = BIT((me + 1) % 4)
-        :: out = BIT((me + 2) % 4)
-        :: out = BIT((me + 3) % 4)
+        :: out = BIT(me ^ 1)                        /* the halves 0 1 and 2 3 */
+        :: me > 0 -> out = BIT(3 - me)              /* the half 1 2, which overlaps with both */
         fi;
 #endif
         view[me] = BIT(me) | out; synced[me] = false; forget(); out = 0

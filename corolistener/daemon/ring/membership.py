@@ -23,12 +23,12 @@ from corolistener.corosync.errors import CsError, NotExist, TryAgain
 from corolistener.corosync.handle import Handle
 from corolistener.corosync.values import RingId as CorosyncRing
 from corolistener.daemon.process.log import Log
+from corolistener.daemon.ring import reloading
 from corolistener.daemon.ring.sender import Sender
 from corolistener.daemon.ring.voter import Voter
 from corolistener.engine.transport import Heard, heard
 from corolistener.errors import CorolistenerError, EffectError
 from corolistener.host import systemd
-from corolistener.host.resolver import unresolved
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
@@ -39,8 +39,6 @@ AGAIN_S = 0.01
 RECOUNTS_S = (0.0, 0.1, 0.5, 2.0)
 """When the votes are read after a reload. votequorum applies the new file in a later message, and reports no change of
 two_node or of the threshold."""
-RELOAD_S, RELOAD_AGAIN_S = 20.0, 2.0
-RENUMBERED_S = 1.0
 EVICTED = "corolistener: it was left behind, and cannot put its VMs in order"
 TIMERS = ("runtime.config.totem.token", "runtime.config.totem.consensus")
 RELOADING = "config.totemconfig_reload_in_progress"
@@ -385,18 +383,18 @@ class Membership:
         Does nothing if all nodes already use that configuration version. Raises CsError if a call to corosync fails. Raises
         EffectError on timeout, or if a host name in `names` cannot be resolved.
         """
-        await asyncio.to_thread(_reload, version, names)
+        await asyncio.to_thread(reloading.reload, version, names)
 
     async def renumber(self, old: int, new: int) -> None:
         """If the local corosync runs config version `old`, change its version number to `new`. Raises CsError."""
         if (handles := self._handles) is not None:
-            await asyncio.to_thread(_renumber, old, new)
+            await asyncio.to_thread(reloading.renumber, old, new)
             # Report corosync's new version number now, because the core must receive this number before the new corosync.conf.
             self._tell_running(await asyncio.to_thread(handles.running))
 
     async def load_again(self, restart: bool) -> None:
         """Restart the local corosync, or request one reload. Raises CsError or OSError."""
-        await detached(systemd.end_corosync if restart else _reload_once)
+        await detached(systemd.end_corosync if restart else reloading.reload_once)
 
     def _vote(self, action: CastVote) -> None:
         if self._voter is None:
@@ -466,55 +464,6 @@ def _expect(votes: int) -> None:
 def _cancel_wait() -> None:
     with cmap.Cmap() as values:
         values.set("quorum.cancel_wait_for_all", 1, cmap.Type.UINT8)
-
-
-def _renumber(old: int, new: int) -> None:
-    with cfg.Cfg() as handle, cmap.Cmap() as values:
-        key = f"runtime.members.{handle.local_get()}.config_version"
-        if values.get(key) == old:
-            values.set("totem.config_version", new, cmap.Type.UINT64)
-            _comes_true(lambda: values.get(key) == new, RENUMBERED_S)
-
-
-def _run_by_all(values: cmap.Cmap, version: int) -> bool:
-    """Return whether corosync uses this configuration version on every node of the ring."""
-    members = [key.removesuffix("status") for key in values.keys("runtime.members.") if key.endswith(".status")]
-    return all(values.get(f"{each}config_version") == version for each in members if values.get(f"{each}status") == "joined")
-
-
-def _reload(version: int, names: Sequence[str]) -> None:
-    """Ask corosync to reload its configuration, and retry until corosync uses the configuration version `version`.
-
-    The running version is the only reliable sign of success. A reload request can be lost during a ring change. Also, if
-    corosync fails to read the file, the reload status stays "in progress" forever. Both problems were seen with corosync 3.1.7.
-    """
-    until = time.monotonic() + RELOAD_S
-    with cfg.Cfg() as handle, cmap.Cmap() as values:
-        key = f"runtime.members.{handle.local_get()}.config_version"
-        if _run_by_all(values, version):
-            return
-        if lost := unresolved(names):
-            why = f"the resolver does not find {', '.join(lost)}, and corosync would hang on all nodes during the lookup"
-            raise EffectError("reload", f"{why}: add the names to /etc/hosts, or use IP addresses in corosync.conf")
-        while time.monotonic() < until:
-            with contextlib.suppress(TryAgain):
-                handle.reload_config()
-                if _comes_true(lambda: values.get(key) == version, RELOAD_AGAIN_S):
-                    return
-            time.sleep(AGAIN_S)
-        raise EffectError("reload", f"corosync still runs version {values.get(key)!r}, not {version}; its log says why")
-
-
-def _reload_once() -> None:
-    with cfg.Cfg() as handle:
-        handle.reload_config()
-
-
-def _comes_true(condition: Callable[[], bool], seconds: float) -> bool:
-    until = time.monotonic() + seconds
-    while not (true := condition()) and time.monotonic() < until:
-        time.sleep(AGAIN_S)
-    return true
 
 
 def _ring(ring: CorosyncRing) -> RingId:

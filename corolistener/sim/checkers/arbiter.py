@@ -13,13 +13,14 @@ from corolistener.sim.world.nodes import Daemon
 class ArbiterChecker(Rule):
     """Follows the rings and the leases, and reads the disk.
 
-    - `whole_at`: the last time at which a majority of the nodes was in one ring.
+    - `whole`: True while a majority of the nodes is in one ring. `whole_at`: the time by which that has last ended.
     - `winner`: the half in which a lease was renewed since then. Not even its death lets another half go on.
     - `able`: for each ring whose daemons all work and reach the disk, these daemons and since when that is so.
     """
 
     def __init__(self, records: Records) -> None:
         super().__init__(records)
+        self.whole = False
         self.whole_at = self.next_at = 0
         self.winner: tuple[NodeId, ...] = ()
         self.able: dict[Ring, tuple[list[Daemon], int]] = {}
@@ -29,7 +30,8 @@ class ArbiterChecker(Rule):
         if not world.options.quorum.arbiter or world.shared_disk is None:
             return None
         rings = [ring for ring in dict.fromkeys(each.ring for each in world.totem.nodes.values()) if world.totem.lives(ring)]
-        if any(accounts.kept(world, ring.nodes) for ring in rings):
+        was, self.whole = self.whole, any(accounts.kept(world, ring.nodes) for ring in rings)
+        if was or self.whole:
             self.whole_at, self.winner = now, ()
         if why := self._two_leases():
             return why

@@ -46,12 +46,8 @@ class HalfChecker(VmRule):
         half.current = {each for each in half.current if each.alive and each.pump.core.state.lease.ends is not None}
         if now < self.next_at:
             return None
-        self.next_at, whole = now + LOOK_MS, self.records.health
-        new = all(machine.protocol >= ALONE_SINCE for machine in world.machines.values())
-        if new and whole.steady_ms() > MET_MS and whole.can_commit():
-            half.current |= set(whole.members.values())
-        if world.options.quorum.arbiter:  # the disk gives a lease only to a half that is current
-            half.current |= {each for each in world.daemons.values() if each.pump.core.state.lease.ends is not None}
+        self.next_at = now + LOOK_MS
+        self._add_current()
         half.look()
         return self._overdue()
 
@@ -63,3 +59,11 @@ class HalfChecker(VmRule):
         if now > max(filter(None, times)) + world.options.timing.slave_delay_ms + TASK_MS:
             return f"nodes {sorted(half.members)} do not go on alone, although they have worked since {half.since} ms"
         return None
+
+    def _add_current(self) -> None:
+        world, half, whole = self.world, self.half, self.records.health
+        new = all(machine.protocol >= ALONE_SINCE for machine in world.machines.values())
+        if new and whole.steady_ms() > MET_MS and whole.can_commit():
+            half.current |= set(whole.members.values())
+        if world.options.quorum.arbiter:  # the disk gives a lease only to a half that is current
+            half.current |= {each for each in world.daemons.values() if each.pump.core.state.lease.ends is not None}

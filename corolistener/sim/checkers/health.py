@@ -164,7 +164,7 @@ class Health:
         counted = len(there) == len(ring.nodes) or every.votes(there) >= votequorum.needed(ring.votes, first)
         if accounts.recovered(world, there, first) or accounts.overruled(world, there):
             return not accounts.overruled(world, there)
-        return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.has_device(ring), every))
+        return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.arbiter.votes_for(ring), every))
 
     def ledger(self) -> Ledger:
         """Return the newest ledger on the disks of the working majority."""

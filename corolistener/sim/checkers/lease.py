@@ -58,7 +58,7 @@ class LeaseChecker(Rule):
         there = max(rings.values(), key=lambda line: every.votes([s.me for s in line]), default=[])
         totem = self.world.totem
         device = bool(there) and any(
-            each.ring.id == there[0].group.ring and totem.has_device(each.ring) for each in totem.nodes.values()
+            each.ring.id == there[0].group.ring and totem.arbiter.votes_for(each.ring) for each in totem.nodes.values()
         )
         for node in self.world.machines:
             missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)

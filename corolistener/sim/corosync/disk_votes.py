@@ -27,10 +27,10 @@ class DiskVotes:
         self.orders[node] = action
         self._changed(node)
 
-    def poll(self, node: NodeId) -> None:
-        """Cast or withhold the vote for the node's current ring, if its daemon polls."""
-        if node in self.orders and node in self.nodes:
-            self.nodes[node].votes.casts = self.orders[node].votes_for(self.nodes[node].ring.nodes)
+    def poll(self, node: NodeId, ring: tuple[NodeId, ...]) -> None:
+        """Cast or withhold the node's vote for this ring, if its daemon polls."""
+        if node in self.orders:
+            self.nodes[node].votes.casts = self.orders[node].votes_for(ring)
 
     def daemon_ended(self, node: NodeId) -> None:
         if self.orders.pop(node, None) is not None:
@@ -42,6 +42,8 @@ class DiskVotes:
             self._changed(node)
 
     def _changed(self, node: NodeId) -> None:
-        self.poll(node)
-        for other in self.nodes[node].ring.nodes if node in self.nodes else ():
-            self.tell(other)
+        if node in self.nodes:
+            ring = self.nodes[node].ring.nodes
+            self.poll(node, ring)
+            for other in ring:
+                self.tell(other)

@@ -94,6 +94,10 @@ class Arbiter:
         self.works = works
         self.look() if works else self.take()
 
+    def votes_for(self, ring: Ring) -> bool:
+        """Return whether this device votes for the ring, or the heartbeat disk does (sim/corosync/disk_votes)."""
+        return self.holder is ring or any(each.casts and each.file.arbiter for each in ring.votes.values())
+
     def _grant(self, ring: Ring) -> None:
         if any(each.file.arbiter for each in ring.votes.values()):
             return  # sim/corosync/disk_votes

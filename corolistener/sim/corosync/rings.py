@@ -13,6 +13,8 @@ from corolistener.sim.corosync.votequorum import Counting
 from corolistener.wire import ring as wire
 from corolistener.wire.parts import Part
 
+PACKED = 180
+"""Bytes that corosync adds to each message in a packet."""
 Process = tuple[NodeId, int]
 """A process in the group: node and pid."""
 
@@ -69,6 +71,14 @@ class Ring:
     """True if the ring is stalled: it delivers no messages, but its membership is unchanged."""
     lost: int | None = None
     """The position in `log` of a packet that exceeds the path MTU, or None. That packet blocks all later messages."""
+
+    def packet(self, node: NodeId, pid: int) -> int:
+        """Return the size of the packet into which corosync packs all messages that a node's daemon has in flight.
+
+        Messages of other programs are not counted, because the daemon cannot take their size into account.
+        """
+        own = [item.data for item in self.log[self.done[node] :] if (item.node, item.pid) == (node, pid) and item.data]
+        return sum(len(data) + PACKED for data in own if data.startswith(wire.MAGIC))
 
     @property
     def carried(self) -> int:

@@ -23,7 +23,6 @@ from corolistener.sim.corosync.qdevice import Arbiter
 from corolistener.sim.corosync.rings import Item, Process, Ring, group_news
 from corolistener.sim.corosync.votequorum import Counting, FileRead
 from corolistener.sim.heap import Chance, Heap
-from corolistener.wire.ring import MAGIC
 
 LOSS_MS = (3630, 2200, 4200)
 MERGE_MS = (150, 50, 600)
@@ -39,8 +38,6 @@ node, the ring forms only if the drawn number is 0. Measured with corosync 3.1.7
 a third node sent join requests to one of them every 1.2 s."""
 SAMPLE = "debian"
 """The cluster name in the sample corosync.conf that Linux distributions install."""
-PACKED = 180
-"""Bytes that corosync adds to each message in a packet."""
 
 Tell = Callable[[NodeId, list[Heard]], None]
 
@@ -79,7 +76,7 @@ class Totem:
         votes = Counting.begin(node, file)
         self.nodes[node] = Corosync(Ring(RingId(seq, node), (node,), done={node: 0}, votes={node: votes}), votes)
         self.clean.discard(node)
-        self.disk_votes.poll(node)
+        self.disk_votes.poll(node, (node,))
         self.reconsider()
         self.arbiter.notice(file.device)
 
@@ -246,8 +243,9 @@ class Totem:
         everybody = sorted({each for side in sides for each in self.nodes[side[0]].processes if each[0] in side})
         gone = {node for old in former for node in old.nodes} - component
         ring.votes = {node: self.nodes[node].votes for node in nodes}
-        for each in ring.votes.values():
+        for node, each in ring.votes.items():
             each.casts = each.casts and each.file.arbiter
+            self.disk_votes.poll(node, nodes)
         self.arbiter.formed(ring, former)
         votequorum.joined(ring.votes, bool(gone) and gone <= self.clean)
         for side in sides:
@@ -280,7 +278,6 @@ class Totem:
         corosync = self.nodes[node]
         corosync.batch = None
         corosync.ring = ring
-        self.disk_votes.poll(node)
         corosync.alone = corosync.alone and len(ring.nodes) == 1
         self.sequence[node] = ring.id.seq
         events: list[Heard] = []
@@ -341,19 +338,10 @@ class Totem:
             corosync.outbox.append(item)
             return
         corosync.ring.log.append(item)
-        if node in self.narrow and corosync.ring.lost is None and self._packet(node, corosync.ring) > self.narrow[node]:
+        if node in self.narrow and corosync.ring.lost is None and corosync.ring.packet(node, corosync.pid) > self.narrow[node]:
             corosync.ring.lost = len(corosync.ring.log) - 1
         for other in corosync.ring.nodes:
             self._schedule(corosync.ring, other)
-
-    def _packet(self, node: NodeId, ring: Ring) -> int:
-        """Return the size of the packet into which corosync packs all messages that a node's daemon has in flight.
-
-        Messages of other programs are not counted, because the daemon cannot take their size into account.
-        """
-        process = node, self.nodes[node].pid
-        own = [item.data for item in ring.log[ring.done[node] :] if (item.node, item.pid) == process and item.data is not None]
-        return sum(len(data) + PACKED for data in own if data.startswith(MAGIC))
 
     def _flush(self, node: NodeId) -> None:
         if node not in self.nodes:
@@ -432,10 +420,6 @@ class Totem:
 
     def quorate(self, node: NodeId) -> bool:
         return votequorum.quorate(self.nodes[node].ring.votes, node)
-
-    def has_device(self, ring: Ring) -> bool:
-        """Return whether a quorum device of either kind votes for this ring."""
-        return self.arbiter.holder is ring or any(each.casts and each.file.arbiter for each in ring.votes.values())
 
     def _recounted(self, node: NodeId) -> None:
         if node in self.nodes:

@@ -120,7 +120,7 @@ def in_most(world: Nodes, node: NodeId, every: Voters) -> bool:
     corosync = world.totem.nodes.get(node)
     if corosync is None or not world.totem.lives(corosync.ring):
         return False
-    machine, device = world.machines[node], world.totem.has_device(corosync.ring)
+    machine, device = world.machines[node], world.totem.arbiter.votes_for(corosync.ring)
     known = frozenset(machine.memory.ledger.known)
     own = _listed(machine.disk.text, world.options.quorum)
     return _in_most(corosync.ring.nodes, device, every, own, known) or recovered(world, corosync.ring.nodes, node)
