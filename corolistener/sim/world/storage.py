@@ -49,6 +49,11 @@ class Path:
 
         self.heap.after(late_ms, notice)
 
+    def repeat(self) -> None:
+        """Tell a new daemon of a known failure."""
+        if self.noticed:
+            self.tell(self.report())
+
     def report(self) -> StoragesChanged:
         return StoragesChanged((FAILURES[self.noticed],) if self.noticed else ())
 

@@ -174,8 +174,7 @@ class VmWorld:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
         daemon.take(WatchdogArmed(node.watchdog.open()))
-        if node.path.noticed:
-            daemon.take(node.path.report())
+        node.path.repeat()
         if node.hypervisor.answers and daemon.machine.id not in self.blind:
             node.hypervisor.connect(daemon.take)
 
