@@ -244,6 +244,8 @@ def _storage(aim: Aim) -> Iterator[Entry]:
             yield replace(fault, target=f"n{dice.choice((aim.victim, aim.other()))}")
         case "order":
             yield Entry(at, "operator-moves", "n1", ("v1", "n0", "cold"))
+        case _:
+            pass
 
 
 def _recovery(aim: Aim) -> Iterator[Entry]:
