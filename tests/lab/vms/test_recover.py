@@ -99,10 +99,9 @@ def test_the_recovery_lasts_and_wins_over_a_longer_history() -> None:
 
         recover(n3, n1, n2)
         serves(made, n3, "web")
-        print(n3.cli("status").stdout, n3.cli("check", check=False).stdout)
+        terms = len(noted(n3, "ledger-open"))
         n3.kill_daemon()
-        n3.start_daemon()
-        wait_for(lambda: without(n3) == [1, 2], "the new daemon goes on")
+        wait_for(lambda: len(noted(n3, "ledger-open")) > terms and without(n3) == [1, 2], "the new daemon goes on")
         stays(lambda: made.witness.running_on("web") == [n3.name], "the VM is not paused", 3)
         n3.stop_corosync()
         made.witness.await_still("web")
