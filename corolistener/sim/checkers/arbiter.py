@@ -44,7 +44,8 @@ class ArbiterChecker(Rule):
     def _two_leases(self) -> str | None:
         for node, daemon in self.world.daemons.items():
             s = daemon.pump.core.state
-            if s.lease.ends is None or self.world.time_of(node, s.lease.ends) - s.lease.duration_ms <= self.whole_at + LOOK_MS:
+            until = self.world.time_of(node, s.lease.ends) if s.lease.ends is not None else 0
+            if until <= max(self.world.heap.now, self.whole_at + LOOK_MS + s.lease.duration_ms):
                 continue
             if sync.named(s.replica.ledger):  # an operator has overruled the disk
                 self.winner = s.group.ring_nodes

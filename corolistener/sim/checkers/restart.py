@@ -16,6 +16,8 @@ from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.corosync.rings import Ring
+from corolistener.sim.machine.shared_disk import Path
+from corolistener.sim.world import accounts
 from corolistener.sim.world.nodes import Daemon
 
 WATCHED_MS = 15_000
@@ -82,7 +84,7 @@ class RestartChecker(Rule):
         """Return whether the restart can still be checked: it is recent, and no other fault or change has occurred since."""
         world = self.world
         daemon, past = world.daemons.get(node), world.heap.now - each.since
-        if not self._cluster_stable(node, each):
+        if not self._cluster_stable(node, each) or self._cannot_win(node, each):
             return False
         if each.next is None and world.machines[node].barred:
             return False  # the daemon cannot start, so cli/let_go may have stopped the service
@@ -94,6 +96,12 @@ class RestartChecker(Rule):
             return daemon is None and past < world.options.timing.restart_ms - EARLY_MS
         going = each.next is daemon and not _disturbed(daemon)
         return going and self._files(each.ring) == each.files and past < WATCHED_MS
+
+    def _cannot_win(self, node: NodeId, each: Restart) -> bool:
+        """Return whether the new daemon needs the heartbeat disk's vote, and a fault of the disk has hindered it."""
+        world, lane = self.world, self.world.shared_disk
+        half = world.options.quorum.arbiter and not accounts.kept(world, each.ring.nodes)
+        return half and lane is not None and (lane.paths[node] != Path() or lane.hindered.get(node, -1) >= each.since)
 
     def _cluster_stable(self, node: NodeId, each: Restart) -> bool:
         """Return whether the node's ring is unchanged and quorate, and no fault affects its machines or other daemons."""
