@@ -40,6 +40,7 @@ VERBS = {
     "service": "pause or resume the watching of service and database; clear: forget failures",
     "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",
     "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
+    "xapi": "be the cluster stack of xapi, in place of xhad",
     "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
     "recover": "leave panic mode, or go on without a majority that is gone",
     "nodes": "list the nodes with their state and the time when they joined",
@@ -70,6 +71,7 @@ FOLDERS = {
     "cman": ("nodes", "services", "wait", "expected", "votes", "kill", "version", "debug"),
     "hooks": ("hooks",),
     "database": ("database",),
+    "xapi": ("xapi",),
 }
 FULL = (errno.ENOSPC, errno.EDQUOT)
 

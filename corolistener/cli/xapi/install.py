@@ -1,0 +1,39 @@
+"""`corolistener xapi install`: writes the directory that xapi finds under `cluster-stack-root`."""
+
+import argparse
+import os
+import shutil
+from pathlib import Path
+
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import Parser
+from corolistener.errors import EffectError
+from corolistener.host import files
+from corolistener.integrations.xapi import programs
+
+
+def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
+    """Add the subcommand install."""
+    verb = verbs.add_parser("install", help="write the programs that xapi runs; do that on every host")
+    verb.add_argument("--root", metavar="DIR", default=programs.ROOT, help=f"cluster-stack-root (default: {programs.ROOT})")
+    verb.set_defaults(perform=_install)
+
+
+def _install(args: argparse.Namespace) -> int:
+    """Replace each file at once, because xapi may be running the programs."""
+    settings, directory = session.load(args.config), Path(args.root, programs.NAME).absolute()
+    facts = settings.facts()
+    program = shutil.which(facts["program"]) or facts["program"]
+    try:
+        directory.mkdir(parents=True, exist_ok=True)
+        for name, (content, mode) in programs.files(settings.paths.run, program, facts["settings"]).items():
+            new = directory / f".{name}.{os.getpid()}"
+            new.write_bytes(content)
+            new.chmod(mode)
+            files.sync(new)
+            new.replace(directory / name)
+        files.sync_directory(directory)
+    except OSError as error:
+        raise EffectError("xapi install", files.words(error, directory)) from None
+    print(f"wrote {directory}; xapi uses it with `cluster-stack-default = {programs.NAME}` in /etc/xapi.conf")
+    return 0

@@ -1,0 +1,1 @@
+"""The programs that xapi runs from its directory of cluster stacks (docs/xapi.md)."""
