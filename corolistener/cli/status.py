@@ -6,7 +6,7 @@ import json
 from collections.abc import Iterator
 from typing import cast
 
-from corolistener.cli.common import database_text, health_text, render, session, vm_text
+from corolistener.cli.common import database_text, health_text, render, session, tolerance, vm_text
 from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.common.parser import Parser
 from corolistener.client import Client
@@ -37,10 +37,12 @@ def run(args: argparse.Namespace) -> int:
 def fetch(daemon: Client) -> FullStatus:
     """Return what `status --json` prints. Raises ClientError."""
     status = cast(FullStatus, daemon.status())
-    with contextlib.suppress(RequestRefused):  # an older daemon does not support the requests `vms` and `info`
+    with contextlib.suppress(RequestRefused):  # an older daemon does not support these requests; `layout` needs a quorum
         told = session.summary(daemon)
         status["vms"] = {"states": told["states"], "owed": told["owed"], "nodes": told["nodes"]}
         status["info"] = daemon.request("info", {})
+        if told["states"]:
+            status["tolerance"] = tolerance.summary(daemon.request("layout", {}))
     return status
 
 
@@ -84,7 +86,7 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
     for debt in status["owed"]:
         yield "owed", _owed(debt, status["quorate"])
     if "vms" in status:
-        yield from _vms(status["vms"])
+        yield from (*_vms(status["vms"]), *tolerance.facts(status.get("tolerance")))
     if status["bad_messages"]:
         yield "undecodable", f"{status['bad_messages']} messages from other nodes"
 

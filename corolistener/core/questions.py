@@ -12,10 +12,12 @@ from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.operators import lost_majority
 from corolistener.core.placement import contradictions
+from corolistener.core.placement.layout import Layout
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
+from corolistener.core.status import tolerance
 from corolistener.core.status.candidates import Destination, candidates_of
-from corolistener.core.status.failover import Gap, survey
+from corolistener.core.status.failover import Bearable, Gap, survey
 from corolistener.core.status.files import Files, files_of
 from corolistener.core.status.forecast import Forecast, forecast_of
 from corolistener.core.status.node import Status, status_of
@@ -89,6 +91,10 @@ class Questions:
         """
         return start_check.reason_not_to_start(self.state, name, now, uuid, sharing)
 
+    def overcommits(self, name: VmName, uuid: str = "") -> str:
+        """Return why `[vms] tolerate` forbids a user to start this VM with libvirt, or ''. The answer takes a search."""
+        return tolerance.reason_not_to_start(self.state, name, uuid)
+
     def outlook(self, now: Instant, before: Outlook) -> Outlook:
         """Return the cluster state as client programs see it. `before` is the result of the previous call."""
         return outlook_of(self.state, now, before)
@@ -152,6 +158,10 @@ class Questions:
     def failover(self) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
         """Return the losses that the cluster should survive, each with what would prevent its failover."""
         return survey(self.state)
+
+    def layout(self) -> tuple[Layout, Bearable, int]:
+        """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""
+        return *tolerance.snapshot_of(self.state), self.state.config.vms.tolerate
 
     def recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
         """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""

@@ -4,6 +4,7 @@ Each step returns its deadlines: the times at which the step must run again, eve
 future are ignored."""
 
 from collections.abc import Callable, Iterable
+from functools import partial
 
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator
@@ -23,10 +24,11 @@ from corolistener.core.mastership import (
 )
 from corolistener.core.membership import connectivity, recount, view_changes
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.rows import Rows
 from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
-from corolistener.core.status import reminders
+from corolistener.core.status import reminders, tolerance
 from corolistener.core.vms import activation, departure, outages, poison, reconciler, self_fencing, watchdog
 from corolistener.ids import Instant
 
@@ -155,9 +157,12 @@ def _fencing(s: State, now: Instant) -> Deadlines:
 
 def _recovery(s: State, now: Instant) -> Deadlines:
     """Propose the next ledger change. This step follows the VM step, so that this node first suspends its VMs if necessary."""
-    relocation.decide(
-        s, now, lambda: sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s) or database.next_rows(s)
-    )
+
+    def asked() -> Rows:
+        judge = partial(tolerance.objection, s)
+        return sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge) or database.next_rows(s)
+
+    relocation.decide(s, now, asked)
     return migration.due(s) if s.role.acting else ()
 
 

@@ -548,6 +548,12 @@ CATALOGUE: dict[str, Entry] = {
         fields=("program", "event", "why"),
     ),
     "notify-ran": Entry(INFO, "A program in notify.d has handled an event.", fields=("program", "event", "exit")),
+    "overcommitted": Entry(
+        WARNING,
+        "A start, a move or a maintenance was accepted, although VMs may then not survive the losses of [vms] tolerate.",
+        "Run `corolistener plan --any N` to see the worst case. Stop or move VMs, or add a node.",
+        fields=("why", "by"),
+    ),
     "panic": Entry(
         ERROR,
         "The cluster is in panic mode and makes no decisions about VMs.",

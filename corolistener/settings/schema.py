@@ -202,6 +202,8 @@ class Vms:
     activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"
     storage_hook: Annotated[str, kinds.PATH] = shipped_hook("storage")
     storage_timeout_s: Annotated[int, kinds.STORAGE_TIMEOUT] = VmConfig().storage_ms // 1000
+    tolerate: Annotated[int, kinds.whole(0, 64, "nodes")] = 0
+    on_overcommit: Annotated[Literal["refuse", "warn"], kinds.one_of("refuse", "warn")] = "refuse"
 
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""

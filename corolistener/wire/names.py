@@ -4,6 +4,7 @@ A name that a release has written never changes and is never used for something 
 """
 
 from corolistener.core.model import config, disk, edits, health, later, reports, rows, view, vm
+from corolistener.core.placement import layout
 from corolistener.core.protocol import messages, requests
 
 NAMES: dict[type, str] = {
@@ -24,6 +25,7 @@ NAMES: dict[type, str] = {
     health.Health: "gave_up uplinks links failed storages? fencing?",
     health.StorageFailure: "storage why hangs",
     later.Extra: "kind key text",
+    layout.Layout: "hosts takers vms frozen absent leaving",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib"
     ),
@@ -67,7 +69,7 @@ NAMES: dict[type, str] = {
     messages.PingResult: "node alive unknown why",
     messages.VolumeReport: "active coming failed awaits",
     messages.Alarm: "calm reason at",
-    messages.Granted: "node request where",
+    messages.Granted: "node request where warning?",
     messages.Definition: "name definition text",
     messages.DefinitionRequest: "of definitions",
     messages.OpenLedger: "ring by",
@@ -76,12 +78,12 @@ NAMES: dict[type, str] = {
     messages.DiskReport: "works",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
-    requests.StartRequest: "name node force",
+    requests.StartRequest: "name node force overcommit?",
     requests.StopRequest: "name force",
-    requests.MoveRequest: "name to live",
+    requests.MoveRequest: "name to live overcommit?",
     requests.PolicyRequest: "name policy|wishes",
     requests.Policy: "priority start_order together apart nodes managed",
-    requests.MaintenanceRequest: "node on drain leaving",
+    requests.MaintenanceRequest: "node on drain leaving overcommit?",
     requests.FenceRequest: "node",
     requests.ForgetRequest: "name",
     requests.AcceptLossRequest: "",

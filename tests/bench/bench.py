@@ -184,10 +184,11 @@ def idle(bench: Bench, scene: Scene) -> None:
 
 
 def planned(bench: Bench) -> None:
-    """Measure relocation plans for 1,000 nodes and up to 100,000 VMs."""
+    """Measure relocation plans for 1,000 nodes and up to 100,000 VMs, and `plan --any`."""
     bench.progress("planner")
-    found = planner.figures(bench.rounds or (1 if bench.quick else planner.ROUNDS))
-    bench.figures += found
+    rounds = bench.rounds or (1 if bench.quick else planner.ROUNDS)
+    found = planner.figures(rounds)
+    bench.figures += [*found, *planner.any_losses(False, rounds), *planner.any_losses(True, rounds)]
     bench.progress(planner.growth(found))
 
 

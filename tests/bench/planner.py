@@ -3,16 +3,22 @@
 There are four clusters. `mixed` is typical: a fifth of the VMs has its own storage, a few are in groups or bound to nodes. In
 `full`, no lost VM fits anywhere, and every node is checked for every VM. In `tight`, half of the lost VMs fit, and no two have
 the same size. In `limited`, the nodes with the most free memory have reached their VM limit.
+
+`any_losses` measures `plan --any N` from the daemon's snapshot on, for 32 nodes with 1,000 `mixed` VMs in 75 % of their memory.
 """
 
 import random
 import time
 from collections.abc import Sequence
+from dataclasses import replace
 
 from bench.figures import Figure
+from corolistener.cli.common import tolerance
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.placement.layout import Layout
 from corolistener.core.placement.planner import Placement, Plan, plan
 from corolistener.ids import NodeId, VmName
+from corolistener.wire.control.layout import packed
 
 GIB = 1 << 20
 NODES, LOST, ROUNDS = 1000, 1000, 9
@@ -83,3 +89,28 @@ def growth(found: Sequence[Figure]) -> str:
     """Return the growth from 10,000 to 100,000 VMs, computed from the shortest times."""
     small, large = (min(figure.values) for figure in found[:2])
     return f"growth from 10,000 to 100,000 VMs: {large / small:.1f} times"
+
+
+def pool(lists: bool, hosts: int = 32, count: int = 1000) -> Layout:
+    """Return a cluster whose VMs the planner has placed. With `lists`, 2 % of the VMs may run on only ten nodes."""
+    dice, ids = random.Random("pool"), [NodeId(node) for node in range(1, hosts + 1)]
+    drawn = (_vm("mixed", number, dice) for number in range(count))
+    vms = [replace(vm, nodes=frozenset(dice.sample(ids, 10)) if vm.nodes and lists else None) for vm in drawn]
+    memory = sum(vm.memory_kib for vm in vms) * 100 // 75 // hosts
+    nodes = tuple(_node("full", node, memory, count, dice) for node in ids)
+    return Layout(nodes, nodes, tuple((each.vm, each.node) for each in plan(nodes, (), vms).placements))
+
+
+def any_losses(lists: bool, rounds: int = ROUNDS) -> list[Figure]:
+    """Return a figure for N = 1 to 4. Its note has the verdict, and whether the search was exhaustive."""
+    layout, found = pool(lists), []
+    answer = {"data": packed(layout), "tolerate": 0, "bearable": 15, "lose": [], "gaps": []}
+    for count in range(1, 5):
+        took = []
+        for _ in range(rounds):
+            begin = time.perf_counter()
+            *_, verdict = tolerance.lines(tolerance.judged(answer, count), {})
+            took.append((time.perf_counter() - begin) * 1000)
+        name = f"plan --any {count}, {len(layout.hosts)} nodes, {len(layout.vms)} VMs" + ", node lists" * lists
+        found.append(Figure(name, "ms", tuple(took), median=1000.0, note=f"{name}: {verdict}."))
+    return found

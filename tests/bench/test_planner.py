@@ -19,11 +19,17 @@ def test_every_cluster_is_what_it_says() -> None:
         assert (bool(result.placements), bool(result.owed)) == (placed, owed), kind
 
 
+def test_one_loss_of_32_is_searched_exhaustively() -> None:
+    notes = [figure.note for figure in planner.any_losses(False, 1)]
+    assert ["not exhaustive" in note for note in notes] == [False, True, True, True]
+    assert all("yes: " in note for note in notes[:2])
+
+
 @pytest.mark.long
 def test_as_people_type_it() -> None:
     argv = [CHECKOUT / "scripts" / "bench", "planner", "--rounds", "1", "--json"]
     done = subprocess.run(argv, capture_output=True, text=True, timeout=300, check=True)
     figures = json.loads(done.stdout)["figures"]
-    assert len(figures) == 5
+    assert len(figures) == 13
     assert all(figure["count"] == 1 and figure["goal"] == "median ≤ 1000" for figure in figures)
     assert "growth from 10,000 to 100,000 VMs" in done.stderr

@@ -86,7 +86,7 @@ def asked(typed: Type, commands: Iterable[str]) -> set[tuple[str, str]]:
     found = set[tuple[str, str]]()
     for command in commands:
         done = typed(*command.split(), "--json")
-        name = next(each for each in OUTPUTS if command.startswith(each))
+        name = max((each for each in OUTPUTS if command.startswith(each)), key=len)
         found |= seen(name, json.loads(done.out))
     return found
 
@@ -134,6 +134,9 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *WITNESS):
         found |= asked(typed, ("status", "vm show a"))
+    full = ("vm create a b on n1 memory=40G", "vm create c on n2 nodes=n2")
+    with simulated(str(root / "run"), "nodes 3", "vms memory=90G,64G,8G", "boot", "settle", *full, "settle"):
+        found |= asked(typed, ("plan --any 2",))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith("disk")}  # test_disk
     assert found - known == set(), "these keys are missing in the types"
@@ -156,7 +159,7 @@ def test_every_command_with_json_has_a_type() -> None:
         parser = Parser(verb)
         module_of(verb).arguments(parser)
         found.update(commands(parser, verb))
-    assert found == OUTPUTS.keys()
+    assert found == {name.partition(" --")[0] for name in OUTPUTS}
 
 
 def test_every_key_and_verb_has_a_sentence() -> None:

@@ -1,8 +1,12 @@
 """`plan` promises a failover exactly if it then happens, and a lone node names the command that helps. Simulated clusters."""
 
+from dataclasses import replace
+from itertools import combinations
+
 import pytest
 
 from corolistener.cli.common import render
+from corolistener.core.status import failover
 from corolistener.core.status.failover import Lack
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
@@ -77,3 +81,34 @@ def test_a_lone_node_says_what_helps(nodes, commands, said) -> None:
 
 def test_every_gap_has_a_text() -> None:
     assert set(render.GAPS) == {each.value for each in Lack}
+
+
+@pytest.mark.parametrize(
+    ("nodes", "fencing", "before", "losses"),
+    [
+        ("2 two_node", AGENTS, (), 1),
+        ("2 two_node", DOG, (), 0),
+        ("3", NOTHING, (), 0),
+        ("4 device=1", AGENTS, (), 2),
+        ("5", DOG, (), 2),
+        ("5", AGENTS, ("kill n5", "advance 20s"), 1),
+    ],
+)
+def test_the_bearable_losses_are_those_of_trying_every_set(nodes, fencing, before, losses) -> None:
+    s = core(cluster(nodes, fencing, *before), 1).state
+    assert failover.bearable(s, 9).losses == losses == tried(s)
+    for node in s.group.present:
+        for name, value in (("fences", ()), ("protocol", 3)):
+            peer = s.group.peers[node]
+            s.group.peers[node] = replace(peer, **{name: value})
+            assert failover.bearable(s, 9).losses == tried(s), (node, name)
+            s.group.peers[node] = peer
+        for changed in (replace(s.quorum, unserved=(node,)), replace(s.quorum, votes=s.quorum.votes | {node: 0})):
+            s.quorum, usual = changed, s.quorum
+            assert failover.bearable(s, 9).losses == tried(s), node
+            s.quorum = usual
+
+
+def tried(s) -> int:
+    sets = (lost for count in range(1, 9) for lost in combinations(s.group.present, count))
+    return next(len(lost) - 1 for lost in sets if failover.gaps(s, frozenset(lost), any_time=True))

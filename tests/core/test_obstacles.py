@@ -30,7 +30,7 @@ SNAPSHOTS = "it has 2 snapshots"
 def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
     """Submit an operator request, and return the resulting ledger change and the reply."""
     s.requests.queue.append((HERE, RequestForwarded(7, request, "root")))
-    rows = vm_requests.next_rows(s)
+    rows = vm_requests.next_rows(s, lambda change: None)
     sent = [each.message for each in s.out.take() if isinstance(each, Multicast)]
     (answer,) = [each for each in sent if isinstance(each, Granted | Refused)]
     return rows, answer

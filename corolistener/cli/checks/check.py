@@ -399,6 +399,7 @@ HERE = (
     Check("fence agent", fencing.coverage, "the daemon"),
     Check(disk.TOPIC, disk.look, "the heartbeat disk", grave=True),
     Check("failover", fencing.failover, "the daemon"),
+    Check("failover", fencing.reserve, "the daemon"),
     Check("safety", _safety),
     Check("locks", _locks),
     Check(vmmanager.TOPIC, vmmanager.look, "the daemon"),

@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.cli.common import render, vm_text
+from corolistener.cli.common import render, tolerance, vm_text
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.fencing import agent_facts
 from corolistener.effects.fencing import agents as fence
@@ -15,7 +15,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
 from corolistener.wire.answers.status import Node
-from corolistener.wire.answers.vms import Failover, Gap, Loss
+from corolistener.wire.answers.vms import Failover, Gap, Layout, Loss
 
 TOPIC = "fence agent"
 DAEMON_S = 0.8
@@ -45,6 +45,25 @@ def failover(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "failover", "the votes and proofs are enough for the loss of any one node")
         if halves := [gap for loss in losses for gap in loss["gaps"]]:
             yield Finding(NOTE, "failover", f"if half of the nodes were lost, {vm_text.gap(halves[0], names)}")
+
+
+def reserve(found: Found) -> Iterator[Finding]:
+    """Check that the VMs survive the losses of `[vms] tolerate`. Without it, check that they fit after the loss of one node."""
+    try:
+        with connect_to_read(found.settings.paths.run, DAEMON_S) as daemon:
+            answer: Layout = daemon.request("layout", {})
+    except (ClientError, RequestRefused):  # other checks report a silent daemon and a lost quorum
+        return
+    wanted = answer["tolerate"]
+    if not wanted and not (answer["bearable"] and found.settings.vms.uri):  # `failover` reports the votes and proofs
+        return
+    count = wanted or 1
+    loss = tolerance.loss_of(count) + " ([vms] tolerate)" * bool(wanted)
+    if not tolerance.survives(answer, count):
+        text = f"it is not certain that all VMs survive {loss}: see `corolistener plan --any {count}`"
+        yield Finding(WARNING if wanted else NOTE, "failover", text)
+    elif wanted:
+        yield Finding(OK, "failover", f"all VMs that can fail over survive {loss}")
 
 
 def _unsurvived(losses: list[Loss], names: dict[int, str]) -> Iterator[Finding]:

@@ -5,7 +5,7 @@ from corolistener.wire.answers.members import Info, Member, Versions
 from corolistener.wire.answers.programs import Program
 from corolistener.wire.answers.status import Database, FileVersion, RolledBack, Status
 from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
-from corolistener.wire.answers.vms import Carrier, Plan, Refusal, Vm, VmCounts, VmList
+from corolistener.wire.answers.vms import Carrier, FromNode, Gap, Plan, Refusal, Unplaced, Vm, VmCounts, VmList
 
 
 class Listing(Status):
@@ -14,11 +14,50 @@ class Listing(Status):
     source: Annotated[str, "The source of the data: daemon or corosync."]
 
 
+class Tolerance(TypedDict):
+    """How many nodes can be lost."""
+
+    any: Annotated[int, "The largest N for which `plan --any N` says yes."]
+    tolerate: Annotated[int, "The setting `[vms] tolerate` of this node."]
+    load_percent: Annotated[int | None, "How full the memory would be without the biggest node. Null if no node would be left."]
+    pinned: Annotated[list[str], "VMs that cannot fail over, and so are not covered."]
+
+
+class Stage(TypedDict):
+    """One stage of a course of losses."""
+
+    lose: Annotated[list[int], "Ids of the nodes that are lost next."]
+    proven: Annotated[list[int], "Ids of the lost nodes whose proofs come then, so that their VMs are placed."]
+
+
+class Pinned(FromNode):
+    """A VM that cannot fail over."""
+
+    refusals: Annotated[list[Refusal], "Why no other node could run the VM. Empty if the VM is frozen."]
+
+
+class AnyLosses(TypedDict):
+    """Whether any N nodes can be lost."""
+
+    any: Annotated[int, "N."]
+    possible: Annotated[bool, "True if it is certain that all VMs fail over, except the pinned VMs."]
+    exhaustive: Annotated[bool, "Whether every case was tried. If not, `possible` may be false without a known bad case."]
+    fits: Annotated[bool, "True if it is certain that the VMs find nodes, apart from votes and proofs."]
+    lose: Annotated[list[int], "Ids of nodes whose loss has `gaps`."]
+    gaps: Annotated[list[Gap], "What would keep the other nodes from taking over after that loss."]
+    worst: Annotated[list[Stage], "The worst case for the placement, among those that were tried."]
+    owed: Annotated[list[Unplaced], "VMs that no node could take in the worst case."]
+    free_mib: Annotated[int, "Free memory of the remaining nodes in the worst case, in MiB."]
+    waiting: Annotated[list[str], "VMs whose node is lost already."]
+    pinned: Annotated[list[Pinned], "VMs that cannot fail over. They only count as load on their nodes."]
+
+
 class FullStatus(Status):
     """The status with the answers to `info` and `vms`, if the daemon knows these verbs."""
 
     info: NotRequired[Annotated[Info, "Membership and votes."]]
     vms: NotRequired[Annotated[VmCounts, "VM statistics for the cluster."]]
+    tolerance: NotRequired[Annotated[Tolerance, "How many nodes can be lost. Missing without a quorum or without VMs."]]
 
 
 class Converted(TypedDict):
@@ -289,6 +328,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "vm list": (VmList, OBJECT),
     "vm show": (Vm, OBJECT),
     "plan": (Plan, OBJECT),
+    "plan --any": (AnyLosses, OBJECT),
     "recover": (Recovery, f"{OBJECT} It needs --without."),
     "events": (Event, LINES),
     "incident last": (Report, OBJECT),

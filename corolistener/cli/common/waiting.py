@@ -6,7 +6,7 @@ The operation runs in the cluster, so it continues even if the command stops wai
 import argparse
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple, Protocol
 
 from corolistener.cli.common import session
@@ -59,6 +59,17 @@ def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> Non
         exclude(parser, each, wait, at_once, timeout)
 
 
+def overcommit(parser: argparse.ArgumentParser) -> None:
+    """Add the option --overcommit."""
+    parser.add_argument("--overcommit", action="store_true", help="do it even if [vms] tolerate would refuse it")
+
+
+def warn(answer: Mapping[str, object]) -> None:
+    """Print the warning that came with the grant of a request."""
+    if "warning" in answer:
+        complain(f"warning: {answer['warning']}")
+
+
 def limit(parser: argparse.ArgumentParser) -> argparse.Action:
     """Add the argument --timeout."""
     words = f"timeout in seconds (default: {LIMIT_S:g})"
@@ -86,6 +97,7 @@ def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operati
         nonlocal accepted
         if report["code"] == "accepted":
             accepted = True
+            warn(report)
             print(operation.begun(report["node"]), flush=True)
         if accepted and (seen := operation.look(daemon)).status is None:
             progress.tell(seen.line)
@@ -103,6 +115,7 @@ def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operati
             progress.end()
         if "done" in answer:
             return _late(args.timeout, operation.look(daemon).line, hint)
+    warn(answer)
     print(operation.begun(answer["node"] or 0), flush=True)
     return wait(args, operation.look, hint)  # with --no-wait, or with an older daemon
 

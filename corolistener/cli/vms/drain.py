@@ -11,6 +11,7 @@ def arguments(parser: Parser) -> None:
     """Add the arguments NODE, --dry-run, --wait."""
     parser.add_argument("node", metavar="NODE", help="id or name of a member")
     dry = parser.add_argument("--dry-run", action="store_true", help="show where its VMs would go, and change nothing")
+    waiting.overcommit(parser)
     waiting.arguments(parser, dry)
 
 
@@ -28,5 +29,6 @@ def run(args: argparse.Namespace) -> int:
             print("\n".join(vm_text.plan(planned, names, f"if {name} were drained")))
             return 1 if planned["owed"] or planned["frozen"] else 0
         total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
-    wanted, hint = {"node": node, "on": True, "drain": True}, f"`corolistener vm list --node {node}` shows details"
+    wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit}
+    hint = f"`corolistener vm list --node {node}` shows details"
     return waiting.request(args, "maintenance", wanted, progress.Draining(node, names, total), hint)

@@ -12,6 +12,7 @@ def arguments(parser: Parser) -> None:
     """Add the arguments NODE on|off."""
     parser.add_argument("node", metavar="NODE", help="id or name")
     parser.add_argument("state", metavar="on|off", choices=("on", "off"))
+    waiting.overcommit(parser)
     waiting.arguments(parser)
 
 
@@ -22,7 +23,8 @@ def run(args: argparse.Namespace) -> int:
     """
     node, names = session.node_id(args.config, args.node, lost=True), session.node_names(args.config)
     name, on = vm_text.called(names, node), args.state == "on"
-    session.request(args.config, "maintenance", {"node": node, "on": on, "drain": False})
+    wanted = {"node": node, "on": on, "drain": False, "overcommit": args.overcommit}
+    waiting.warn(session.request(args.config, "maintenance", wanted))
 
     def look(daemon: Client) -> Seen:
         carriers = session.summary(daemon)["nodes"]

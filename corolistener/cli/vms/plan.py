@@ -1,4 +1,4 @@
-"""Show where VMs would restart if the given nodes failed now. Uses the real placement code, but changes nothing."""
+"""Show where VMs would restart if nodes failed now, or whether any N nodes may fail. Changes nothing."""
 
 import argparse
 import json
@@ -6,15 +6,40 @@ import json
 from corolistener.cli.common import session, vm_text
 from corolistener.cli.common.parser import Parser, some_nodes
 
+ANY_MOST = 64
+
 
 def arguments(parser: Parser) -> None:
-    """Add the argument --lose."""
-    parser.add_argument("--lose", metavar="NODE,...", required=True, type=some_nodes, help="ids or names of nodes")
+    """Add the arguments --lose and --any."""
+    which = parser.add_mutually_exclusive_group(required=True)
+    which.add_argument("--lose", metavar="NODE,...", type=some_nodes, help="ids or names of nodes")
+    which.add_argument("--any", metavar="N", type=_count, help="check every loss of up to N nodes, and name the worst case")
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
+def _count(text: str) -> int:
+    if text not in map(str, range(1, ANY_MOST + 1)):
+        raise argparse.ArgumentTypeError(f"expected a number of nodes from 1 to {ANY_MOST}, found {text!r}")
+    return int(text)
+
+
 def run(args: argparse.Namespace) -> int:
-    """Print where the VMs would restart if the given nodes were lost. Return 0 if all would fail over, else 1."""
+    """Print the plan. Return 0 if all VMs would fail over, else 1."""
+    return _lose(args) if args.any is None else _any(args)
+
+
+def _any(args: argparse.Namespace) -> int:
+    from corolistener.cli.common import tolerance
+
+    with session.reader(args.config) as daemon:
+        session.tell_panic(status := daemon.status())
+        answer = daemon.request("layout", {})
+    found = tolerance.judged(answer, args.any)
+    print(json.dumps(found, indent=2) if args.json else "\n".join(tolerance.lines(found, vm_text.names_of(status["nodes"]))))
+    return 0 if found["possible"] else 1
+
+
+def _lose(args: argparse.Namespace) -> int:
     lost = session.node_ids(args.config, args.lose, lost=True)
     names = session.node_names(args.config)
     with session.reader(args.config) as daemon:

@@ -30,6 +30,7 @@ def arguments(parser: Parser) -> None:
     start = _named(verbs, "start", "start a VM and keep it running")
     start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
     start.add_argument("--force", action="store_true", help="start the VM even from older disks, or without its saved memory")
+    waiting.overcommit(start)
     waiting.arguments(start)
     stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
     stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
@@ -37,6 +38,7 @@ def arguments(parser: Parser) -> None:
     for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
         move = _named(verbs, action, text if action == "migrate" else f"{text} start it on another node")
         move.add_argument("--to", metavar="NODE", help="target node (default: the node with the most free memory)")
+        waiting.overcommit(move)
         waiting.arguments(move)
     _policy(_named(verbs, "set", "change the policy of a VM"))
     _named(verbs, "forget", "remove a VM from the cluster's records, so that its name can be reused")
@@ -130,7 +132,7 @@ def _order(args: argparse.Namespace, verb: str, operation: waiting.Operation, **
 def _start(args: argparse.Namespace) -> int:
     starting = progress.Starting(*_found(args))
     node = {"node": session.node_id(args.config, args.on)} if args.on is not None else {}
-    return _order(args, "vm-start", starting, **node, **({"force": True} if args.force else {}))
+    return _order(args, "vm-start", starting, overcommit=args.overcommit, **node, **({"force": True} if args.force else {}))
 
 
 def _stop(args: argparse.Namespace) -> int:
@@ -140,7 +142,7 @@ def _stop(args: argparse.Namespace) -> int:
 def _move(args: argparse.Namespace) -> int:
     moving = progress.Moving(*_found(args))
     to = {"to": session.node_id(args.config, args.to)} if args.to is not None else {}
-    return _order(args, "vm-move", moving, live=args.action == "migrate", **to)
+    return _order(args, "vm-move", moving, live=args.action == "migrate", overcommit=args.overcommit, **to)
 
 
 def _set(args: argparse.Namespace) -> int:

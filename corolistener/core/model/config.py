@@ -211,6 +211,8 @@ class VmConfig:
     - `activation`: True if the volumes of VMs must be active only where the VMs run.
     - `disk_storage`: the shared storage that contains the heartbeat disk, or ''.
     - `storage_ms`: how long a storage may fail on one node before its VMs move; 0 if they move only on request.
+    - `tolerate`: the number of lost nodes that all VMs should survive; 0 if requests are not checked.
+    - `refuses_overcommit`: True if a request that would give this up is refused; False if it only gets a warning.
     """
 
     hypervisor: bool = False
@@ -233,6 +235,8 @@ class VmConfig:
     activation: bool = False
     storage_ms: int = 60_000
     disk_storage: str = ""
+    tolerate: int = 0
+    refuses_overcommit: bool = True
 
     @property
     def fences(self) -> tuple[NodeId, ...]:

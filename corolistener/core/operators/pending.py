@@ -12,6 +12,14 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked | RecoveryAsked
 
 
+class Refusal(Exception):
+    """Raised only within this room to refuse an operator request. `code` is stable between versions; the text may change."""
+
+    def __init__(self, code: str, why: str) -> None:
+        self.code, self.why = code, why
+        super().__init__(why)
+
+
 @dataclass(frozen=True, slots=True)
 class Uncommitted:
     """An operator request whose ledger change is not committed yet.
@@ -22,6 +30,14 @@ class Uncommitted:
     event: LedgerRequest
     until: Instant
     delay_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class Objection:
+    """Why a request conflicts with `[vms] tolerate`. `binding`: the request is refused, unless the operator overrides that."""
+
+    why: str
+    binding: bool
 
 
 @dataclass(slots=True)

@@ -38,7 +38,7 @@ Result = Done | str | None
 """Done, or the reason for a failure, or None while the work continues."""
 
 
-def accepted(s: OperatorsScope, number: int, where: NodeId) -> bool:
+def accepted(s: OperatorsScope, number: int, where: NodeId, warned: tuple[tuple[str, str], ...]) -> bool:
     """Begin to follow a granted request. Return False if the operator does not wait for its result."""
     each = s.requests.followed.get(number)
     if each is None or s.requests.asked.until.pop(number, None) is None:
@@ -47,7 +47,7 @@ def accepted(s: OperatorsScope, number: int, where: NodeId) -> bool:
     if not isinstance(each.request, MaintenanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
-    s.out.do(Answer(number, False, "ok", (("stage", "accepted"), ("node", str(where)))))
+    s.out.do(Answer(number, False, "ok", (("stage", "accepted"), ("node", str(where)), *warned)))
     return True
 
 

@@ -12,7 +12,8 @@ from corolistener.core.model.levels import FORGET_SINCE, REPORTS_SINCE, WATCHING
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Maintenance, Placed, Rows
 from corolistener.core.operators import results
-from corolistener.core.operators.pending import Followed
+from corolistener.core.operators.overcommit import Admission, Judge
+from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import choices, holds, inputs, storage
 from corolistener.core.placement.planner import Placement
@@ -40,14 +41,6 @@ from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 QUEUE_MOST = 64
-
-
-class Refusal(Exception):
-    """Raised only within this module to refuse an operator request. `code` is stable between versions; the text may change."""
-
-    def __init__(self, code: str, why: str) -> None:
-        self.code, self.why = code, why
-        super().__init__(why)
 
 
 def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
@@ -80,9 +73,10 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
     if message.node != s.me:
         return
     match message:
-        case Granted(where=where):
-            if not results.accepted(s, message.request, where):
-                s.requests.asked.answer(message.request, "ok", (("node", str(where)),) if where else (), s.out)
+        case Granted(where=where, warning=warning):
+            warned = (("warning", warning),) if warning else ()
+            if not results.accepted(s, message.request, where, warned):
+                s.requests.asked.answer(message.request, "ok", (("node", str(where)), *warned) if where else (), s.out)
         case Refused(code=code, why=why):
             s.requests.asked.answer(message.request, code, (("why", why),), s.out)
         case _:
@@ -162,26 +156,29 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
 # -- decisions of the master
 
 
-def next_rows(s: OperatorsScope) -> Rows:
+def next_rows(s: OperatorsScope, judge: Judge) -> Rows:
     """Answer queued requests in order until a request changes the ledger, and return that change."""
     while s.requests.queue:
         sender, message = s.requests.queue.pop(0)
+        admission = Admission(s, message, judge)
         try:
-            rows, where = _decided(s, sender, message)
+            rows, where = _decided(s, message, admission)
         except Refusal as refusal:
             s.out.do(Multicast(Refused(sender, message.request, refusal.code, refusal.why)))
+            if admission.warning:  # one search in each pass; the delivery of this refusal causes the next pass
+                break
             continue
-        s.out.do(Multicast(Granted(sender, message.request, where)))
+        s.out.do(Multicast(Granted(sender, message.request, where, admission.warning)))
         if rows:
             return rows
     return EMPTY
 
 
-def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tuple[Rows, NodeId]:
+def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission) -> tuple[Rows, NodeId]:
     """Return the ledger change for a request, and the affected node. Raises Refusal if the request is rejected."""
     request = message.body
     if isinstance(request, MaintenanceRequest):
-        return _maintained(s, request, message.by), request.node
+        return _maintained(s, request, message.by, admission), request.node
     if isinstance(request, AcceptLossRequest):
         if not database.overrulable(s):
             raise Refusal("refused", "there is no loss to accept: no promotion is waiting for an operator")
@@ -196,9 +193,11 @@ def _decided(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> tu
     row = _changeable(s, request)
     match request:
         case StartRequest(node=node, force=force):
-            row = _started(s, _cleared(s, row, node, force), node)
+            before, row = row, _started(s, _cleared(s, row, node, force), node)
+            admission.start(before, row)
+            _note_start(s, before, row)
         case MoveRequest(to=to, live=live):
-            row = _moved(s, row, to, live)
+            row = _moved(s, row, to, live, admission)
         case StopRequest():
             row = replace(row, on=False)
         case ForgetRequest():
@@ -261,7 +260,7 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
         raise Refusal("runs", f"{name} is on node {row.node}: `corolistener vm migrate` or `relocate` moves it")
     if why := inputs.fits(s, row.vm, node):
         raise Refusal("no-room", f"{name} does not fit on node {node}: {why}")
-    return replace(anew, node=choices.chosen(s.out, Placement(row.vm, node), "ordered"))
+    return replace(anew, node=node)
 
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
@@ -280,8 +279,14 @@ def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
             raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: destroy that instance first")
     if why := inputs.fits(s, anew.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
-    s.out.note(NoteCode.VM_PLACED, vm=name, node=node, was=anew.node, generation=anew.generation)
-    return replace(anew, node=choices.chosen(s.out, Placement(anew.vm, node), "ordered"), frozen="")
+    return replace(anew, node=node, frozen="")
+
+
+def _note_start(s: OperatorsScope, before: Placed, row: Placed) -> None:
+    if row.node != before.node:
+        if not presence.here(s, before.node):
+            s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
+        choices.chosen(s.out, Placement(row.vm, row.node), "ordered")
 
 
 def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
@@ -307,7 +312,7 @@ def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
     return Rows(forgotten=(row.vm.name,))
 
 
-def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool) -> Placed:
+def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> Placed:
     name = row.vm.name
     if not row.on:
         mend = commands.about_vm("start --on NODE", name)
@@ -325,14 +330,16 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool) -> Placed:
     if to:
         if why := inputs.fits(s, inputs.leaving(s, row) if live else row.vm, to):
             raise Refusal("no-room", f"{name} does not fit on node {to}: {why}")
+        admission.move(row, to)
         return migration.move(s, row, to, live)
     planned = migration.elsewhere(s, row, live)
     if planned.owed:
         raise Refusal("no-room", f"no other node takes {name}: {inputs.shown(planned.owed[0].refusals)}")
+    admission.move(row, planned.placements[0].node)
     return migration.move(s, row, choices.chosen(s.out, planned.placements[0], "ordered"), live)
 
 
-def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:
+def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: Admission) -> Rows:
     node, peer = request.node, s.group.peers.get(request.node)
     if s.entry(node) is None and node not in s.replica.ledger.maintenance:
         raise Refusal("unknown-node", f"no node of the nodelist has the id {node}")
@@ -346,6 +353,7 @@ def _maintained(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
     if request.leaving and node in s.replica.ledger.maintenance and not s.replica.ledger.maintenance[node].incarnation:
         return Rows(maintenance=(replace(s.replica.ledger.maintenance[node], drained=True),)) if request.drain else EMPTY
     incarnation = peer.incarnation if request.leaving and peer is not None else ""
+    admission.maintenance(request)
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)

@@ -7,7 +7,7 @@ below this limit. The limit only prevents a node with few CPUs and much memory f
 
 from bisect import bisect_right, insort
 from collections import Counter
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -61,10 +61,11 @@ class Account:
         for constraint in self._holding:
             constraint.hold(there)
 
-    def unit(self, vms: Iterable[Vm]) -> Unit:
-        """Return `vms` as one unit, with the unit's requirements for a node."""
+    def unit(self, vms: Iterable[Vm], only: Container[Obstacle] | None = None) -> Unit:
+        """Return `vms` as one unit, with the unit's requirements for a node. `only` selects some of the constraints."""
         vms = tuple(sorted(vms, key=lambda vm: vm.name))
-        wants = {at: wanted for at, each in enumerate(self._constraints) if (wanted := each.wants(vms))}
+        asked = ((at, each) for at, each in enumerate(self._constraints) if only is None or each.obstacle in only)
+        wants = {at: wanted for at, each in asked if (wanted := each.wants(vms))}
         return Unit(
             vms=vms,
             names=tuple(vm.name for vm in vms),
@@ -104,6 +105,17 @@ class Account:
         """Return all nodes, sorted by id, each with the first reason why the unit does not fit there, or with None."""
         checks = self._checks(unit)
         return [(self._rooms[node], _obstacle(checks, unit.memory_kib, self._rooms[node])) for node in sorted(self._rooms)]
+
+    def barred(self, unit: Unit, home: NodeId) -> tuple[Refusal, ...]:
+        """Return why the unit's requirements exclude every node but `home`, whatever memory is free; () if they do not."""
+        met: Counter[tuple[Obstacle, str]] = Counter()
+        checks = self._checks(unit)
+        for room in self._rooms.values():
+            if room.node != home:
+                if (obstacle := _obstacle(checks, room.memory_kib, room)) is None:
+                    return ()
+                met[obstacle] += 1
+        return _refusals(met)
 
     def _checks(self, unit: Unit) -> list[Check]:
         return [(self._constraints[at].excludes, wanted, self._constraints[at].obstacle) for at, wanted in unit.wants]

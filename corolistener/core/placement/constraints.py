@@ -2,6 +2,7 @@
 
 To add a constraint, add a class here and an `Obstacle` with its text (core/placement/obstacles). Also add a key to the settings
 or to the VM policy, so that operators can set the constraint. Store new per-VM data in `Vm.later` (design.md#rows).
+Then list the obstacle in `PERMANENT`, or count it in core/placement/reserve.
 """
 
 from abc import ABC, abstractmethod

@@ -71,12 +71,12 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
     """Return each VM with every node on which it uses or will use memory. A moving VM is listed for both nodes."""
     rows = s.replica.ledger.placements
     there = [row for name, row in sorted(rows.items()) if row.on and name not in without]
-    away = {node for node in s.replica.ledger.holders() if _leaves(s, node)}
+    away = {node for node in s.replica.ledger.holders() if leaves(s, node)}
     free = {row.vm.name: replace(row.vm, together=NONE) for row in there if row.vm.together}
     return [Placement(free.get(row.vm.name, row.vm) if node in away else row.vm, node) for row in there for node in row.holders]
 
 
-def _leaves(s: LedgerScope, node: NodeId) -> bool:
+def leaves(s: LedgerScope, node: NodeId) -> bool:
     """Return whether `node` is drained or lost, or has VMs whose storage has failed.
 
     The planner ignores such a node for `together` (affinity) groups, so that a group can move to another node."""

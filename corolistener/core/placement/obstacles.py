@@ -21,6 +21,8 @@ class Obstacle(Enum):
     MEMORY = "not-enough-memory"
 
 
+PERMANENT = frozenset({Obstacle.CONTRADICTION, Obstacle.FORBIDDEN, Obstacle.NAME, Obstacle.STORAGE, Obstacle.NEED})
+"""The obstacles that do not depend on where other managed VMs are. core/placement/reserve must count each of the others."""
 WORDS = {
     "immovable": "it cannot be migrated:",
     "together-and-apart": "its groups contradict each other",

@@ -7,7 +7,7 @@ must go to their node. A VM that fits on no node is listed in `Plan.owed` with t
 lost VMs when capacity changes. Running VMs are never moved to make room.
 
 `plan` also answers "what if these nodes fail?": omit the nodes from `nodes`, and pass their VMs in `lost`. A drain is planned
-like the loss of one node. To show that the cluster survives N failures, make a plan for every set of N nodes."""
+like the loss of one node. core/placement/losses makes a plan for every loss of N nodes."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable

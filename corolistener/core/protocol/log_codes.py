@@ -143,6 +143,7 @@ class NoteCode(Enum):
     DEFINITION = "vm-definition-not-kept"
     MAINTENANCE = "node-maintenance"
     READMITTED = "node-readmitted"
+    OVERCOMMITTED = "overcommitted"
     EMPTYING = "emptying"
     DISMISSED = "node-dismissed"
     PROOF_MISSING = "proof-missing"

@@ -309,6 +309,7 @@ class Granted:
     node: NodeId
     request: int
     where: NodeId = NodeId(0)
+    warning: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,11 +22,13 @@ class StartRequest:
     """Start the VM on `node`, or on its previous node if `node` is 0.
 
     If `force` is True, start it even without the data that only its previous node has (core/placement/holds).
+    If `overcommit` is True, `[vms] tolerate` does not refuse this request. Moves and maintenance have the same field.
     """
 
     name: VmName
     node: NodeId = NodeId(0)
     force: bool = False
+    overcommit: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +46,7 @@ class MoveRequest:
     name: VmName
     to: NodeId = NodeId(0)
     live: bool = True
+    overcommit: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +77,7 @@ class MaintenanceRequest:
     on: bool = True
     drain: bool = False
     leaving: bool = False
+    overcommit: bool = False
 
 
 @dataclass(frozen=True, slots=True)

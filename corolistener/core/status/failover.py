@@ -3,6 +3,8 @@
 The votes, the commits and the proofs are judged by the functions that decide after a real loss.
 """
 
+from collections import defaultdict
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
@@ -15,6 +17,9 @@ from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
+
+WORK_MOST = 2000
+"""The limit of `bearable`: the number of losses that it judges, times the number of members."""
 
 
 class Lack(Enum):
@@ -37,6 +42,67 @@ class Gap:
 
     why: Lack
     nodes: tuple[NodeId, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Bearable:
+    """Any `losses` members can be lost without a gap. `lost` is a larger loss with its `gaps`, or () if none was found."""
+
+    losses: int
+    lost: tuple[NodeId, ...] = ()
+    gaps: tuple[Gap, ...] = ()
+
+
+def bearable(s: StatusScope, most: int) -> Bearable:
+    """Return how many members, up to `most`, can be lost. A later loss is judged together with the earlier ones."""
+    left, kinds = WORK_MOST // max(1, len(s.group.present)), _interchangeable(s)
+    for count in range(1, most + 1):
+        for lost in _choices(kinds, count):
+            if (left := left - 1) < 0:
+                return Bearable(count - 1)
+            if found := gaps(s, frozenset(lost), any_time=True):
+                return Bearable(count - 1, tuple(sorted(lost)), found)
+    return Bearable(most)
+
+
+def _provable_by_all(s: StatusScope) -> dict[NodeId, bool] | None:
+    """Return for each node whether a proof about it would come; None if that depends on which member is master."""
+    sure = {node: _provable(s, node, None) for node in (*s.group.present, *sync.missing(s))}
+    by_agent = [node for node in sure if not sure[node] and ProofKind.AGENT in proofs.accepted(s, node)]
+    for node in by_agent:
+        able = {node in _fences(s, heir) for heir in s.group.present if heir != node}
+        if len(able) > 1:
+            return None
+        sure[node] = True in able
+    return sure
+
+
+def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
+    """Group the members that `gaps` cannot tell apart."""
+    present, quorum, database, sure = s.group.present, s.quorum, database_of(s), _provable_by_all(s)
+    if sure is None:
+        return [[each] for each in present]
+    replicas = {each.server.node for each in database.replicas} if database is not None else set()
+    eligible = {each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, s.elected.database)}
+    sets = (replicas, eligible, quorum.unserved, *quorum.without, *sync.voters(s))
+    votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
+    kinds = defaultdict[Hashable, list[NodeId]](list)
+    for node in present:
+        peer = s.group.peers[node]
+        alone = peer.protocol >= ALONE_SINCE, sync.listed(s, node, peer.boot)
+        counted = *(node in each for each in sets), *(each.get(node) for each in votes)
+        kinds[sure[node], _needs_proof(s, node, any_time=True), alone, counted].append(node)
+    return list(kinds.values())
+
+
+def _choices(kinds: Sequence[list[NodeId]], count: int) -> Iterator[tuple[NodeId, ...]]:
+    """Yield one set of `count` members for each way to take them from these groups."""
+    if not count:
+        yield ()
+        return
+    for at, kind in enumerate(kinds):
+        for taken in range(min(count, len(kind)), 0, -1):
+            yield from ((*kind[:taken], *rest) for rest in _choices(kinds[at + 1 :], count - taken))
 
 
 def survey(s: StatusScope) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
@@ -109,13 +175,19 @@ def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
 
 
 def _provable(s: StatusScope, node: NodeId, heir: NodeId | None) -> bool:
-    """Return whether a proof about the node would come without an operator. An earlier release does not report its agents."""
-    accepted, fences = proofs.accepted(s, node), s.group.peers[heir].fences if heir is not None else ()
-    if ProofKind.AGENT in accepted and node in (s.config.vms.agents if fences is None else fences):
+    """Return whether a proof about the node would come without an operator."""
+    accepted = proofs.accepted(s, node)
+    if ProofKind.AGENT in accepted and heir is not None and node in _fences(s, heir):
         return True
     supposed = evidence.Fencing(gone={node: Instant(0)}, alive={node})
     due = evidence.proof_due(node, proofs.announced(s, node), supposed, accepted, s.quorum.exclusive, s.config.timing)
     return due is not None or s.replica.ledger.proven(node) is not None
+
+
+def _fences(s: StatusScope, member: NodeId) -> Sequence[NodeId]:
+    """Return the nodes that a member can fence. An earlier release does not report its agents."""
+    fences = s.group.peers[member].fences
+    return s.config.vms.agents if fences is None else fences
 
 
 def _standbys(s: StatusScope, rest: frozenset[NodeId]) -> list[Gap]:

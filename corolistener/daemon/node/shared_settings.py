@@ -20,7 +20,7 @@ KEYS = {
     "database": ("directory", "port", "user", "max_lag"),
     "vms": (
         *("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls"),
-        *("activation", "storage_timeout_s"),
+        *("activation", "storage_timeout_s", "tolerate", "on_overcommit"),
     ),
 }
 

@@ -196,6 +196,8 @@ class VmEffects:
             on_shutdown=OnShutdown(self.settings.vms.on_shutdown),
             disallowed=EvictionPolicy(self.settings.fencing.disallowed),
             storage_ms=self.settings.vms.storage_timeout_s * 1000,
+            tolerate=self.settings.vms.tolerate,
+            refuses_overcommit=self.settings.vms.on_overcommit == "refuse",
             disk_storage=self._disk_storage,
             weak=self.weak,
             weak_watchdogs=self.settings.fencing.weak_watchdogs,

@@ -49,10 +49,11 @@ from corolistener.ids import VmName
 from corolistener.wire import listing
 from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dumped, JoinToken, Prepared, Recovery
 from corolistener.wire.answers.status import Status, Table
-from corolistener.wire.answers.vms import Accepted, Failover, MayStart, Plan, Vms
+from corolistener.wire.answers.vms import Accepted, Failover, Layout, MayStart, Plan, Vms
 from corolistener.wire.control import requests
 from corolistener.wire.control.arguments import Frame, node_in, nodes_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT
+from corolistener.wire.control.layout import layout_frame
 from corolistener.wire.control.status import status_frame
 from corolistener.wire.control.vms import failover_frame, plan_frame, vms_frame
 
@@ -120,6 +121,11 @@ class Operators:
         """Report what would prevent a failover after the loss of each member, and of half of the members."""
         return failover_frame(self.node.core)
 
+    @verb("layout", CLIENT, cached=True)
+    async def _layout(self, request: Request) -> Layout:
+        """Report the snapshot from which `plan --any`, `status` and `check` compute how many nodes can be lost."""
+        return layout_frame(self.node.core)
+
     @verb("may-start", CLIENT)
     async def _may_start(self, request: Request) -> MayStart:
         """Tell libvirt's hook whether `vm` may start on this node now. Optional: its `uuid`, and its writable `disks`.
@@ -132,6 +138,8 @@ class Operators:
         if self.guarded is not None:
             self.guarded.asked(name)
             sharing = self.guarded.sharing(disks)
+        if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):
+            return {"may": False, "why": why}
         if request.session.peer.uid == 0 and self.node.core.claimed(name, uuid):
             claim, by = StartRequest(name, self.node.config.me), self._by(request)
             try:
@@ -149,10 +157,11 @@ class Operators:
 
     @verb("vm-start")
     async def _start(self, request: Request) -> Accepted:
-        """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has."""
+        """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has.
+        With `overcommit`: true, `[vms] tolerate` does not refuse the start."""
         args = request.args
         node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
-        return await self._order(request, StartRequest(requests.name_in(args), node, force))
+        return await self._order(request, StartRequest(requests.name_in(args), node, force, yes_in(args, "overcommit", False)))
 
     @verb("vm-stop")
     async def _stop(self, request: Request) -> Accepted:
@@ -161,10 +170,10 @@ class Operators:
 
     @verb("vm-move")
     async def _move(self, request: Request) -> Accepted:
-        """Move `vm` elsewhere. Optional: `wait_ms`, the node `to`, and `live`: false to restart the VM there."""
+        """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there."""
         args = request.args
         to, live = node_in(args, "to", optional=True), yes_in(args, "live", True)
-        return await self._order(request, MoveRequest(requests.name_in(args), to, live))
+        return await self._order(request, MoveRequest(requests.name_in(args), to, live, yes_in(args, "overcommit", False)))
 
     @verb("vm-set")
     async def _set(self, request: Request) -> Accepted:
@@ -203,9 +212,11 @@ class Operators:
 
     @verb("maintenance")
     async def _maintenance(self, request: Request) -> Accepted:
-        """Turn the maintenance of `node` `on` (true) or off. Optional: `wait_ms`, and `drain`: true to move its VMs off."""
+        """Turn the maintenance of `node` `on` (true) or off. Optional: `wait_ms`, `overcommit`, and `drain`: true to move its
+        VMs off."""
         args, on = request.args, yes_in(request.args, "on")
-        return await self._order(request, MaintenanceRequest(node_in(args, "node"), on, on and yes_in(args, "drain", False)))
+        drain, overcommit = on and yes_in(args, "drain", False), yes_in(args, "overcommit", False)
+        return await self._order(request, MaintenanceRequest(node_in(args, "node"), on, drain, overcommit=overcommit))
 
     @verb("fence")
     async def _fence(self, request: Request) -> Accepted:
@@ -217,7 +228,10 @@ class Operators:
         asked = partial(RequestMade, body=order, by=self._by(request))
         if request.args.get("wait_ms") is None or not isinstance(order, FollowedRequest):
             fields = await self._ask(asked, request.progress)
-            return {"node": int(fields["node"]) if "node" in fields else None}
+            accepted: Accepted = {"node": int(fields["node"]) if "node" in fields else None}
+            if "warning" in fields:
+                accepted["warning"] = fields["warning"]
+            return accepted
         asked = partial(asked, wait_ms=number_in(request.args, "wait_ms", 0, WAIT_MOST_MS))
         reporting = asyncio.create_task(_report_waiting(request.progress))
         try:

@@ -60,9 +60,8 @@ def call(argv: "list[str]") -> int:
 
 def main(run: str, program: str, settings: str, name: str, *words: str) -> int:
     """Return xapi's exit code."""
-    import posix
-
     import _signal
+    import posix
 
     _signal.alarm(QUERY_S if name == "ha_query_liveset" else LIMIT_S)
     if posix.geteuid():

@@ -178,7 +178,8 @@ class VmVerbs:
         world, node = self.vm_world.world, _node(name)
         world.observe(node, StartAsked(VmName(vm)))
         world.pass_time(LATE_MS)
-        if why := world.daemons[node].pump.core.reason_not_to_start(VmName(vm), Instant(world.clock(node))):
+        core = world.daemons[node].pump.core
+        if why := core.overcommits(VmName(vm)) or core.reason_not_to_start(VmName(vm), Instant(world.clock(node))):
             self.extra.append(f"{name}: {vm} does not start here: {why}")
         else:
             self.vm_world.start(VmName(vm), node)
@@ -219,14 +220,15 @@ class VmVerbs:
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
         """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`,
         `order n1 stop VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain]`, `order n1 readmit n3`,
-        `order n1 fence n3`. With `wait=60s`, the last answer is the result of the work."""
+        `order n1 fence n3`. With `wait=60s`, the last answer is the result of the work. `overcommit` overrides `tolerate`."""
         node = next((_node(word) for word in words if word.removeprefix("n").isdigit()), NodeId(0))
+        overcommit = "overcommit" in words
         requests: dict[str, Callable[[], OperatorRequest]] = {
-            "move": lambda: MoveRequest(VmName(what), node, "cold" not in words),
-            "start": lambda: StartRequest(VmName(what), node),
+            "move": lambda: MoveRequest(VmName(what), node, "cold" not in words, overcommit),
+            "start": lambda: StartRequest(VmName(what), node, overcommit=overcommit),
             "stop": lambda: StopRequest(VmName(what), "force" in words),
             "policy": lambda: PolicyRequest(VmName(what), Policy(priority=int(words[0].removeprefix("priority=")))),
-            "maintenance": lambda: MaintenanceRequest(_node(what), drain="drain" in words),
+            "maintenance": lambda: MaintenanceRequest(_node(what), drain="drain" in words, overcommit=overcommit),
             "readmit": lambda: MaintenanceRequest(_node(what), on=False),
             "fence": lambda: FenceRequest(_node(what)),
             "forget": lambda: ForgetRequest(VmName(what)),

@@ -1,7 +1,7 @@
 """The options of a simulated cluster and its VMs, and their notation in stories and seeds."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from corolistener.core.model.config import (
     CloudAddress,
@@ -61,6 +61,11 @@ class VmOptions:
     storages: frozenset[str] = frozenset({STORAGE})
     witness_hold_ms: int = 0
     lvm: bool = False
+    tolerate: int = 0
+    refuses_overcommit: bool = True
+
+    def tolerating(self, vms: VmConfig) -> VmConfig:
+        return replace(vms, tolerate=self.tolerate, refuses_overcommit=self.refuses_overcommit)
 
     def memory_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
@@ -88,11 +93,11 @@ def read_options(words: Sequence[str]) -> VmOptions:
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s] [lvm]
-    [storage-timeout=60s|never] [two-storages] [disk-on-storage]`
+    [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn]`
     """
     named = dict(word.partition("=")[::2] for word in words)
     known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
-    known |= {"witness", "lvm", "storage-timeout", "two-storages", "disk-on-storage"}
+    known |= {"witness", "lvm", "storage-timeout", "two-storages", "disk-on-storage", "tolerate", "only-warn"}
     if unknown := sorted(named.keys() - known):
         raise ValueError(f"no option named {unknown[0]!r}")
     usual = VmOptions()
@@ -112,6 +117,8 @@ def read_options(words: Sequence[str]) -> VmOptions:
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
         lvm="lvm" in named,
+        tolerate=int(named.get("tolerate", 0)),
+        refuses_overcommit="only-warn" not in named,
         storage_ms=(span_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
         disk_storage=STORAGE * ("disk-on-storage" in named),
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,

@@ -161,7 +161,7 @@ class VmWorld:
             witness_hold_ms=o.witness_hold_ms,
             activation=o.lvm and node not in self.blind,
         )
-        return replace(vms, **settings.vm_config_of(self.other_settings.get(node, ())))
+        return replace(o.tolerating(vms), **settings.vm_config_of(self.other_settings.get(node, ())))
 
     def configured(self, config: Config) -> Config:
         vms, said = self.vm_config_of(config.me), self.other_settings.get(config.me, settings.USUAL)

@@ -229,6 +229,16 @@ class Failover(TypedDict):
     losses: Annotated[list[Loss], "Empty without a quorum, an open ledger, or a second member."]
 
 
+class Layout(TypedDict):
+    """The answer to `layout`."""
+
+    data: Annotated[str, "The nodes and VMs, packed for corolistener's own commands."]
+    tolerate: Annotated[int, "The setting `[vms] tolerate` of this node."]
+    bearable: Annotated[int, "Votes, proofs and standbys are enough for the loss of any members up to this number."]
+    lose: Annotated[list[int], "A loss of one member more, for which they are not. Empty if the search reached its limit."]
+    gaps: Annotated[list[Gap], "What would prevent or spoil the failover after that loss."]
+
+
 class Plan(TypedDict):
     """The answer to `plan`."""
 
@@ -244,6 +254,9 @@ class Accepted(TypedDict):
 
     node: Annotated[int | None, "Id of the VM's node, or of its target node."]
     done: NotRequired[Annotated[bool, "Only with `wait_ms`. True: the work is done. False: it continues after that time."]]
+    warning: NotRequired[
+        Annotated[str, "How the request conflicts with `[vms] tolerate`. With `wait_ms`, the progress `accepted` has this key."]
+    ]
 
 
 class MayStart(TypedDict):

@@ -85,7 +85,7 @@ def test_a_host_that_is_shut_down_without_room_elsewhere_stops_its_vms() -> None
 
 
 def test_a_vm_is_relocated_stopped_and_started() -> None:
-    with vms(timers=CALM) as made:
+    with vms(timers=CALM, vms={"tolerate": 1}) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         n1.cli("vm", "relocate", "web", "--to", "n2", timeout=300)
@@ -97,6 +97,15 @@ def test_a_vm_is_relocated_stopped_and_started() -> None:
         n3.cli("vm", "start", "web", "--on", "n1", timeout=300)
         made.runs_on("web", n1)
         assert "n3" not in refused(n1, "vm", "start", "wbe"), "one line, and the nearest name"
+        wait_for(lambda: n2.cli("plan", "--any", "1", check=False).returncode == 0, "any node may be lost")
+        assert "tolerates:    the loss of any node" in n3.cli("status").stdout
+        assert "would have no quorum" in n2.cli("plan", "--any", "2", check=False).stdout
+        n1.cli("maintenance", "n2", "on")
+        assert "--overcommit does it anyway" in refused(n2, "maintenance", "n3", "on"), "web would have no node left"
+        assert "warning: " in n2.cli("maintenance", "n3", "on", "--overcommit").stderr
+        assert "not certain that all VMs survive" in n2.cli("check", check=False).stdout
+        for node in (n2, n3):
+            n1.cli("maintenance", node.name, "off")
 
 
 def test_a_drain_without_room_tells_why_and_moves_nothing() -> None:

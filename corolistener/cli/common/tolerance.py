@@ -1,0 +1,121 @@
+"""How many nodes can be lost, for `plan --any`, `status` and `check`. The search runs here, on the daemon's snapshot."""
+
+from collections.abc import Iterable, Iterator
+
+from corolistener.cli.common import render, vm_text
+from corolistener.cli.common.outputs import AnyLosses, Stage, Tolerance
+from corolistener.core.placement import losses, obstacles
+from corolistener.wire.answers.vms import Layout, Refusal
+from corolistener.wire.control.layout import layout_in
+
+WORK = 500_000
+"""The limit of a search (core/placement/losses)."""
+NAMED_MOST = 5
+
+
+def summary(answer: Layout) -> Tolerance:
+    """Return the largest number of nodes that can be lost, and the load."""
+    layout = layout_in(answer)
+    pinned = layout.pinned()
+    return {
+        "any": losses.survived(layout, pinned, answer["bearable"], WORK),
+        "tolerate": answer["tolerate"],
+        "load_percent": layout.load_percent(pinned),
+        "pinned": sorted(pinned),
+    }
+
+
+def survives(answer: Layout, count: int) -> bool:
+    """Return the verdict of `judged`, which is faster without the worst case."""
+    layout = layout_in(answer)
+    return count <= answer["bearable"] and losses.survived(layout, layout.pinned(), count, WORK) == count
+
+
+def judged(answer: Layout, count: int) -> AnyLosses:
+    """Return whether any `count` nodes can be lost."""
+    layout, borne = layout_in(answer), count <= answer["bearable"]
+    pinned, homes = layout.pinned(), {vm.name: node for vm, node in layout.vms}
+    found = losses.search(layout, pinned, count, WORK)
+    worst = found.worst or losses.LossCase((), (), 0)
+    return {
+        "any": count,
+        "possible": borne and found.fits,
+        "exhaustive": found.exhaustive and (borne or bool(answer["gaps"])),
+        "fits": found.fits,
+        "lose": [] if borne else answer["lose"],
+        "gaps": [] if borne else answer["gaps"],
+        "worst": [{"lose": sorted(lost), "proven": sorted(proven)} for lost, proven in worst.stages],
+        "owed": [{"vm": each.vm.name, "from": homes[each.vm.name], "refusals": _plain(each.refusals)} for each in worst.owed],
+        "free_mib": worst.free_kib // 1024,
+        "waiting": list(layout.waiting(pinned)),
+        "pinned": [{"vm": name, "from": homes[name], "refusals": _plain(why)} for name, why in sorted(pinned.items())],
+    }
+
+
+def _plain(refusals: Iterable[obstacles.Refusal]) -> list[Refusal]:
+    return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]
+
+
+def loss_of(count: int) -> str:
+    """Return `the loss of any node`, `the loss of any 2 nodes` and so on."""
+    return f"the loss of any {count} nodes" if count > 1 else "the loss of any node"
+
+
+def facts(found: Tolerance | None) -> Iterator[tuple[str, str]]:
+    """Yield the lines of `status`."""
+    if found is None:
+        return
+    text = loss_of(found["any"]) if found["any"] else "no loss for certain; see `corolistener plan --any 1`"
+    if found["any"] < found["tolerate"]:
+        text += f"; LESS than [vms] tolerate = {found['tolerate']}"
+    yield "tolerates", text
+    if found["pinned"]:
+        yield "pinned", f"{vm_text.enumerated(found['pinned'], NAMED_MOST)} cannot fail over"
+    if found["load_percent"] is not None:
+        yield "load", f"{found['load_percent']} % of the memory without the biggest node"
+
+
+def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
+    """Yield the output of `plan --any`. The verdict is the last line."""
+    if found["pinned"]:
+        yield "pinned, and only counted as load:"
+        rows = [
+            (each["vm"], vm_text.called(names, each["from"]), vm_text.refusals(why) if (why := each["refusals"]) else "frozen")
+            for each in found["pinned"]
+        ]
+        yield from (*render.table([("vm", "on", "why"), *rows]), "")
+    if found["worst"]:
+        left = "these VMs would not be placed:" if found["owed"] else f"{vm_text.memory(found['free_mib'])} would stay free"
+        yield f"worst case{'' if found['exhaustive'] else ' tried'}: {_course(found['worst'], names)}; {left}"
+    if found["owed"]:
+        rows = [(each["vm"], vm_text.called(names, each["from"]), vm_text.refusals(each["refusals"])) for each in found["owed"]]
+        yield from (*render.table([("vm", "from", "why"), *rows]), "")
+    yield from (f"if {_listed(found['lose'], names)} were lost, {vm_text.gap(each, names)}" for each in found["gaps"])
+    if found["waiting"]:
+        yield f"still on a node that is lost already: {vm_text.enumerated(found['waiting'], NAMED_MOST)}"
+    yield _verdict(found)
+
+
+def _verdict(found: AnyLosses) -> str:
+    loss = loss_of(found["any"])
+    if found["possible"]:
+        how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
+        return f"yes: the {'other ' * bool(found['pinned'])}VMs survive {loss} ({how})"
+    if found["gaps"] or found["owed"] or found["waiting"]:
+        return f"no: the cluster does not survive {loss} (the search was {'not ' * (not found['exhaustive'])}exhaustive)"
+    return f"not proven: the cluster may not survive {loss} (no bad case was found, but the search was not exhaustive)"
+
+
+def _course(stages: list[Stage], names: dict[int, str]) -> str:
+    told = []
+    for stage in stages:
+        lost, proven = stage["lose"], stage["proven"]
+        parts = [f"{_listed(lost, names)} {'are' if len(lost) > 1 else 'is'} lost"] if lost else []
+        if proven != lost:
+            parts.append(f"the VMs of {_listed(proven, names)} are placed")
+        told.append(", ".join(parts))
+    return ", then ".join(told)
+
+
+def _listed(nodes: list[int], names: dict[int, str]) -> str:
+    return vm_text.enumerated([vm_text.called(names, node) for node in nodes])

@@ -1,0 +1,52 @@
+"""Which requests `[vms] tolerate` applies to, and what an objection does to them. core/status/tolerance makes the objection.
+
+A request that brings a VM back or empties a failing node is never checked: the reserve exists for such cases.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from corolistener.core.model.rows import Maintenance, Placed, Rows
+from corolistener.core.operators.pending import Objection, Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import storage
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import RequestForwarded
+from corolistener.core.protocol.requests import MaintenanceRequest, MoveRequest, StartRequest
+from corolistener.ids import NodeId
+
+Judge = Callable[[Rows], Objection | None]
+
+
+class Admission:
+    """The last check of one request. Its methods raise Refusal. `warning`: the objection, if there was one."""
+
+    def __init__(self, s: OperatorsScope, message: RequestForwarded, judge: Judge) -> None:
+        self._s, self._message, self._judge = s, message, judge
+        self.warning = ""
+
+    def start(self, before: Placed, row: Placed) -> None:
+        """Check the start of a VM that was off."""
+        if not before.on:
+            self._check(Rows(placed=(row,)), f"{row.vm.name} is not started")
+
+    def move(self, row: Placed, to: NodeId) -> None:
+        """Check a move, unless the VM's storage has failed or its node shuts down."""
+        closed = self._s.replica.ledger.maintenance.get(row.node)
+        if not storage.lost(self._s, row.vm, row.node) and not (closed is not None and closed.incarnation):
+            self._check(Rows(placed=(replace(row, to=to),)), f"{row.vm.name} is not moved")
+
+    def maintenance(self, request: MaintenanceRequest) -> None:
+        """Check the start of a maintenance, unless the node shuts down or a storage of its VMs has failed."""
+        if not request.leaving and not storage.stranded(self._s, request.node):
+            closed = Maintenance(request.node, request.drain, "", "")
+            self._check(Rows(maintenance=(closed,)), f"node {request.node} is not put into maintenance")
+
+    def _check(self, change: Rows, refused: str) -> None:
+        request, found = self._message.body, self._judge(change)
+        if found is None:
+            return
+        self.warning = found.why
+        if found.binding and not (isinstance(request, StartRequest | MoveRequest | MaintenanceRequest) and request.overcommit):
+            raise Refusal("overcommit", f"{refused}: {found.why}; --overcommit does it anyway")
+        self._s.out.note(NoteCode.OVERCOMMITTED, why=found.why, by=self._message.by)

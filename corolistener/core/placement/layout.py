@@ -1,0 +1,114 @@
+"""A snapshot of the nodes and VMs, for plans about future losses (design.md#tolerance).
+
+The snapshot shows the cluster as it will be when the moves and drains in progress have ended. It is plain data, so a client can
+search it without taking the daemon's time.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Set
+from dataclasses import dataclass, replace
+
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.placement import inputs, planner
+from corolistener.core.placement.account import Account
+from corolistener.core.placement.obstacles import PERMANENT, Refusal
+from corolistener.core.placement.planner import Placement, Plan
+from corolistener.ids import NodeId, VmName
+
+Pinned = Mapping[VmName, tuple[Refusal, ...]]
+"""The VMs that cannot fail over, each with the reasons. A frozen VM has no reasons."""
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """The nodes, and the VMs that should run.
+
+    - `hosts`: all members with a hypervisor. `takers`: those that may get VMs.
+    - `absent`: the lost nodes that still have VMs.
+    - `leaving`: the nodes whose VMs do not attract the other VMs of their `together` groups.
+    """
+
+    hosts: tuple[Capacity, ...]
+    takers: tuple[Capacity, ...]
+    vms: tuple[tuple[Vm, NodeId], ...]
+    frozen: frozenset[VmName] = frozenset()
+    absent: frozenset[NodeId] = frozenset()
+    leaving: frozenset[NodeId] = frozenset()
+
+    def relocated(self, vms: Iterable[Vm], lost: Set[NodeId] = frozenset()) -> tuple["Layout", Plan]:
+        """Return the layout after the planner has placed these VMs while the nodes in `lost` are gone, and the plan."""
+        going, away = {vm.name: vm for vm in vms}, self.leaving | lost
+        staying = [
+            Placement(replace(vm, together=inputs.NONE) if vm.together and node in away else vm, node)
+            for vm, node in self.vms
+            if vm.name not in going
+        ]
+        plan = planner.plan((each for each in self.takers if each.node not in lost), staying, going.values())
+        to = {each.vm.name: each.node for each in plan.placements}
+        return replace(self, vms=tuple((vm, to.get(vm.name, node)) for vm, node in self.vms)), plan
+
+    def units(self, without: Set[VmName]) -> Iterator[tuple[NodeId, list[Vm]]]:
+        """Yield the VMs that would leave a node together, with that node."""
+        on = defaultdict[NodeId, dict[VmName, Vm]](dict)
+        for vm, node in self.vms:
+            if vm.name not in without:
+                on[node][vm.name] = vm
+        return ((node, part) for node, vms in on.items() for part in planner.parts(vms))
+
+    def pinned(self) -> Pinned:
+        """Return the frozen VMs, and the VMs that no other host could run even if it were empty.
+
+        A host in maintenance counts, or a maintenance could pin a VM and so pass as harmless. For the same reason, the lack of
+        a second host pins nothing.
+        """
+        found: dict[VmName, tuple[Refusal, ...]] = dict.fromkeys(sorted(self.frozen), ())
+        account = Account(self.hosts)
+        for node, vms in self.units(self.frozen):
+            if refusals := account.barred(account.unit(vms, PERMANENT), node):
+                found |= {vm.name: refusals for vm in vms}
+        return found
+
+    def waiting(self, pinned: Pinned) -> list[VmName]:
+        """Return the VMs that are down because their node is lost already."""
+        return [vm.name for vm, node in self.vms if node in self.absent and vm.name not in pinned]
+
+    def load_percent(self, pinned: Pinned) -> int | None:
+        """Return how full the memory would be without the biggest node; None if no memory would be left."""
+        sizes = sorted((each.usable_kib, each.node) for each in self.takers)
+        usable = sum(size for size, _ in sizes[:-1])
+        if usable <= 0:
+            return None
+        rest = {node for _, node in sizes[:-1]}
+        gone = {sizes[-1][1], *self.absent}
+        used = sum(vm.memory_kib for vm, node in self.vms if node in rest or (node in gone and vm.name not in pinned))
+        return -(-100 * used // usable)
+
+
+def layout_of(s: LedgerScope, change: Rows = EMPTY) -> Layout:
+    """Return the layout of the cluster, as it would be after the ledger change `change`."""
+    ledger = s.replica.ledger
+    rows = [row for _, row in sorted((ledger.placements | {row.vm.name: row for row in change.placed}).items()) if row.on]
+    closed = ledger.maintenance | {each.node: each for each in change.maintenance}
+    drained = [node for node in s.group.present if node in closed and closed[node].drained]
+    layout = _settled(s, rows, inputs.takers(s, closed), drained)
+    for node in drained:
+        movable = (row for row in rows if (row.to or row.node) == node and not row.frozen and not inputs.immovable(s, row))
+        layout, _ = layout.relocated(inputs.leaving(s, row) for row in movable)
+    return layout
+
+
+def _settled(s: LedgerScope, rows: list[Placed], takers: list[Capacity], drained: list[NodeId]) -> Layout:
+    """Return the layout in which each moving VM has arrived, unless its target is lost."""
+    vms = tuple((row.vm, row.to if row.to and presence.here(s, row.to) else row.node) for row in rows)
+    holders = {node for _, node in vms}
+    return Layout(
+        hosts=tuple(capacity for node in s.group.present if (capacity := s.group.peers[node].capacity) is not None),
+        takers=tuple(takers),
+        vms=vms,
+        frozen=frozenset(row.vm.name for row in rows if row.frozen),
+        absent=frozenset(node for node in holders if not presence.here(s, node)),
+        leaving=frozenset(node for node in holders if node in drained or inputs.leaves(s, node)),
+    )

@@ -1,0 +1,65 @@
+"""The guarantee of `[vms] tolerate`: whether a start, a move or a maintenance would give it up (design.md#tolerance)."""
+
+from dataclasses import replace
+
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.operators.pending import Objection
+from corolistener.core.placement import inputs, losses
+from corolistener.core.placement.layout import Layout, layout_of
+from corolistener.core.protocol import commands
+from corolistener.core.status import failover
+from corolistener.core.status.scope import StatusScope
+from corolistener.errors import RequestRefused
+from corolistener.ids import VmName
+
+WORK_PER_MS, HEARTBEAT_MOST_MS = 200, 500
+"""The work of one search in the core, for each millisecond of the heartbeat interval. A request needs at most two searches.
+The lease has two intervals to spare, so they cannot end it."""
+
+
+def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
+    """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
+    if not s.quorate or not s.replica.open:
+        raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
+    return layout_of(s), failover.bearable(s, len(s.group.present))
+
+
+def objection(s: StatusScope, change: Rows) -> Objection | None:
+    """Return why the cluster would not tolerate its losses after this change, or None. It binds if the change is the cause."""
+    wanted = s.config.vms.tolerate
+    if not wanted:
+        return None
+    loss = f"the loss of any {wanted} nodes" if wanted > 1 else "the loss of any node"
+    promise, plan = f"{loss} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`"
+    work = WORK_PER_MS * min(s.config.timing.heartbeat_ms, HEARTBEAT_MOST_MS)
+    work -= losses.SETUP_PER_VM * len(s.replica.ledger.placements)
+    if work <= 0:
+        return Objection(f"the master has too many VMs to check that they survive {promise}; {plan}", binding=False)
+    if failover.bearable(s, wanted).losses == wanted:
+        if _fits(layout_of(s, replace(change, placed=tuple(_settled(s, row) for row in change.placed))), wanted, work):
+            return None
+        if _fits(layout_of(s, EMPTY), wanted, work):
+            return Objection(f"it would no longer be certain that all VMs survive {promise}", s.config.vms.refuses_overcommit)
+    return Objection(f"it is already uncertain that all VMs survive {promise}; {plan}", binding=False)
+
+
+def reason_not_to_start(s: StatusScope, name: VmName, uuid: str) -> str:
+    """Return why a user must not start this VM with libvirt, or ''. Only a managed VM that is off here can be judged."""
+    row = s.replica.ledger.placements.get(s.replica.ledger.names.get(uuid, name))
+    if row is None or row.on or row.node != s.me or not row.vm.is_same(uuid) or not s.quorate or not s.replica.open:
+        return ""
+    found = objection(s, Rows(placed=(replace(row, on=True),)))
+    if found is None or not found.binding:
+        return ""
+    return f"{found.why}; `{commands.about_vm('start --overcommit', row.vm.name)}` starts it anyway"
+
+
+def _fits(layout: Layout, wanted: int, work: int) -> bool:
+    return losses.survived(layout, layout.pinned(), wanted, work) == wanted
+
+
+def _settled(s: StatusScope, row: Placed) -> Placed:
+    """Return the row of a VM that is switched on at a lost node, with the node that the master will choose for it."""
+    chosen = () if presence.here(s, row.node) else inputs.choose(s, [row]).placements
+    return replace(row, node=chosen[0].node) if chosen else row
