@@ -31,6 +31,7 @@ STORIES = {
     "a lost majority": ["recover one_of_three_nodes_goes_on_by_the_operators_word"],
     "fence agents": ["fence", "fence_ipmi a_node_with_two_power_supplies_is_off_only_when_both_are"],
     "the disk as arbiter": ["arbiter a_split_has_one_winner_that_suspends_nothing"],
+    "xapi": ["xapi the_master_is_cut_off_and_a_slave_takes_over"],
     "watchdog of an idle node": ["idle_node"],
     "definitions of VMs": [
         "vms_definitions an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not",

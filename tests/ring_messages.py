@@ -10,6 +10,7 @@ from corolistener.core.model.later import Extra
 from corolistener.core.model.rows import Known, Maintenance, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.xapi import HostStage
 from corolistener.core.protocol import messages, requests
 from corolistener.ids import NodeId, VmName
 
@@ -132,6 +133,10 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.Absent: st.builds(messages.Absent, _rings, _ids),
     messages.Farewell: st.builds(messages.Farewell),
     messages.DutiesReleased: st.builds(messages.DutiesReleased, st.integers(0, 2**22)),
+    messages.HostReport: st.builds(
+        messages.HostReport, _text, _text, stage=st.sampled_from(HostStage), dead=_nodes, error=_text
+    ),
+    messages.PoolInvalid: st.builds(messages.PoolInvalid, _text),
     messages.DiskReport: st.builds(messages.DiskReport, st.booleans()),
     messages.DatabaseReport: st.builds(messages.DatabaseReport, st.text()),
     messages.Able: st.builds(messages.Able, st.text()),

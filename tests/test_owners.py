@@ -23,6 +23,7 @@ OWNERS = {
     "vms": {"instances", "storages", "volumes", "watchdog", "departure"},
     "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},
     "recovery": {"planning"},
+    "xapi": {"xapi", "guard"},
     "operators": {"requests"},
     "status": {"remind_at"},
     "machine": {"config", "pace", "adopt_until"},

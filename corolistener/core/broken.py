@@ -39,6 +39,7 @@ from corolistener.core.protocol.events import (
     RequestMade,
     Result,
     WatchdogArmed,
+    XapiAsked,
 )
 from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.reasons import Reason
@@ -124,7 +125,7 @@ class Broken:
                 self.others = members
             case AddressAppeared():
                 self._drop_again(now)
-            case ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked():
+            case ChangeAsked() | RequestMade() | LedgerAsked() | ConfirmAsked() | AlarmAsked() | XapiAsked():
                 self.out.do(Answer(event.request, True, "refused", (("why", f"{EXPLANATION}; ask on another node"),)))
             case _:
                 pass

@@ -30,11 +30,13 @@ from corolistener.core.protocol.messages import (
     Granted,
     Heartbeat,
     Hello,
+    HostReport,
     Message,
     Offer,
     OpenLedger,
     PingRequest,
     PingResult,
+    PoolInvalid,
     Proposed,
     Recover,
     Refused,
@@ -50,6 +52,8 @@ from corolistener.core.protocol.messages import (
 from corolistener.core.recovery import relocation
 from corolistener.core.state import State
 from corolistener.core.vms import activation, reconciler
+from corolistener.core.xapi import liveset
+from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, NodeId
 
 OfVms = Inventory | Definition | DefinitionRequest | RequestForwarded | Granted | PingRequest | PingResult | VolumeReport
@@ -59,14 +63,9 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
     """Handle a message from a member of the group."""
     s.group.heard(sender, now)
     match message:
-        case Heartbeat(ring, count, stored):
+        case Heartbeat(ring):
             if ring == s.group.ring:
-                replication.heartbeat_delivered(s, sender, stored)
-                health.heard(s, sender, message.duties)
-                if sender == s.me:
-                    s.lease.came_back(count)
-                else:
-                    s.lease.heard(sender)
+                _heartbeat(s, sender, message, now)
         case (
             Inventory()
             | Definition()
@@ -80,6 +79,8 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             _of_vms(s, sender, message, now)
         case DatabaseReport():
             database.delivered(s, sender, message, now)
+        case HostReport() | PoolInvalid():
+            xapi.delivered(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
@@ -100,6 +101,17 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
         case _:
             assert_never(message)
     reactions.take(s, view_changes.form_if_complete(s, now), now)
+
+
+def _heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> None:
+    replication.heartbeat_delivered(s, sender, message.stored)
+    health.heard(s, sender, message.duties)
+    if s.config.xapi is not None:
+        liveset.heard(s, sender, now)
+    if sender == s.me:
+        s.lease.came_back(message.count)
+    else:
+        s.lease.heard(sender)
 
 
 def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:

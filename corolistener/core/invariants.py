@@ -146,9 +146,11 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
 def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, FeedWatchdog):
-            leased = action.until is not None and admission.may_run_vms(s, now) and not s.instances.held
+            leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held)
             if not leased and not watchdog.suspended(s) and not watchdog.all_exempt(s, now):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
+            if s.guard.doomed or (s.guard.bound and not leased):
+                return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             if watchdog.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"
     return None

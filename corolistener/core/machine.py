@@ -67,12 +67,15 @@ from corolistener.core.protocol.events import (
     UplinksChanged,
     VotesCounted,
     WatchdogArmed,
+    XapiAsked,
+    XapiRecalled,
 )
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.state import State
 from corolistener.core.vms import abandonment, departure, outages, reconciler, watchdog
+from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
@@ -177,16 +180,16 @@ class Core(Questions):
                 self._configured(config, reloaded)
             case LeaveAsked() | ChangeAsked() | RequestMade() | LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
                 self._asked(event, now)
+            case XapiRecalled() | XapiAsked():
+                xapi.heard(s, event, now)
             case LedgerRecalled():
                 replication.recalled(s, event)
                 view_changes.recalled(s)
                 service_limits.recalled(s)
             case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
-            case Defined():
-                s.definitions.defined(event, s.out)
-            case DefinitionsListed():
-                s.definitions.recalled(event)
+            case Defined() | DefinitionsListed():
+                s.definitions.defined(event, s.out) if isinstance(event, Defined) else s.definitions.recalled(event)
             case _:
                 assert_never(event)
 
@@ -308,7 +311,7 @@ class Core(Questions):
             quorum=replace(s.quorum),
             hypervisor=s.config.vms.hypervisor or s.me in s.replica.ledger.at,
             known=s.instances.known,
-            watchdog_ms=0 if disarmed else s.watchdog.timeout_ms,
+            watchdog_ms=0 if disarmed or s.guard.bound or s.guard.doomed else s.watchdog.timeout_ms,
             heartbeat_ms=timing.heartbeat_ms,
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None and abandonment.exclusive(s) else None,

@@ -14,6 +14,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
 from corolistener.core.vms import activation, reconciler, watchdog
+from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
 
 
@@ -43,6 +44,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.DELEGATION: delegation.finished,
     Owner.LOCATIONS: locations.finished,
     Owner.REQUESTS: vm_requests.finished,
+    Owner.XAPI: xapi.finished,
 }
 """The function that handles outcomes for each owner. The function returns False if the owner no longer waits for the ticket."""
 

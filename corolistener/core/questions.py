@@ -71,6 +71,11 @@ class Questions:
         """Whether this node needs to know which nodes can reach each other (`LinksSurveyed`)."""
         return self.broken is None and connectivity.wanted(self.state)
 
+    @property
+    def serves_xapi(self) -> bool:
+        """Whether the core is ready for the calls of xapi."""
+        return self.state.xapi.stored is not None
+
     def to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""
         return health.to_check(self.state)

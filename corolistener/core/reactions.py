@@ -35,6 +35,7 @@ from corolistener.core.operators import vm_requests
 from corolistener.core.recovery import adoption, relocation
 from corolistener.core.state import State
 from corolistener.core.vms import activation, reconciler
+from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
 Reaction = Callable[[State, Any, Instant], None]
@@ -53,6 +54,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         reconciler.messages_lost,
         activation.messages_lost,
         mastership.messages_lost,
+        xapi.report_again,
     ),
     VotesChanged: (replication.votes_changed,),
     QuorumLost: (change_requests.quorum_lost, coordinator.quorum_lost),
@@ -75,6 +77,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         relocation.view_formed,
         vm_requests.view_formed,
         paths.view_formed,
+        xapi.report_again,
     ),
     PrimaryViewJoined: (possible_holders.primary_view_joined,),
     HelloDue: (hello.say,),

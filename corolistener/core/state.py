@@ -9,6 +9,7 @@ from corolistener.core.membership.group import Group
 from corolistener.core.membership.lease import Lease
 from corolistener.core.membership.processes import Processes
 from corolistener.core.model.config import Config
+from corolistener.core.model.xapi import Guard
 from corolistener.core.status.scope import StatusScope
 
 
@@ -27,6 +28,7 @@ class State(StatusScope):
         return cls(
             config=config,
             group=Group(me),
+            guard=Guard(detached=config.xapi is not None and config.xapi.shares_disk),
             processes=Processes(me, config.pid),
             lease=Lease(duration_ms=config.timing.lease_ms),
             in_force=InForce(cluster.id, cluster.nodes),

@@ -30,6 +30,8 @@ from corolistener.core.recovery import migration, relocation
 from corolistener.core.state import State
 from corolistener.core.status import reminders, tolerance
 from corolistener.core.vms import activation, departure, outages, poison, reconciler, self_fencing, watchdog
+from corolistener.core.xapi import room as xapi
+from corolistener.core.xapi import rows as xapi_rows
 from corolistener.ids import Instant
 
 Deadlines = Iterable[Instant | None]
@@ -55,6 +57,11 @@ def _storage(s: State, now: Instant) -> Deadlines:
     outages.track(s, now)
     self_fencing.proceed(s, now)
     return *outages.expiries(s), *self_fencing.deadline(s)
+
+
+def _xapi(s: State, now: Instant) -> Deadlines:
+    """Run xapi mode. This step runs before membership, which announces whether the others may rely on the watchdog."""
+    return xapi.proceed(s, now)
 
 
 def _membership(s: State, now: Instant) -> Deadlines:
@@ -160,7 +167,8 @@ def _recovery(s: State, now: Instant) -> Deadlines:
 
     def asked() -> Rows:
         judge = partial(tolerance.objection, s)
-        return sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge) or database.next_rows(s)
+        rows = sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge)
+        return rows or database.next_rows(s) or xapi_rows.next_rows(s)
 
     relocation.decide(s, now, asked)
     return migration.due(s) if s.role.acting else ()
@@ -186,6 +194,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _departure,
     _arbiter,
     _storage,
+    _xapi,
     _membership,
     _mastership,
     _configuration,

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from corolistener.coroconf.addresses import is_loopback
 from corolistener.coroconf.edit import set_value
 from corolistener.coroconf.facts import Facts, read_facts
-from corolistener.coroconf.rewrite import with_node_edited, with_node_removed
+from corolistener.coroconf.rewrite import NodeSpec, with_node_added, with_node_edited, with_node_removed
 from corolistener.coroconf.tree import parse
 
 PRIORITY = 100
@@ -31,6 +31,16 @@ def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str]
     for section, key, value in (("totem", "cluster_name", cluster), ("quorum", "two_node", "1")):
         document = set_value(document, document.sections(section)[0], key, value)
     return document.to_bytes()
+
+
+def pool_file(example: bytes, addresses: Sequence[str], path: str) -> bytes:
+    """Return `example`, edited for a pool of xapi with these hosts, in any order. Raises ConfigError."""
+    first, *others = sorted(addresses)
+    text = first_file(example, "xapi", "host1", [first], path)
+    me = read_facts(parse(text, path)).nodes[0].nodeid
+    for number, address in enumerate(others, 1):
+        text = with_node_added(text, NodeSpec(me + number, (address,), f"host{number + 1}"), path)
+    return text
 
 
 def is_distributions(facts: Facts) -> bool:

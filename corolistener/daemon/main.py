@@ -52,7 +52,7 @@ SWITCH_S = 0.0005
 of 5 ms is longer than a whole takeover."""
 REMIND_S = 60.0
 LISTEN_AGAIN_S = 5.0
-FIXED = ("paths", "locks", "control", "vms", "disk", "store")
+FIXED = ("paths", "locks", "control", "vms", "disk", "store", "xapi")
 """The sections of the settings file that are read only at startup."""
 
 
@@ -381,5 +381,6 @@ class _Shell:
         if fixed:
             log.say("settings-need-restart", tables=" ".join(fixed))
         node.unusable = ""
-        node.reconfigure(replace(fresh, paths=node.settings.paths, locks=node.settings.locks, disk=node.settings.disk), cluster)
+        old = node.settings
+        node.reconfigure(replace(fresh, paths=old.paths, locks=old.locks, disk=old.disk, xapi=old.xapi), cluster)
         await detached(partial(_keep_settings, fresh, self._path, log))

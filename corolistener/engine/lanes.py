@@ -11,9 +11,11 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import (
+    AccessStateFile,
     BackgroundAction,
     BeatDisk,
     CancelFence,
+    CheckXapi,
     DisarmWatchdog,
     DropAddress,
     EditVm,
@@ -46,6 +48,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
     "watchdog": 5_000,
     "corosync": 5_000,
     "disk": 9_000,
+    "xapi": 5_000,
 }
 MIGRATION_MS = COPY_MS = 3_600_000
 """Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
@@ -159,7 +162,7 @@ class Lane:
             return self.deadline_ms + KILL_MS  # normally the core kills a slow service before this timeout
         if isinstance(action, FollowDatabase):
             return COPY_MS
-        if isinstance(action, BeatDisk):
+        if isinstance(action, BeatDisk | AccessStateFile | CheckXapi):
             return action.within_ms
         return MIGRATION_MS if isinstance(action, MigrateVm) else self.deadline_ms
 

@@ -27,8 +27,9 @@ CELLS_MOST = 2048
 """Only the first 8 MiB of a device can be reached."""
 CHECKSUM = b"\0crc32="
 
-Access = Literal["read", "write", "exclusive"]
-"""`exclusive` is `write`, but fails if the kernel has given the device or one of its partitions to another user."""
+Access = Literal["read", "write", "exclusive", "shared"]
+"""`exclusive` is `write`, but fails if the kernel has given the device or one of its partitions to another user. `shared` is
+`write`, but also accepts a regular file."""
 
 
 def padded(text: bytes) -> bytes:
@@ -82,10 +83,11 @@ class RawDevice:
 
     - `limit_s`: how long one `exchange` may take; None if the caller cancels it.
     - `lock`: the start of the paths of the lock files that bound the number of workers; '' for no bound.
+    - `first`: the cell of the device that has the index 0.
     """
 
-    def __init__(self, path: str, access: Access, limit_s: float | None, lock: str = "") -> None:
-        self.path, self.access, self.limit_s, self._lock = path, access, limit_s, lock
+    def __init__(self, path: str, access: Access, limit_s: float | None, lock: str = "", first: int = 0) -> None:
+        self.path, self.access, self.limit_s, self._lock, self._first = path, access, limit_s, lock, first
         self._worker: _Worker | None = None
         self._left: list[subprocess.Popen[bytes]] = []
 
@@ -124,18 +126,20 @@ class RawDevice:
         with workers.free_lock(self._lock) as lock:
             if lock is None:
                 raise EffectError(self.path, f"no answer: {WORKERS_MOST} earlier calls still wait for the device")
-            return _Worker(self.path, self.access, lock)
+            return _Worker(self.path, self.access, lock, self._first)
 
 
 class _Worker:
     """A worker process, and the memory that it shares with us. A worker that was left behind keeps its memory to itself."""
 
-    def __init__(self, path: str, access: Access, lock: tuple[int, ...]) -> None:
+    def __init__(self, path: str, access: Access, lock: tuple[int, ...], first: int) -> None:
         with contextlib.ExitStack() as stack:
             shared = stack.enter_context(open(os.memfd_create("cells"), "rb")).fileno()
             os.ftruncate(shared, CELLS_MOST * CELL)
             self.memory = mmap.mmap(shared, 0)
-            self.socket, self.process = workers.spawn([rawworker.__file__, path, access, str(shared)], (shared, *lock))
+            self.socket, self.process = workers.spawn(
+                [rawworker.__file__, path, access, str(shared), str(first)], (shared, *lock)
+            )
         with contextlib.suppress(OSError):  # a heartbeat must be on time while VMs keep every processor busy
             os.sched_setscheduler(self.process.pid, os.SCHED_RR, os.sched_param(realtime.PRIORITY))
 

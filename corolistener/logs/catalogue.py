@@ -998,6 +998,36 @@ CATALOGUE: dict[str, Entry] = {
         "No VM of a lost node answers a ping, so its fence agent runs. `unknown` counts the VMs that no member could ping.",
         fields=("node", "vms", "unknown", "why"),
     ),
+    "xapi-fencing": Entry(
+        CRITICAL,
+        "This host fences itself: it no longer feeds its watchdog, and stays out of the cluster until it has booted.",
+        "After the boot, repair the cause that `why` names.",
+        fields=("why",),
+    ),
+    "xapi-host-dead": Entry(
+        INFO, "The host has left the liveset, by this proof. xapi may restart its VMs.", fields=("node", "proof")
+    ),
+    "xapi-master": Entry(INFO, "The host has the master lock of xapi's pool.", fields=("node",)),
+    "xapi-stage": Entry(INFO, "This host has another stage in xapi mode.", fields=("stage", "why")),
+    "xapi-state-file-back": Entry(INFO, "This host can use xapi's state file again."),
+    "xapi-state-file-lost": Entry(
+        WARNING,
+        "This host cannot use xapi's state file. No host is fenced for that, but xapi refuses a clean shutdown.",
+        "Check the path to the heartbeat SR. If the file is damaged, disable HA and enable it again.",
+        fields=("why",),
+    ),
+    "xapi-unchecked": Entry(
+        WARNING,
+        "The health check of xapi is missing or not executable, so a failed xapi goes unnoticed.",
+        "Correct `[xapi] health_check`.",
+        fields=("path",),
+    ),
+    "xapi-unhealthy": Entry(
+        ERROR,
+        "xapi has failed its health check, and is restarted. After XapiRestartAttempts, the host fences itself.",
+        "Read xapi's log.",
+        fields=("why", "tries"),
+    ),
 }
 
 

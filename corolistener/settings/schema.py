@@ -13,7 +13,16 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
 
 import corolistener
-from corolistener.core.model.config import CloudAddress, DiskConfig, OnTakeover, ProofKind, Serving, Timing, VmConfig
+from corolistener.core.model.config import (
+    CloudAddress,
+    DiskConfig,
+    OnTakeover,
+    ProofKind,
+    Serving,
+    Timing,
+    VmConfig,
+    XapiConfig,
+)
 from corolistener.effects.store.record import Place
 from corolistener.errors import ConfigError
 from corolistener.host import trust
@@ -221,9 +230,19 @@ class Disk:
     arbiter: Annotated[bool, kinds.FLAG] = True
     prefer: Annotated[str, kinds.PREFERRED] = DiskConfig().prefer
 
-    def config(self) -> DiskConfig | None:
-        """Return the core's settings for the disk."""
-        return None if self.device is None else DiskConfig(self.beat_ms, self.stale_ms, self.arbiter, self.prefer)
+    def config(self, xapi: bool = False) -> DiskConfig | None:
+        """Return the core's settings for the disk. In xapi mode, the state file's device has one."""
+        return DiskConfig(self.beat_ms, self.stale_ms, self.arbiter, self.prefer) if self.device or xapi else None
+
+
+@dataclass(frozen=True, slots=True)
+class Xapi:
+    """[xapi]: corolistener as the cluster stack of xapi (docs/xapi.md). Without `config`, this mode is off."""
+
+    config: Annotated[str | None, kinds.PATH] = None
+    health_check: Annotated[str, kinds.PATH] = "/opt/xensource/libexec/xapi-health-check"
+    restart: Annotated[tuple[str, ...], kinds.COMMAND] = ("/usr/bin/systemctl", "restart", "xapi")
+    host_index: Annotated[bool, kinds.FLAG] = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,6 +278,7 @@ TABLES: dict[str, type[Any]] = {
     "fencing": Fencing,
     "vms": Vms,
     "disk": Disk,
+    "xapi": Xapi,
     "control": Control,
     "store": Store,
 }
@@ -287,6 +307,7 @@ class Settings:
     agents: tuple[Agent, ...] = ()
     vms: Vms = Vms()
     disk: Disk = Disk()
+    xapi: Xapi = Xapi()
     control: Control = Control()
     database: Database = Database()
     replicated: bool = False
@@ -331,6 +352,11 @@ class Settings:
             max_lag=kinds.max_lag(database.max_lag),
         )
 
+    def xapi_mode(self) -> XapiConfig | None:
+        """Return the core's settings for xapi mode. Fence agents can replace a watchdog that is not required."""
+        needed = self.fencing.watchdog == "required" or (self.fencing.watchdog == "automatic" and not self.agents)
+        return XapiConfig(needed, self.disk.device is None) if self.xapi.config is not None else None
+
     def facts(self) -> dict[str, str]:
         """Return the values that are passed to every hook. A hook can use `program` and `settings` to call corolistener."""
         program = Path(sys.executable).with_name("corolistener")
@@ -354,7 +380,8 @@ class Settings:
         """Return the programs that the daemon runs as root: the service's hooks, mgrctl and the fence agents."""
         mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
         storage = [self.vms.storage_hook] if self.vms.volume_groups() else []
-        return (*self.hooks(), *mgrctl, *storage, *(agent.program for agent in self.agents))
+        xapi = [self.xapi.health_check, self.xapi.restart[0]] if self.xapi.config is not None else []
+        return (*self.hooks(), *mgrctl, *storage, *xapi, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
         """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""
@@ -468,7 +495,8 @@ class _Reading(Reading):
         """Return the cloud IP with its prefix length, or None without a cloud IP."""
         cloud = self.given["cloud"]
         if "ip" not in cloud:
-            if not self.problems:  # after errors, the IP may be set but invalid, so the warning could be wrong
+            # After errors, the IP may be set but invalid, so the warning could be wrong. A pool of xapi needs no cloud IP.
+            if not self.problems and "config" not in self.given["xapi"]:
                 self.warnings.append(Remark("", 0, "no cloud IP is configured: no address will follow the master"))
             return None
         ip = str(cloud["ip"].value)
@@ -507,6 +535,8 @@ class _Reading(Reading):
         self.check_agents()
         self.check_vms()
         self.check_disk()
+        if "config" in self.given["xapi"] and "uri" in self.given["vms"]:
+            self.refuse(self.given["xapi"]["config"].line, "xapi.config: xapi restarts the VMs, so vms.uri must not be set")
 
     def check_disk(self) -> None:
         """Reject a `stale_ms` that a healthy node could exceed between two of its beats."""
@@ -514,7 +544,7 @@ class _Reading(Reading):
         if given and disk.stale_ms < 3 * disk.beat_ms:
             why = f"disk.stale_ms {disk.stale_ms} must be at least 3 * beat_ms {disk.beat_ms}"
             self.refuse(max(each.line for each in given.values()), f"{why}: else one late beat looks like a lost disk")
-        elif given and disk.device is None and not self.problems:
+        elif given and disk.device is None and "config" not in self.given["xapi"] and not self.problems:
             self.warn(min(each.line for each in given.values()), "[disk] has no effect without disk.device")
 
     def check_agents(self) -> None:

@@ -235,6 +235,11 @@ def milliseconds(least: int, most: int) -> Kind:
     return whole(least, most, "milliseconds")
 
 
+def _command(value: object) -> tuple[str, ...]:
+    program, *words = value if isinstance(value, list) else [value]
+    return _path(program), *map(_text, words)
+
+
 LAG_UNITS = {"s": 1000, "min": 60_000}, {"": 1, "B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30}
 
 
@@ -261,6 +266,7 @@ LAG = Kind("a time such as '30s' or '5min' (at most an hour), a size such as '16
 FLAG = Kind("true or false", _flag)
 PREFERRED = Kind("'master', 'lowest', or the id of a node", _preferred)
 PATH = Kind("an absolute path", _path)
+COMMAND = Kind("an absolute path, or a list of an absolute path and its arguments", _command)
 RUN_DIRECTORY = Kind(f"an absolute path of at most {SOCKET_DIRECTORY_MOST} bytes", _run_directory)
 ADDRESS = Kind("an IPv4 or IPv6 address that a node can have, without mask", _address)
 DEVICE = Kind(f"a network device's name, at most {DEVICE_MOST} characters", _device)

@@ -3,7 +3,7 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, disk, edits, health, later, reports, rows, view, vm
+from corolistener.core.model import config, disk, edits, health, later, reports, rows, view, vm, xapi
 from corolistener.core.placement import layout
 from corolistener.core.protocol import messages, requests
 
@@ -43,6 +43,13 @@ NAMES: dict[type, str] = {
     view.Arrival: "seq wall_s",
     vm.Vm: "name memory_kib cpus priority start_order storages together apart nodes definition uuid later",
     vm.Capacity: "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib",
+    xapi.Pool: (
+        "generation hosts local state_file interface heartbeat_timeout_s file_interval_s file_timeout_s heartbeat_watchdog_s "
+        "file_watchdog_s boot_join_s enable_join_s check_interval_s check_timeout_s restart_attempts restart_timeout_s"
+    ),
+    xapi.HostRow: "generation boot session armed proof master",
+    xapi.Checkpoint: "boot pool stage session since bound claim excluding rows",
+    xapi.HostSlot: "node sequence formed excluded master hears reads",
     messages.Hello: (
         "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
         "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
@@ -75,6 +82,10 @@ NAMES: dict[type, str] = {
     messages.OpenLedger: "ring by",
     messages.Recover: "ring members nodes by wall_s file",
     messages.DatabaseReport: "report",
+    messages.HostReport: (
+        "generation boot session stage ready founding settled claim dead access corrupted hears reads restarting error"
+    ),
+    messages.PoolInvalid: "generation",
     messages.DiskReport: "works",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",

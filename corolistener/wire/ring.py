@@ -56,6 +56,8 @@ TYPES: dict[int, type[messages.Message]] = {
     41: messages.Able,
     50: messages.DatabaseReport,
     60: messages.DiskReport,
+    70: messages.HostReport,
+    71: messages.PoolInvalid,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))

@@ -11,7 +11,7 @@ from pathlib import Path
 from lab.cluster import TUNED, LabError, Node, cannot
 from lab.node import daemon_argv
 
-from bench import clients, cost, database, disk, history, install, place, planner, repairs, swarm, vms
+from bench import clients, cost, database, disk, history, install, place, planner, repairs, swarm, vms, xapi
 from bench.figures import Figure, notes, table
 from bench.scene import Scene, Takeover
 from bench.stamps import MS
@@ -240,9 +240,11 @@ REPAIRS = "repairs"
 """The part with a cluster of its own, whose service and database are killed."""
 DISK = "disk"
 """The part with clusters of their own that have a heartbeat disk."""
+XAPI = "xapi"
+"""The part with pools of a scripted xapi."""
 INSTALL = "install"
 """The part with whole Debian hosts."""
-NAMES = (*PARTS, VMS, DISK, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF, *NODELESS)
+NAMES = (*PARTS, VMS, DISK, XAPI, INSTALL, CLIENTS, DATABASE, REPAIRS, POWEROFF, *NODELESS)
 IDLE_TIMERS = {"token": 1000}
 """The idle figures use the lab's ordinary timers, like a real cluster. All other parts use the tuned timers."""
 
@@ -287,6 +289,9 @@ def run(bench: Bench, names: Sequence[str], wait_s: float, store: bool = True) -
     if wants(names, DISK):
         place.quiet(wait_s, bench.progress)
         bench.figures += disk.figures(bench.rounds, bench.quick, bench.progress)
+    if wants(names, XAPI):
+        place.quiet(wait_s, bench.progress)
+        bench.figures += xapi.figures(bench.rounds, bench.quick, bench.progress)
     if wants(names, INSTALL):
         place.quiet(wait_s, bench.progress)
         bench.figures += install.figures(bench.rounds or (1 if bench.quick else install.ROUNDS), bench.progress)

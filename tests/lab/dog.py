@@ -50,7 +50,7 @@ class Dog:
 
     @property
     def told(self) -> list[str]:
-        """Return what the watchdog did since the machine's power on: armed MS, adopted, stopped, bite."""
+        """Return what the watchdog did since the machine's power on: armed MS, adopted, shortened MS, stopped, bite."""
         return self._log.read_text().splitlines() if self._log.exists() else []
 
     @property
@@ -85,6 +85,9 @@ class DogLine:
 
     def feed(self) -> None:
         self._ask("feed")
+
+    def shorten(self, timeout_ms: int) -> int:
+        return self._ask("shorten", timeout_ms=timeout_ms)["timeout_ms"]
 
     def stop(self) -> None:
         self._ask("stop")
@@ -134,6 +137,10 @@ class Watch:
             case "feed" if self._fed_at is not None:
                 self._fed_at = time.monotonic()
                 return {}
+            case "shorten" if self._fed_at is not None:
+                self.timeout_ms, self._fed_at = question["timeout_ms"], time.monotonic()
+                self.note(f"shortened {self.timeout_ms}")
+                return {"timeout_ms": self.timeout_ms}
             case "stop" if self.holder is asking:
                 self._fed_at = None
                 self.note("stopped")

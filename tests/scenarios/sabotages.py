@@ -56,6 +56,7 @@ from .sabotages_service import SERVICE
 from .sabotages_storage import STORAGE
 from .sabotages_votes import VOTES
 from .sabotages_witness import WITNESS
+from .sabotages_xapi import XAPI
 
 HERE = Path(__file__).parent
 TABLE = HERE / "sabotages.md"
@@ -279,6 +280,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     **PAUSES,
     **DISK,
     **WITNESS,
+    **XAPI,
     **IDENTITY,
     **VOTES,
     **HALVES,

@@ -3,9 +3,13 @@
 import argparse
 
 from corolistener.cli.common.parser import Parser
-from corolistener.cli.xapi import install
+from corolistener.cli.xapi import call, corosync, install
 
-SUBCOMMANDS = (install,)
+SUBCOMMANDS = (
+    install,
+    corosync,
+    call,
+)
 """Each module has `arguments(subparsers)`, which adds its subcommands and sets `perform` for each."""
 
 

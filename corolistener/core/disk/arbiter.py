@@ -113,6 +113,8 @@ def unready(s: DiskScope) -> str:
 def _no_path(s: DiskScope) -> str:
     if s.config.disk is None:
         return "the settings of this node have no [disk] device"
+    if s.guard.detached:
+        return "xapi has not started its stack on this node"
     return s.disk.why and f"this node cannot use the heartbeat disk: {s.disk.why}"
 
 

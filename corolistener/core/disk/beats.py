@@ -21,7 +21,7 @@ UNKNOWN = "unknown"
 def proceed(s: DiskScope, now: Instant) -> None:
     """Begin the next beat if it is due. The first beat of a process only reads."""
     config, disk = s.config.disk, s.disk
-    if config is None or s.mode is Mode.LEFT:
+    if config is None or s.mode is Mode.LEFT or s.guard.detached:
         return
     if disk.ticket is None and now >= disk.beat_at:
         disk.ticket, disk.began = s.out.ticket(Owner.DISK), now
@@ -89,7 +89,7 @@ def _cell(s: DiskScope, now: Instant) -> Cell:
         quorate=s.quorate,
         leased=s.lease.valid(now),
         running=s.instances.running if s.config.vms.hypervisor else 0,
-        watchdog_ms=0 if s.watchdog.declared_off else s.watchdog.timeout_ms,
+        watchdog_ms=0 if s.watchdog.declared_off else s.guard.reset_ms or s.watchdog.timeout_ms,
         promised=disk.promise.token,
         answered=disk.promise.token if disk.promise.kept else "",
         claim=s.arbiter.claim,

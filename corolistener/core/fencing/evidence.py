@@ -75,6 +75,8 @@ class Fencing:
     """The members at the last manual reload of corosync, each with the time until which only an operator may fence it."""
     tokens: dict[NodeId, str] = field(default_factory=dict)
     """For each lost node that this node has sent a poison request in its current absence: the request's token."""
+    resets: dict[NodeId, tuple[str, Instant]] = field(default_factory=dict)
+    """In xapi mode, the last token that each node has answered, and the time by which the node is then reset."""
 
     @property
     def missed(self) -> bool:

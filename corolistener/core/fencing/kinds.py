@@ -97,3 +97,11 @@ def accepted(vms: VmConfig, weak: str, incoming: bool = False, unstored: bool = 
     stops = bool(weak) and not vms.weak_watchdogs
     listed = (KINDS[kind] for kind in vms.proofs if not (unstored and KINDS[kind].needs_rows))
     return tuple(each.kind for each in listed if not (stops and each.needs_clock) and not (incoming and each.needs_daemon))
+
+
+def for_xapi(vms: VmConfig, known: Known) -> tuple[ProofKind, ...]:
+    """Return the valid kinds of proof for a host whose VMs only a reset ends. The disk's answer is that of a watchdog."""
+    reset = bool(known.watchdog_ms) and (not known.weak or vms.weak_watchdogs)
+    return tuple(
+        kind for kind in accepted(vms, known.weak) if kind is not ProofKind.SUSPEND and (reset or kind is not ProofKind.DISK)
+    )

@@ -33,7 +33,7 @@ def proceed(s: FencingScope, now: Instant) -> None:
     requests = {node: Mail(node, token, *sender) for node, token in fencing.tokens.items() if not presence.here(s, node)}
     s.disk.ask(requests)
     for node, mail in requests.items():
-        if answered(s, mail):
+        if answered(s, mail) and (s.config.xapi is None or was_reset(s, mail, now)):
             fencing.observed(Proven(node, proofs.announced(s, node).boot, ProofKind.DISK, f"node {node}"))
 
 
@@ -59,3 +59,11 @@ def answered(s: FencingScope, mail: Mail) -> bool:
     if first is None or second is None:
         return False
     return first.incarnation == second.incarnation and first.answered == second.answered == mail.token
+
+
+def was_reset(s: FencingScope, mail: Mail, now: Instant) -> bool:
+    """Return True if the watchdog of a host has expired. In xapi mode, its answer says only that it feeds no more."""
+    if s.fencing.resets.get(mail.node, ("", now))[0] != mail.token:
+        at = Instant(now + s.disk.cells[mail.node].watchdog_ms + s.config.timing.margin_ms)
+        s.fencing.resets[mail.node] = mail.token, at
+    return now >= s.fencing.resets[mail.node][1]

@@ -43,7 +43,9 @@ def count_absence(s: FencingScope, now: Instant) -> None:
 
 def waited_for(s: FencingScope) -> set[NodeId]:
     """Return the absent nodes about which a VM, the service or a half of the cluster needs a proof."""
-    nodes = (*s.holders.unattended, *(sync.missing(s) if replication.stranded(s) else ()))
+    half = sync.missing(s) if replication.stranded(s) else []
+    hosts = s.guard.fenceable & s.guard.live.union(half) if s.config.xapi is not None else half
+    nodes = (*s.holders.unattended, *hosts)
     return {*awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
 
 
@@ -57,7 +59,7 @@ def _outside(s: FencingScope) -> list[NodeId]:
 
 def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
-    found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested}
+    found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested, *s.guard.live}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
         if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
             continue
@@ -91,6 +93,8 @@ def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
     weak = s.replica.ledger.known[node].weak
+    if s.config.xapi is not None:
+        return kinds.for_xapi(s.config.vms, s.replica.ledger.known[node])
     return kinds.accepted(s.config.vms, weak, member_reports.incoming(s, node), bool(adopted.unstored(s, node)))
 
 

@@ -224,7 +224,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
     """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
     for duty in s.duties.controlled():
-        if s.watchdog.resting and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
+        if s.watchdog.resting and not s.guard.mute and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
             continue  # the other nodes would take the watchdog's timeout as proof that this duty has ended
         again = s.role.acting and duty.found and duty.ticket is None and (clear or duty is not s.duties.service)
         late = duty is s.duties.service and service_limits.overdue(s, now) and not duty.hard
@@ -301,13 +301,21 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     if _blind(s):
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.do(Leave())
+    elif s.guard.engaged:
+        return
     elif s.role.farewell_at is not None or (still and all([sync.resign(s, now), watchdog.disarm(s)])):
         _leave(s, now)
 
 
 def _blind(s: MastershipScope) -> bool:
-    """Return whether this node has released all duties, but cannot check its VMs because it has no hypervisor."""
+    """Return whether this node has released all duties, but cannot check its VMs: it has no hypervisor, or xapi runs them."""
+    if s.guard.engaged:
+        return s.duties.nothing_held and (s.guard.armed or not s.watchdog.timeout_ms or _rests(s))
     return s.duties.nothing_held and not s.config.vms.hypervisor and bool(s.replica.ledger.at.get(s.me))
+
+
+def _rests(s: MastershipScope) -> bool:
+    return s.watchdog.resting and s.watchdog.switching is None
 
 
 def _believed_to_hold(s: MastershipScope) -> bool:

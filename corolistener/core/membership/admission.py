@@ -16,7 +16,7 @@ def may_run_vms(s: MembershipScope, now: Instant) -> bool:
 
 def announced(s: MembershipScope) -> Known:
     """Return this node's announcement: its boot id, its time limits, and its watchdog."""
-    timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off else s.watchdog.timeout_ms
+    timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.timeout_ms
     stop_ms = s.config.serving.announced_ms
     return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms)
 

@@ -13,6 +13,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import rank
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.view import View
+from corolistener.core.model.xapi import Guard
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.reasons import Reason
@@ -54,6 +55,8 @@ class MembershipScope:
     connectivity: Connectivity = field(default_factory=Connectivity)
     bad: dict[NodeId, int] = field(default_factory=dict)
     """How many invalid messages each node has sent."""
+    guard: Guard = field(default_factory=Guard)
+    """What xapi mode asks of the lower rooms. Only core/xapi changes it."""
 
     replica: inputs.ReplicaInput
     in_force: inputs.InForceInput

@@ -259,6 +259,14 @@ class DiskConfig:
 
 
 @dataclass(frozen=True, slots=True)
+class XapiConfig:
+    """The settings of xapi mode. `shares_disk`: True if the heartbeat disk is on the device of xapi's state file."""
+
+    needs_watchdog: bool = True
+    shares_disk: bool = True
+
+
+@dataclass(frozen=True, slots=True)
 class Config:
     """The configuration that a Core is given before the first event.
 
@@ -286,3 +294,5 @@ class Config:
     """The highest protocol level that this version supports. Only simulated nodes have a different value."""
     disk: DiskConfig | None = None
     """None if this node has no heartbeat disk."""
+    xapi: XapiConfig | None = None
+    """None unless this node is the cluster stack of xapi."""

@@ -36,3 +36,5 @@ DISK_SINCE = 4
 """The first level that knows `DiskReport`, and at which the master sends poison requests (core/disk)."""
 VOLUMES_SINCE = 4
 """The first level that knows `VolumeReport` (core/vms/activation)."""
+XAPI_SINCE = 4
+"""The first level that knows `HostReport` and `PoolInvalid` (core/xapi)."""

@@ -93,7 +93,8 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
     """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
-            return node not in {*proofs.awaiting_recovery(s), *agents.resisting(s)} or s.replica.ledger.proven(node) is not None
+            needed = {*proofs.awaiting_recovery(s), *agents.resisting(s), *s.guard.live}
+            return node not in needed or s.replica.ledger.proven(node) is not None
         case AlarmAsked(calm=calm):
             return calm == (s.replica.ledger.panic is None)
         case LedgerAsked():

@@ -3,11 +3,11 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.operators.pending import PendingRequests
-from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.core.xapi.scope import XapiScope
 
 
 @dataclass(slots=True, kw_only=True)
-class OperatorsScope(RecoveryScope):
-    """The data that `operators` can access: `RecoveryScope`, plus the requests of operators."""
+class OperatorsScope(XapiScope):
+    """The data that `operators` can access: `XapiScope`, plus the requests of operators."""
 
     requests: PendingRequests = field(default_factory=PendingRequests)

@@ -20,6 +20,7 @@ from corolistener.core.model.quorum import Whole
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.xapi import Checkpoint, HostSlot, Liveset, Pool
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Definition, Message
 from corolistener.core.protocol.reasons import Reason
@@ -518,6 +519,42 @@ class BeatDisk:
     mail: tuple[Mail, ...] = ()
 
 
+@dataclass(frozen=True, slots=True)
+class ShortenWatchdog:
+    """Set the watchdog's timeout, which also feeds it. The fact `timeout_ms` of the outcome was read back. Lane `watchdog`."""
+
+    ticket: Ticket
+    timeout_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class StoreCheckpoint:
+    """Store the state of xapi mode for the next process, and the answer to xapi's query. Lane `xapi`."""
+
+    ticket: Ticket
+    checkpoint: Checkpoint
+    liveset: Liveset | None
+
+
+@dataclass(frozen=True, slots=True)
+class AccessStateFile:
+    """Write `slot` if the state file is of this pool, and read the file (`Outcome.state_file`). Lane `xapi:file`."""
+
+    ticket: Ticket
+    pool: Pool
+    slot: HostSlot | None
+    within_ms: int
+
+
+@dataclass(frozen=True, slots=True)
+class CheckXapi:
+    """Run the health check of xapi, or restart xapi. Lane `xapi:health`."""
+
+    ticket: Ticket
+    restart: bool
+    within_ms: int
+
+
 TicketedAction = (
     HoldAddress
     | AnnounceAddress
@@ -560,5 +597,9 @@ TicketedAction = (
     | DisarmWatchdog
     | SwitchWatchdog
     | BeatDisk
+    | ShortenWatchdog
+    | StoreCheckpoint
+    | AccessStateFile
+    | CheckXapi
 )
 Action = TicketedAction | SetDeadline | Multicast | Answer | Leave | Note

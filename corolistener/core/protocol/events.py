@@ -11,6 +11,7 @@ from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.xapi import Checkpoint, Pool, StateFile, XapiCall
 from corolistener.core.protocol.actions import Lock
 from corolistener.core.protocol.messages import Message
 from corolistener.core.protocol.requests import OperatorRequest
@@ -135,6 +136,7 @@ class Outcome:
     cluster: Cluster | None = None
     text: bytes = b""
     disk: Reading | None = None
+    state_file: StateFile | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -409,6 +411,22 @@ class WatchdogArmed:
 
 
 @dataclass(frozen=True, slots=True)
+class XapiRecalled:
+    """In xapi mode, what the former daemon process of this boot has stored. Sent once, before `WatchdogArmed`."""
+
+    checkpoint: Checkpoint
+
+
+@dataclass(frozen=True, slots=True)
+class XapiAsked:
+    """xapi has run a program of the stack. A start has the content of xhad.conf."""
+
+    request: int
+    call: XapiCall
+    pool: Pool | None = None
+
+
+@dataclass(frozen=True, slots=True)
 class ConfirmAsked:
     """The operator `by` confirms that a lost node runs nothing. The operator gave the command on this node."""
 
@@ -538,5 +556,7 @@ Event = (
     | RequestMade
     | LedgerAsked
     | RecoveryAsked
+    | XapiRecalled
+    | XapiAsked
     | TimePassed
 )

@@ -3,11 +3,13 @@
 from typing import Literal, assert_never
 
 from corolistener.core.protocol.actions import (
+    AccessStateFile,
     AnnounceAddress,
     BeatDisk,
     CancelFence,
     CancelWaitForAll,
     CastVote,
+    CheckXapi,
     DisarmWatchdog,
     DropAddress,
     EditVm,
@@ -32,6 +34,7 @@ from corolistener.core.protocol.actions import (
     RelocateVms,
     ResumeVm,
     SetVolumes,
+    ShortenWatchdog,
     ShutDownVm,
     StartCorosync,
     StartService,
@@ -39,6 +42,7 @@ from corolistener.core.protocol.actions import (
     StopCorosync,
     StopService,
     StopVm,
+    StoreCheckpoint,
     SuspendVm,
     SwitchWatchdog,
     TakeDatabase,
@@ -49,7 +53,9 @@ from corolistener.core.protocol.actions import (
     WithdrawConfig,
 )
 
-LaneKind = Literal["address", "lock", "service", "config", "store", "vm", "volumes", "fence", "watchdog", "corosync", "disk"]
+LaneKind = Literal[
+    "address", "lock", "service", "config", "store", "vm", "volumes", "fence", "watchdog", "corosync", "disk", "xapi"
+]
 """Kinds of lanes. One effect carries out all actions of a kind."""
 
 
@@ -74,12 +80,14 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "volumes"
         case Fence() | CancelFence() | PingVms():
             return "fence"
-        case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
+        case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog() | ShortenWatchdog():
             return "watchdog"
         case KillNode() | TellExpected() | CancelWaitForAll() | CastVote() | StopCorosync() | StartCorosync():
             return "corosync"
         case BeatDisk():
             return "disk"
+        case StoreCheckpoint() | AccessStateFile() | CheckXapi():
+            return "xapi"
         case _:
             assert_never(action)
 
@@ -95,5 +103,9 @@ def lane_of(action: TicketedAction) -> str:
             return f"fence:{action.node}"
         case PingVms():
             return f"ping:{action.node}"
+        case AccessStateFile():
+            return "xapi:file"
+        case CheckXapi():
+            return "xapi:health"
         case _:
             return lane_kind(action)

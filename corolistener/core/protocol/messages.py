@@ -14,6 +14,7 @@ from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Proven, Rows, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
+from corolistener.core.model.xapi import HostStage
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, VmName
 
@@ -254,6 +255,41 @@ class VolumeReport:
 
 
 @dataclass(frozen=True, slots=True)
+class HostReport:
+    """The sender's state in xapi mode (core/xapi). Sent in each view, and after each change.
+
+    - `generation`: '' unless the sender has found the state file of its xhad.conf.
+    - `ready`: its fencing is armed, and it asks for its row. `founding`: only together with all other hosts.
+    - `settled`: its fencing fits the rows that it has stored. `dead`: the hosts that those rows show as dead.
+    - `access`, `corrupted`, `reads`: about the state file. `hears`: the members of its view.
+    - `restarting`, `error`: about the health of xapi.
+    """
+
+    generation: str = ""
+    boot: str = ""
+    session: str = ""
+    stage: HostStage = HostStage.OFFLINE
+    ready: bool = False
+    founding: bool = False
+    settled: bool = False
+    claim: str = ""
+    dead: tuple[NodeId, ...] = ()
+    access: bool = False
+    corrupted: bool = False
+    hears: tuple[NodeId, ...] = ()
+    reads: tuple[NodeId, ...] = ()
+    restarting: bool = False
+    error: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class PoolInvalid:
+    """The sender has found the pool state INVALID in the state file of this generation: xapi has disabled HA."""
+
+    generation: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Alarm:
     """An operator asks to start a panic, or to end the panic if `calm` is True."""
 
@@ -434,6 +470,8 @@ Message = (
     | PingRequest
     | PingResult
     | VolumeReport
+    | HostReport
+    | PoolInvalid
     | Alarm
     | OpenLedger
     | Recover

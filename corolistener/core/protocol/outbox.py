@@ -28,6 +28,7 @@ class Owner(Enum):
     DELEGATION = "delegation"
     LOCATIONS = "locations"
     REQUESTS = "requests"
+    XAPI = "xapi"
 
 
 @dataclass(slots=True)

@@ -46,6 +46,8 @@ def proceed(s: VmsScope, now: Instant) -> None:
 
 def must_empty(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has local or incoming VMs, and can still move them or shut them down before leaving."""
+    if s.guard.bound:
+        return admission.may_run_vms(s, now)  # xapi mode disarms first
     # Foreign and rogue instances are neither moved nor shut down.
     ours = [instance for instance in s.instances.vms.values() if not (instance.foreign or instance.rogue)]
     moving = member_reports.incoming(s, s.me) or _handing_over(s, now)

@@ -31,6 +31,8 @@ class Watchdog:
     switching: Ticket | None = None
     waking: bool = False
     """True if the action `switching` arms the watchdog, False if it stops the watchdog."""
+    stopped: bool = False
+    """True if the last action `switching` has stopped the watchdog."""
 
 
 @dataclass(slots=True)

@@ -71,6 +71,8 @@ def emptied(s: VmsScope) -> bool:
     A suspended instance may stay if no other node would start its VM (safety rule 13).
     """
     ledger = s.replica.ledger
+    if s.config.xapi is not None:
+        return bool(s.guard.reset_ms)  # the master waits that long
     if not s.config.vms.hypervisor:
         return not ledger.at.get(s.me)
     there = (each for each in s.instances.vms.values() if each.state is not None and not each.foreign)
@@ -85,7 +87,7 @@ def serves(s: VmsScope) -> bool:
 def overdue(s: VmsScope, now: Instant) -> bool:
     """Return True if this node has failed to give its VMs up within `grace_ms`. Only a reset can then free their images."""
     since = s.disk.promise.since
-    return since is not None and now >= since + s.config.timing.grace_ms and not emptied(s)
+    return since is not None and now >= since + s.config.timing.grace_ms and s.config.xapi is None and not emptied(s)
 
 
 def deadline(s: VmsScope) -> list[Instant]:

@@ -18,7 +18,7 @@ def feed(s: VmsScope, now: Instant) -> None:
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
-    leased = admission.may_run_vms(s, now) and (not s.instances.held or all_exempt(s, now))
+    leased = admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held or all_exempt(s, now))
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
     if _starves(s, until is not None, now):
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
@@ -32,6 +32,8 @@ def feed(s: VmsScope, now: Instant) -> None:
 
 
 def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
+    if s.guard.doomed or (s.guard.bound and not leased):
+        return True  # only a reset ends the VMs of xapi
     return service_overruns(s, now) or poison.overdue(s, now) or not (leased or suspended(s) or all_exempt(s, now))
 
 
@@ -52,6 +54,7 @@ def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
         dog.feeding = None
         return True
     dog.switching = None
+    dog.stopped = not dog.waking and outcome.result is Result.DONE
     if dog.waking and outcome.result is Result.DONE:
         dog.resting = False
     elif dog.waking and outcome.result is Result.FAILED:
@@ -72,13 +75,17 @@ def switch(s: VmsScope) -> None:
     if dog.switching is not None or dog.disarming:
         return
     known = s.instances.known or not s.config.vms.hypervisor
-    if _relied_on(s) if dog.resting else s.mode is Mode.RUNNING and known and not _relied_on(s):
+    may_rest = (s.mode is Mode.RUNNING and known) or s.config.xapi is not None
+    if _relied_on(s) if dog.resting else may_rest and not _relied_on(s):
+        dog.stopped = False
         dog.waking, dog.resting, dog.switching = dog.resting, True, s.out.ticket(Owner.WATCHDOG)
         s.out.do(SwitchWatchdog(dog.switching, dog.waking))
 
 
 def _relied_on(s: VmsScope) -> bool:
     """Return True if this node has, or may have, a VM or a duty that other nodes would take over after its loss."""
+    if s.config.xapi is not None:
+        return s.guard.armed  # otherwise the node announces no watchdog
     duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
     older = bool(s.group.peers) and s.group.level < PAUSED_SINCE  # an older member migrates a VM here without pausing it
     return duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any

@@ -8,7 +8,9 @@ import time
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from typing import Any
 
 from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Timing
@@ -21,6 +23,7 @@ from corolistener.core.status.node import RolledBack, Status
 from corolistener.daemon.node.async_effect import AsyncEffect, Perform
 from corolistener.daemon.node.shared_settings import relied_on
 from corolistener.daemon.node.vm_effects import VmEffects
+from corolistener.daemon.node.xapi_effects import XapiEffects
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
@@ -99,7 +102,8 @@ class Node:
         self.memory = Memory(settings.paths.state, self._put_aside)
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
         self.keeper = Keeper(settings.paths.run, self.observe)
-        self.disk = Heartbeat(settings.disk.device or "", settings.paths.run, lambda: self.core.files().own, self._acting)
+        heartbeat = partial(Heartbeat, run=settings.paths.run, cluster=lambda: self.core.files().own, master=self._acting)
+        self.disk, self.xapi = heartbeat(settings.disk.device or ""), XapiEffects(settings, me, log, heartbeat)
         self._restart_ms = 0
         self.probes = Probes(self._needs(), self.observe, self._problems)
         self.claim = Claim(settings.paths.run)
@@ -122,13 +126,20 @@ class Node:
         return {
             "address": self.addresses.perform,
             "lock": self.locks.perform,
-            "service": self.keeper.guarding(self.service.perform),
+            "service": self.keeper.guarding(self._serve),
             "config": self.config_file.perform,
             "store": self.vms.storing(self.memory.perform),
             "corosync": self.membership.perform,
-            "disk": self.disk.perform,
+            "disk": self.disk.perform if self.settings.disk.device else self.xapi.perform,
+            "xapi": self.xapi.perform,
             **self.vms.lanes(),
         }
+
+    async def _serve(self, action: Any) -> events.Outcome:
+        """Carry out an action of the service. In xapi mode, a node need not have one."""
+        if self.config.xapi is not None and self.config.serving.hook is None and not self.config.serving.promotes:
+            return events.Outcome(events.Result.DONE)
+        return await self.service.perform(action)
 
     def _acting(self) -> bool:
         return self.core.status(now()).acting
@@ -151,12 +162,13 @@ class Node:
             service=runs,
             deadline=deadline,
         )
+        checkpoint = [self.xapi.recall(self.boot)] if self.config.xapi is not None else []
         told = await self.vms.open()  # last, because it arms the watchdog
         self._claim()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))
         self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
-        self.take([events.Configured(self.config), recalled, *told, found, probed])
+        self.take([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
         self._watch()
         self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
 
@@ -254,6 +266,7 @@ class Node:
             task.cancel()
         self.checks.close()
         self.disk.close()
+        self.xapi.close()
         self._write_notes()
         await self.addresses.close()
         await self.service.close()
@@ -404,7 +417,8 @@ class Node:
             relied_on=relied_on(settings, self._vms),
             serving=replace(settings.serving(self._vms), restart_ms=self._restart_ms),
             pid=os.getpid(),
-            disk=settings.disk.config(),
+            disk=settings.disk.config(settings.xapi.config is not None),
+            xapi=settings.xapi_mode(),
         )
 
     def _timing(self) -> Timing:

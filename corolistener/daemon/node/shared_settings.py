@@ -41,6 +41,8 @@ def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
     said |= {f"service.{hook}": "yes" for hook in ("relocate", "placed") if getattr(settings.service, hook) is not None}
     if settings.disk.device is not None:
         said["disk"] = "yes"
+    if settings.xapi.config is not None:
+        said["xapi"] = "yes"
     if settings.replicated:
         said["database"] = "yes"
     return tuple(sorted(said.items()))

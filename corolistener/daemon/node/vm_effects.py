@@ -22,6 +22,7 @@ from corolistener.core.protocol.actions import (
     PingVms,
     ReadDefinition,
     Record,
+    ShortenWatchdog,
     SwitchWatchdog,
     TicketedAction,
 )
@@ -85,7 +86,9 @@ class VmEffects:
         self.definitions = Definitions(self._state / "definitions")
         self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
         self.watchdog = Watchdog(
-            Mode(settings.fencing.watchdog) if settings.vms.uri or settings.database.directory is not None else Mode.OFF,
+            Mode(settings.fencing.watchdog)
+            if settings.vms.uri or settings.database.directory or settings.xapi.config
+            else Mode.OFF,
             device,
             settings.fencing.watchdog_timeout_ms,
             longer_than_ms=settings.fencing.restart_ms,
@@ -151,7 +154,7 @@ class VmEffects:
     async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
         return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
 
-    async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
+    async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out an action of the watchdog. If a required watchdog cannot be armed again, the node gets no more VMs."""
         if not isinstance(action, SwitchWatchdog):
             return await self.watchdog.perform(action)

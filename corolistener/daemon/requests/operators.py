@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from functools import partial
 
 from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
+from corolistener.core.model.xapi import ExitCode, XapiCall
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import (
     AlarmAsked,
@@ -18,6 +19,7 @@ from corolistener.core.protocol.events import (
     RecoveryAsked,
     RequestMade,
     StartAsked,
+    XapiAsked,
 )
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
@@ -44,14 +46,16 @@ from corolistener.daemon.process.waiting import until
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.effects.peer.links import signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
+from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
 from corolistener.wire import listing
 from corolistener.wire.answers.changes import Changed, Committed, Confirmed, Dumped, JoinToken, Prepared, Recovery
+from corolistener.wire.answers.programs import XapiReply
 from corolistener.wire.answers.status import Status, Table
 from corolistener.wire.answers.vms import Accepted, Failover, Layout, MayStart, Plan, Vms
 from corolistener.wire.control import requests
-from corolistener.wire.control.arguments import Frame, node_in, nodes_in, number_in, yes_in
+from corolistener.wire.control.arguments import Frame, choice_in, node_in, nodes_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.layout import layout_frame
 from corolistener.wire.control.status import status_frame
@@ -152,6 +156,25 @@ class Operators:
             self.node.take([StartAsked(name, uuid)])
         why = "" if await until(self.node.stepped, lambda: not reason(), ACTIVATION_S if activates else MAY_S) else reason()
         return {"may": not why, "why": why}
+
+    @verb("xapi")
+    async def _xapi(self, request: Request) -> XapiReply:
+        """Carry out a `call` of xapi: start, rejoin, stop, propose, disarm, invalidate or exclude."""
+        call, node = XapiCall(choice_in(request.args, "call", [each.value for each in XapiCall])), self.node
+        if node.config.xapi is None:
+            return {
+                "exit": ExitCode.UNREADABLE_CONFIG.value,
+                "text": "the daemon was started without [xapi] config: restart it",
+            }
+        try:
+            pool = await node.xapi.pool() if call in (XapiCall.START, XapiCall.REJOIN) else None
+        except XapiError as error:
+            return {"exit": error.code.value, "text": str(error)}
+        await until(node.stepped, lambda: node.core.serves_xapi, None)
+        fields = await self._ask(lambda number: XapiAsked(number, call, pool), lambda _: None)
+        if call is XapiCall.DISARM and fields["exit"] == "0" and ("stoppable", "no") in node.vms.watchdog.found:
+            return {"exit": ExitCode.WATCHDOG.value, "text": "the watchdog cannot be stopped (nowayout); the daemon feeds it"}
+        return {"exit": int(fields["exit"]), "text": fields["text"]}
 
     # VMs and their nodes (core/operators/vm_requests)
 

@@ -23,8 +23,9 @@ class Heartbeat:
     - `master`: returns whether this node acts as master.
     """
 
-    def __init__(self, path: str, run: str, cluster: Callable[[], Cluster], master: Callable[[], bool]) -> None:
-        self._device = RawDevice(path, "write", None, f"{run}/disk.daemon")  # the lane has the timeout
+    def __init__(self, path: str | RawDevice, run: str, cluster: Callable[[], Cluster], master: Callable[[], bool]) -> None:
+        # The lane has the timeout.
+        self._device = RawDevice(path, "write", None, f"{run}/disk.daemon") if isinstance(path, str) else path
         self._cluster, self._master = cluster, master
         self._layout: Layout | None = None
         self._tidy: tuple[Table, Cluster, str] | None = None

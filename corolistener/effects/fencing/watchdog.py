@@ -22,7 +22,7 @@ from enum import Enum
 from functools import partial
 from typing import Protocol, TypeVar
 
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, ShortenWatchdog, SwitchWatchdog
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.errors import EffectError
 
@@ -73,6 +73,9 @@ class Device(Protocol):
 
     def feed(self) -> None:
         """Restart the timeout."""
+
+    def shorten(self, timeout_ms: int) -> int:
+        """Set a shorter timeout, which also feeds the device. Return the timeout that was read back."""
 
     def stop(self) -> None:
         """Stop the device. Raises EffectError if it cannot be stopped."""
@@ -133,7 +136,7 @@ class Watchdog:
         """Stop the thread. The device stays armed and open, because closing the last descriptor would feed the device."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
-    async def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> Outcome:
+    async def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out one action of lane `watchdog`. Raises EffectError with the device's error."""
         match action:
             case FeedWatchdog():
@@ -142,6 +145,9 @@ class Watchdog:
             case SwitchWatchdog(on=on):
                 changed = await self._in_thread(self._wake if on else self._rest)
                 return Outcome(Result.DONE, facts=(("idle", _word(not on)),) if changed else ())
+            case ShortenWatchdog(timeout_ms=timeout_ms):
+                timeout_ms = await self._in_thread(partial(self._device.shorten, timeout_ms))
+                return Outcome(Result.DONE, facts=(("timeout_ms", str(timeout_ms)),))
             case DisarmWatchdog():
                 if self._taken is None:
                     return Outcome(Result.DONE, facts=(("armed", "no"),))

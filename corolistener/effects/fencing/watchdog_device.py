@@ -91,6 +91,14 @@ class DeviceFile:
         except OSError as error:
             raise self._refusal("feed", error) from error
 
+    def shorten(self, timeout_ms: int) -> int:
+        """Set a shorter timeout, and return the timeout that was read back. Raises EffectError."""
+        try:
+            fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
+            return self._ms(WDIOC_GETTIMEOUT)
+        except OSError as error:
+            raise self._refusal("shorten", error) from error
+
     def stop(self) -> None:
         """Stop the device, even if other processes have it open. Raises EffectError if it cannot be stopped (nowayout)."""
         try:

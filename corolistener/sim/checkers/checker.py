@@ -37,6 +37,7 @@ from corolistener.sim.checkers.vms.pauses import Pauses
 from corolistener.sim.checkers.vms.promises import Promises
 from corolistener.sim.checkers.vms.storage import StorageChecker
 from corolistener.sim.checkers.votes import ClaimChecker
+from corolistener.sim.checkers.xapi import XapiChecker
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world import manager
 from corolistener.sim.world.world import World
@@ -74,6 +75,7 @@ RULES: tuple[type[Rule], ...] = (
     ProgressChecker,
     HalfChecker,
     RecoveryChecker,
+    XapiChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 

@@ -2,7 +2,8 @@
 
 from collections.abc import Callable
 
-from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, ShortenWatchdog, SwitchWatchdog
+from corolistener.core.protocol.events import Outcome, Result
 from corolistener.sim.heap import Heap
 
 
@@ -31,15 +32,20 @@ class Watchdog:
             self._feed()
         return self.timeout_ms
 
-    def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog) -> None:
+    def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out an action of the lane `watchdog`."""
         match action:
             case FeedWatchdog():
                 self.feed()
             case SwitchWatchdog(on=True):
                 self.open()
+            case ShortenWatchdog(timeout_ms=timeout_ms):
+                if self.armed:
+                    self._feed(self.timeout_ms - timeout_ms)
+                return Outcome(Result.DONE, facts=(("timeout_ms", str(timeout_ms)),))
             case _:
                 self.disarm()
+        return Outcome(Result.DONE)
 
     def feed(self) -> None:
         if self.armed:

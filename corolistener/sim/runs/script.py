@@ -27,6 +27,7 @@ from corolistener.sim.faults.votes import without
 from corolistener.sim.runs import cluster, seeds
 from corolistener.sim.runs.script_faults import FaultVerbs
 from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, VmVerbs, shown_vm
+from corolistener.sim.runs.script_xapi import XapiVerbs
 from corolistener.sim.world import corosync_lane
 from corolistener.sim.world.options import Options
 from corolistener.sim.world.world import World
@@ -83,6 +84,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         database="database" in words,
         commits=int(named["commits"]) if "commits" in named else None,
         two_node="two_node" in words,
+        xapi="xapi" in words,
         quorum=read_quorum(words),
         disk=DiskConfig(arbiter="arbiter" in words, prefer=named.get("prefer", "master")) if "disk" in words else None,
         serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),
@@ -129,7 +131,7 @@ def told(story: Story) -> str:
     return "\n\n".join(parts) + "\n"
 
 
-class Teller(VmVerbs, FaultVerbs):
+class Teller(VmVerbs, FaultVerbs, XapiVerbs):
     """Executes the commands of a story (scenario file). `play` returns the nodes' log entries and actions. `path` is the file
     name for error messages."""
 

@@ -86,6 +86,7 @@ class Options:
     commits: int | None = None
     """If set, the servers have data, a client writes, and this many standbys confirm each commit (sim/world/databases)."""
     disk: DiskConfig | None = None
+    xapi: bool = False
 
 
 def read_options(words: Sequence[str]) -> VmOptions:

@@ -24,6 +24,7 @@ from corolistener.core.protocol.actions import (
     PingVms,
     ResumeVm,
     SetVolumes,
+    ShortenWatchdog,
     ShutDownVm,
     StartVm,
     StopVm,
@@ -228,9 +229,8 @@ class VmWorld:
                 self.pings.start(action, machine.hung, answer)
             case CancelFence():
                 world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
-            case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog():
-                node.watchdog.perform(action)
-                world.heap.after(0, lambda: answer(Outcome(Result.DONE)))
+            case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog() | ShortenWatchdog():
+                world.heap.after(0, partial(answer, node.watchdog.perform(action)))
             case _:
                 pass
         return lambda: None

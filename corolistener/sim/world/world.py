@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
-from corolistener.core.model.config import Config
+from corolistener.core.model.config import Config, XapiConfig
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.engine.ports import Effect
 from corolistener.ids import Instant, NodeId
@@ -17,6 +17,7 @@ from corolistener.sim.world.keeper import Keeper
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import Options
 from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.xapi import Xapi
 
 Predicate = Callable[["World"], NodeId | None]
 """A condition on the simulated cluster. Returns the node for which the condition holds, or None."""
@@ -38,6 +39,7 @@ class World(Nodes):
         self.vm_world: VmWorld | None = None
         self.databases = Databases(self, options.commits) if options.commits is not None else None
         self.shared_disk = DiskLane(self) if options.disk is not None else None
+        self.xapi = Xapi(self) if options.xapi else None
         self.moments: list[Moment] = []
         self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
 
@@ -54,7 +56,8 @@ class World(Nodes):
         self.moments.append(Moment(predicate, call))
 
     def configured(self, config: Config) -> Config:
-        config = replace(config, disk=self.options.disk)
+        agents = self.vm_world is not None and self.vm_world.options.agents
+        config = replace(config, disk=self.options.disk, xapi=XapiConfig(not agents) if self.options.xapi else None)
         return config if self.vm_world is None else self.vm_world.configured(config)
 
     def ports(self, daemon: Daemon) -> dict[LaneKind, Effect]:
@@ -64,6 +67,8 @@ class World(Nodes):
         }
         if self.shared_disk is not None:
             ports["disk"] = Port(partial(self.shared_disk.begin, daemon), self.heap)
+        if self.xapi is not None:
+            ports["xapi"] = Port(partial(self.xapi.begin, daemon), self.heap)
         return ports if self.vm_world is None else ports | self.vm_world.ports(daemon)
 
     def set_deadline(self, node: NodeId, at: Instant) -> None:
@@ -79,6 +84,8 @@ class World(Nodes):
             self.databases.report(daemon.machine.id)
         if daemon.machine.out:  # systemd starts corosync with the daemon
             corosync_lane.start(self, daemon.machine.id)
+        if self.xapi is not None:
+            self.xapi.daemon_started(daemon)
         if self.vm_world is not None:
             self.vm_world.daemon_started(daemon)
 
@@ -89,6 +96,8 @@ class World(Nodes):
     def _powered_off(self, node: NodeId) -> None:
         if self.databases is not None:
             self.databases.stopped(node)
+        if self.xapi is not None:
+            self.xapi.powered_off(node)
         if self.vm_world is not None:
             self.vm_world.power_off(node)
 

@@ -53,3 +53,10 @@ class OwnDevice(TypedDict):
     """The answer to `quorum-device`."""
 
     device: Annotated[Device | None, "This node's device. Null if none is registered."]
+
+
+class XapiReply(TypedDict):
+    """The answer to `xapi`."""
+
+    exit: Annotated[int, "The exit code for xapi."]
+    text: Annotated[str, "The output of the program if `exit` is 0, else the reason."]

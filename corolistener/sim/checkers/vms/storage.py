@@ -62,7 +62,9 @@ class StorageChecker(VmRule):
         return None
 
     def _steps_aside(self, node: NodeId) -> str | None:
-        """Check a node that asks to be fenced."""
+        """Check a node that asks to be fenced. In xapi mode, that has other causes (sim/checkers/xapi)."""
+        if self.world.xapi is not None:
+            return None
         if not self._reached(node, 0):
             return f"node {node} has itself fenced, although no other node reaches the storage"
         s, hypervisor = self.world.daemons[node].pump.core.state, self.vm_world.nodes[node].hypervisor

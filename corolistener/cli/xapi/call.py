@@ -1,0 +1,218 @@
+"""`corolistener xapi call`: the work of all programs of the stack but the query. integrations/xapi/stack reads its output."""
+
+import argparse
+import asyncio
+import contextlib
+import fcntl
+import os
+import re
+import time
+from collections.abc import Callable, Coroutine, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import Parser, complain
+from corolistener.client import ClientError, connect_admin
+from corolistener.core.model.xapi import JOINED, Checkpoint, ExitCode, HostStage, Pool, PoolState, StateFile, XapiCall
+from corolistener.effects.state import state_lock
+from corolistener.effects.xapi import snapshot, state_file, xhad_conf
+from corolistener.effects.xapi.xhad_conf import XapiError
+from corolistener.errors import ConfigError, CorolistenerError, EffectError
+from corolistener.host import files, systemd
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.rawdevice import RawDevice
+from corolistener.integrations.xapi.programs import PROGRAMS
+from corolistener.settings.schema import Settings
+from corolistener.wire.answers.programs import XapiReply
+
+AWAY_S, AGAIN_S = 15.0, 0.1
+"""How long a call waits for a daemon that is starting or restarting, and how often it tries."""
+ANSWER_S, DEVICE_S = 25.0, 15.0
+START_S = 60
+"""What a start may take beyond its join timeout."""
+
+
+def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
+    """Add the subcommand call."""
+    verb = verbs.add_parser("call", help="do the work of one program; only the installed programs use this")
+    verb.add_argument("--run", metavar="DIR", help="the run directory in which the query looks")
+    verb.add_argument("program", choices=[name for name in PROGRAMS if name != "ha_query_liveset"], metavar="PROGRAM")
+    verb.add_argument("words", nargs="*", metavar="WORD")
+    verb.set_defaults(perform=_call)
+
+
+def _call(args: argparse.Namespace) -> int:
+    code = ExitCode.SUCCESS
+    try:
+        _Call(session.load(args.config), args.run).run(args.program, *args.words)
+    except (CorolistenerError, OSError, ValueError) as error:
+        complain(f"{args.program}: {error}")
+        other = ExitCode.INVALID_CONFIG if isinstance(error, ConfigError) else ExitCode.SYSTEM_ERROR
+        code = error.code if isinstance(error, XapiError) else other
+    print("exit", code.value)
+    return 0
+
+
+class _Call:
+    """One call. Its methods raise XapiError."""
+
+    def __init__(self, settings: Settings, run: str | None) -> None:
+        self.settings, self.directory, self.queried = settings, settings.paths.run, run or settings.paths.run
+        self.boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
+
+    def run(self, *words: str) -> None:
+        match words:
+            case ["ha_set_pool_state", "init"]:
+                self.initialize()
+            case ["ha_set_pool_state", "active" | "invalid" as state]:
+                self.set_state(PoolState(state))
+            case ["ha_set_pool_state", *_]:
+                raise XapiError(ExitCode.INVALID_PARAMETER, "expected one of init, active, invalid")
+            case ["ha_start_daemon"]:
+                self.start()
+            case ["ha_stop_daemon"]:
+                self.tell(XapiCall.STOP)
+            case ["ha_propose_master"]:
+                print("print", self.ask(XapiCall.PROPOSE))
+            case ["ha_disarm_fencing"]:
+                self.ask(XapiCall.DISARM)
+            case ["ha_set_excluded" | "ha_clear_excluded" as name]:
+                self.exclude(name == "ha_set_excluded")
+            case ["ha_set_host_weight", kind, weight] if kind and re.fullmatch(r"[0-9]{1,5}", weight) and int(weight) < 65536:
+                complain("weights have no effect: the majority goes on, and [disk] prefer decides between two halves")
+            case ["ha_set_host_weight", *_]:
+                raise XapiError(ExitCode.INVALID_PARAMETER, "expected a class, and a weight from 0 to 65535")
+            case _:
+                raise XapiError(ExitCode.INVALID_PARAMETER, "expected no argument")
+
+    def checkpoint(self) -> Checkpoint:
+        return snapshot.recall(self.directory, self.boot)
+
+    def pool(self) -> Pool:
+        """Return the pool of xhad.conf."""
+        path = self.settings.xapi.config
+        if path is None:
+            raise XapiError(ExitCode.UNREADABLE_CONFIG, "xapi mode is off: set [xapi] config, and restart corolistener")
+        if self.queried != self.directory:
+            raise XapiError(ExitCode.INVALID_CONFIG, "[paths] run has changed: run `corolistener xapi install` again")
+        return xhad_conf.pool_of(path, self.settings.cluster.corosync_conf)
+
+    # The daemon
+
+    def start(self) -> None:
+        self.require_stopped()
+        pool = self.pool()
+        limit_s = max(pool.boot_join_s, pool.enable_join_s) + START_S
+        print("limit", limit_s + START_S, flush=True)
+        if systemd.systemd():
+            systemd.restart(only_start=True)
+        self.request(XapiCall.START, limit_s)
+
+    def require_stopped(self) -> None:
+        if self.checkpoint().present:
+            raise XapiError(ExitCode.PRESENT, "the stack is started already")
+
+    def ask(self, call: XapiCall) -> str:
+        """Make a call that needs a started stack."""
+        if not self.checkpoint().present:
+            raise XapiError(ExitCode.ABSENT, "the stack is not started")
+        return self.request(call)
+
+    def tell(self, call: XapiCall) -> None:
+        """Make a call that is needless if the stack is not started."""
+        found = self.checkpoint()
+        if found.present or found.bound:
+            self.request(call)
+
+    def request(self, call: XapiCall, limit_s: float = ANSWER_S) -> str:
+        """Return the output of a call. It is repeated if the daemon restarts."""
+        end = time.monotonic() + AWAY_S
+        while True:
+            try:
+                with connect_admin(self.directory, limit_s) as daemon:
+                    sent, call, end = call, XapiCall.REJOIN if call is XapiCall.START else call, 0
+                    reply: XapiReply = daemon.request("xapi", {"call": sent.value})
+                break
+            except ClientError as error:
+                end = end or time.monotonic() + AWAY_S
+                if time.monotonic() > end:
+                    return self.without_daemon(call, error.why)
+                time.sleep(AGAIN_S)
+        if reply["exit"]:
+            raise XapiError(ExitCode(reply["exit"]), reply["text"])
+        return reply["text"]
+
+    def without_daemon(self, call: XapiCall, why: str) -> str:
+        """Disarm or stop a stack whose daemon has ended. That is possible if the daemon has disarmed before its end."""
+        if call not in (XapiCall.DISARM, XapiCall.STOP, XapiCall.INVALIDATE):
+            raise XapiError(ExitCode.TRANSIENT, why)
+        with state_lock.owning(self.settings.paths.state):
+            found = self.checkpoint()
+            if found.stage is HostStage.FENCING or (found.bound and call is not XapiCall.INVALIDATE):
+                raise XapiError(ExitCode.WATCHDOG, f"fencing stays armed: {why}")
+            stages = {XapiCall.DISARM: HostStage.DISARMED, XapiCall.STOP: HostStage.STOPPED}
+            stage = stages.get(call, HostStage.OFFLINE) if found.stage in JOINED else HostStage.OFFLINE
+            snapshot.store(self.directory, replace(found, stage=stage, bound=False), None)
+        return ""
+
+    # The state file
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        """Keep the other calls of this host from writing to the state file."""
+        Path(self.directory).mkdir(parents=True, exist_ok=True)
+        with files.opened(Path(self.directory, "xapi.lock"), os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW) as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
+
+    def on_device(self, pool: Pool, work: Callable[[RawDevice], Coroutine[Any, Any, None]]) -> None:
+        with self.locked(), contextlib.closing(state_file.opened(pool, DEVICE_S, f"{self.directory}/xapi.command")) as device:
+            try:
+                asyncio.run(work(device))
+            except EffectError as error:
+                raise XapiError(ExitCode.NO_STATE_FILE, str(error)) from None
+
+    def initialize(self) -> None:
+        self.require_stopped()
+        pool, (cluster, _) = self.pool(), Versions(self.settings.cluster.corosync_conf).load()
+        self.on_device(pool, lambda device: state_file.initialize(device, pool, cluster))
+
+    def set_state(self, state: PoolState) -> None:
+        """The daemon is told at once, because xapi stops it next, and that stop must not make this host dead."""
+        pool = self.pool()
+
+        async def work(device: RawDevice) -> None:
+            await _ours(device, pool)
+            await state_file.set_state(device, pool, state)
+
+        self.on_device(pool, work)
+        if state is PoolState.INVALID:
+            self.tell(XapiCall.INVALIDATE)
+
+    def exclude(self, excluded: bool) -> None:
+        pool = self.pool()
+        me = next(node for node, uuid in pool.hosts if uuid == pool.local)
+
+        async def work(device: RawDevice) -> None:
+            found = await _ours(device, pool)
+            if found.state is not PoolState.ACTIVE:
+                raise XapiError(ExitCode.INVALID_POOL_STATE, f"{pool.state_file}: the pool state is not ACTIVE")
+            if self.checkpoint().stage not in JOINED:  # else the daemon writes the slot
+                await state_file.access(device, pool, replace(found.slot(me), excluded=excluded, master=False))
+
+        self.on_device(pool, work)
+        if excluded and self.checkpoint().present:
+            self.request(XapiCall.EXCLUDE)
+        elif excluded:
+            with contextlib.suppress(CorolistenerError), connect_admin(self.directory) as daemon:
+                daemon.request("xapi", {"call": XapiCall.EXCLUDE.value})  # only for the log
+
+
+async def _ours(device: RawDevice, pool: Pool) -> StateFile:
+    found = await state_file.access(device, pool)
+    if found.generation != pool.generation:
+        why = f"has the generation {found.generation}" if found.generation else "is damaged, or was not made by this stack"
+        raise XapiError(ExitCode.INVALID_STATE_FILE, f"{pool.state_file} {why}")
+    return found

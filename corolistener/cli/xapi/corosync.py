@@ -1,0 +1,69 @@
+"""`corolistener xapi corosync`: writes corosync.conf for the hosts of a pool. Every host gets the same bytes."""
+
+import argparse
+from pathlib import Path
+
+from corolistener.cli.common import session
+from corolistener.cli.common.parser import Parser
+from corolistener.errors import RequestRefused
+from corolistener.host.resolver import address_of
+
+XHAD_CONF = "/etc/xensource/xhad.conf"
+
+
+def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
+    """Add the subcommand corosync."""
+    verb = verbs.add_parser("corosync", help="write corosync.conf for the hosts in xhad.conf; do that on every host")
+    verb.add_argument("--hosts", metavar="A,...", type=_addresses, help="the hosts' addresses, if xapi has no xhad.conf yet")
+    verb.add_argument("--print", action="store_true", help="only print the file")
+    verb.set_defaults(perform=_corosync)
+
+
+def _addresses(text: str) -> tuple[str, ...]:
+    found = [address_of(each.strip()) for each in text.split(",")]
+    if None in found or len(set(found)) < len(found) or len(found) > 64:
+        raise argparse.ArgumentTypeError(f"expected at most 64 different IP addresses, found {text[:200]!r}")
+    return tuple(map(str, found))
+
+
+def _corosync(args: argparse.Namespace) -> int:
+    from corolistener.cli.setup import steps
+    from corolistener.coroconf.first import pool_file
+    from corolistener.effects.xapi import xhad_conf
+    from corolistener.settings.schema import shipped
+
+    settings = session.load(args.config)
+    conf, source = settings.cluster.corosync_conf, settings.xapi.config or XHAD_CONF
+    addresses = args.hosts or xhad_conf.read(source).addresses
+    text = pool_file(Path(shipped("conf/corosync.conf.example")).read_bytes(), addresses, conf)
+    if args.print:
+        print(text.decode(), end="")
+    elif (present := steps.cluster_here(Path(conf))) is None:
+        _write(conf, text)
+    elif xhad_conf.nodes_at(addresses, present.nodes) is None:
+        raise RequestRefused("exists", xhad_conf.differ("the hosts", addresses, conf, present.nodes))
+    else:
+        print(f"{conf} has these hosts already")
+    return 0
+
+
+def _write(conf: str, text: bytes) -> None:
+    from corolistener.confchange.apply import config_id
+    from corolistener.coroconf.facts import read_facts
+    from corolistener.coroconf.tree import parse
+    from corolistener.effects.keys import keys
+    from corolistener.host import systemd
+    from corolistener.host.corosync_conf import Versions
+    from corolistener.host.local_node import node_here
+
+    nodes = read_facts(parse(text)).nodes
+    if (me := node_here(nodes)) is None:
+        raise RequestRefused("bad-address", f"this machine has none of {', '.join(node.addresses[0] for node in nodes)}")
+    if not keys.AUTHKEY.exists():
+        if len(nodes) > 1:
+            raise RequestRefused("no-key", f"{keys.AUTHKEY} is missing: run `corosync-keygen` on one host, and copy it to all")
+        keys.keygen(keys.AUTHKEY)
+    Versions(conf).install(config_id(text), text, me, force=True)
+    print(f"wrote {conf}: this host is node {me} of {len(nodes)}")
+    if systemd.systemd():
+        systemd.restart()

@@ -1,0 +1,170 @@
+"""The calls of xapi: each changes this host's stage, and is answered when the change is stored and has taken effect."""
+
+from typing import assert_never
+
+from corolistener.core.model.xapi import ENDED, JOINED, Checkpoint, ExitCode, HostStage, Pool, PoolState, XapiCall
+from corolistener.core.protocol.actions import Answer, Multicast
+from corolistener.core.protocol.events import XapiAsked
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import PoolInvalid
+from corolistener.core.xapi import guard, starting
+from corolistener.core.xapi.scope import FileAccess, OpenCall, XapiHealth, XapiScope
+from corolistener.ids import Instant
+
+Reply = tuple[ExitCode, str]
+"""The exit code, and the reason. With SUCCESS, the text is the program's output."""
+OK: Reply = ExitCode.SUCCESS, ""
+GONE: Reply = ExitCode.ABSENT, "the stack is not started"
+LIMIT_MS, SHOWN_MS = 15_000, 5000
+"""How long a call waits for a commit, and how long a stop waits until the other hosts show it."""
+
+
+def asked(s: XapiScope, event: XapiAsked, now: Instant) -> None:
+    """Begin a call, or refuse it at once."""
+    if (refusal := _begin(s, event, now)) is not None:
+        _answer(s, event.request, refusal)
+    else:
+        s.xapi.calls.append(OpenCall(event.request, event.call, now))
+
+
+def _begin(s: XapiScope, event: XapiAsked, now: Instant) -> Reply | None:
+    stage, token = s.xapi.own.stage, f"{s.config.incarnation}/{event.request}"
+    match event.call:
+        case XapiCall.START | XapiCall.REJOIN if s.xapi.own.present:
+            return None if event.call is XapiCall.REJOIN else (ExitCode.PRESENT, "the stack is started already")
+        case XapiCall.START | XapiCall.REJOIN:
+            assert event.pool is not None
+            return starting.unfit(s, event.pool) or _start(s, event.pool, token, now)
+        case XapiCall.STOP | XapiCall.EXCLUDE if stage is HostStage.STARTING:
+            _fail(s, (ExitCode.CANNOT_JOIN, "the start was ended by another call"))
+        case XapiCall.STOP:
+            enter(s, HostStage.STOPPED if stage in JOINED else stage)
+        case XapiCall.EXCLUDE if stage in JOINED:
+            s.xapi.change(excluding=True)
+            s.xapi.file.at = now
+        case XapiCall.EXCLUDE:
+            enter(s, HostStage.EXCLUDED if stage in ENDED else stage)
+        case XapiCall.INVALIDATE:
+            invalidate(s, tell=True)
+        case XapiCall.DISARM | XapiCall.PROPOSE if not s.xapi.own.present:
+            return GONE
+        case XapiCall.DISARM | XapiCall.PROPOSE if stage in (HostStage.STARTING, HostStage.FENCING):
+            return ExitCode.NOT_ONLINE, f"this host is {stage.value}"
+        case XapiCall.DISARM:
+            enter(s, HostStage.DISARMED if stage in JOINED else stage)
+        case XapiCall.PROPOSE:
+            s.xapi.change(claim=s.xapi.own.claim or token)
+        case _:
+            assert_never(event.call)
+    return None
+
+
+def _start(s: XapiScope, pool: Pool, session: str, now: Instant) -> Reply | None:
+    stack = s.xapi
+    stack.own = Checkpoint(s.config.boot, pool, stack.own.stage, session, now, stack.own.bound)
+    stack.file, stack.health, stack.joined_at = FileAccess(), XapiHealth(), None
+    enter(s, HostStage.STARTING)
+    return None
+
+
+def enter(s: XapiScope, stage: HostStage, why: str = "") -> None:
+    """Change the stage."""
+    if stage is not s.xapi.own.stage:
+        s.xapi.change(stage=stage)
+        s.out.note(NoteCode.XAPI_STAGE, stage=stage.value, why=why)
+
+
+def _fail(s: XapiScope, reply: Reply) -> None:
+    s.xapi.failure = reply
+    enter(s, HostStage.OFFLINE, reply[1])
+
+
+def invalidate(s: XapiScope, tell: bool) -> None:
+    """End the stack, because xapi has disabled HA. That needs no commit, and no host becomes dead by it (safety rule 33)."""
+    own = s.xapi.own
+    if own.present and own.stage is not HostStage.FENCING:
+        if tell and own.stage in JOINED and s.group.joined:
+            s.out.do(Multicast(PoolInvalid(s.xapi.pool.generation)))
+        s.xapi.change(bound=False)
+        _fail(s, (ExitCode.INVALID_POOL_STATE, "the pool state is INVALID"))
+
+
+def advance(s: XapiScope, now: Instant) -> None:
+    """Make the changes of the stage that no call orders."""
+    stack, file, stage = s.xapi, s.xapi.file.good, s.xapi.own.stage
+    if stack.own.present and file is not None and file.state is PoolState.INVALID:
+        invalidate(s, tell=True)
+    elif stack.own.bound and stage is not HostStage.FENCING and s.disk.promise.since is not None:
+        guard.fence(s, "the cluster goes on without this host", now)
+    elif stage is HostStage.STARTING:
+        if (failure := starting.failure(s, now)) is not None:
+            _fail(s, failure)
+        elif starting.done(s, now):
+            enter(s, HostStage.ONLINE)
+    elif stage in JOINED and (why := _expelled(s)):
+        guard.fence(s, why, now) if stage is HostStage.ONLINE else enter(s, HostStage.EXCLUDED, why)
+
+
+def _expelled(s: XapiScope) -> str:
+    """Return why a host that has joined must leave the liveset, or ''."""
+    file = s.xapi.file.good
+    if s.xapi.own.excluding and file is not None and file.slot(s.me).excluded:
+        return "it is excluded"
+    proof = s.xapi.row(s.me).proof if s.has_row else ""
+    return f"the other hosts count it as dead, by the proof {proof}" if proof else ""
+
+
+def answer(s: XapiScope, now: Instant) -> None:
+    """Answer the calls that have ended."""
+    for each in tuple(s.xapi.calls) if s.xapi.stored == s.xapi.own else ():
+        if (reply := _reply(s, each, now - each.since)) is not None:
+            s.xapi.calls.remove(each)
+            _answer(s, each.request, reply)
+
+
+def _reply(s: XapiScope, each: OpenCall, waited_ms: int) -> Reply | None:
+    own = s.xapi.own
+    match each.call:
+        case XapiCall.START | XapiCall.REJOIN:
+            return OK if own.stage in JOINED else None if own.stage is HostStage.STARTING else s.xapi.failure
+        case XapiCall.PROPOSE:
+            return _proposed(s, waited_ms)
+        case XapiCall.EXCLUDE:
+            return _excluded(s, waited_ms)
+        case XapiCall.STOP if waited_ms < SHOWN_MS and own.stage in ENDED and s.quorate and not starting.shown(s, False):
+            return None
+        case XapiCall.STOP | XapiCall.DISARM | XapiCall.INVALIDATE:
+            if not s.guard.armed and (s.watchdog.stopped or not s.watchdog.timeout_ms):
+                return OK
+            why = "the other hosts have not agreed, so it stays armed" if s.guard.armed else "it cannot be stopped"
+            return (ExitCode.WATCHDOG, f"the watchdog runs: {why}") if waited_ms >= LIMIT_MS else None
+        case _:
+            assert_never(each.call)
+
+
+def _proposed(s: XapiScope, waited_ms: int) -> Reply | None:
+    """Answer by the committed rows. A refused claim is withdrawn, so that a late grant is void."""
+    stack = s.xapi
+    if stack.own.stage not in JOINED:
+        return (ExitCode.NOT_ONLINE, "this host is no longer online") if stack.own.present else GONE
+    if stack.own.claim and stack.row(s.me).master == stack.own.claim:
+        return ExitCode.SUCCESS, "TRUE"
+    if stack.own.claim and waited_ms < LIMIT_MS and not any(row.master for node, row in stack.own.rows if node != s.me):
+        return None
+    stack.change(claim="")
+    return ExitCode.SUCCESS, "FALSE"
+
+
+def _excluded(s: XapiScope, waited_ms: int) -> Reply | None:
+    """A host that has joined leaves when its slot was read back. On any other host, the caller has written the slot."""
+    stack = s.xapi
+    if stack.own.stage not in JOINED:
+        return OK
+    if waited_ms < LIMIT_MS:
+        return None
+    stack.change(excluding=False)
+    return ExitCode.NO_STATE_FILE, f"{stack.pool.state_file}: {stack.file.why or 'no answer'}"
+
+
+def _answer(s: XapiScope, request: int, reply: Reply) -> None:
+    s.out.do(Answer(request, True, "ok", (("exit", str(reply[0].value)), ("text", reply[1]))))

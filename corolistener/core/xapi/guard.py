@@ -1,0 +1,110 @@
+"""Makes the proofs true for a host whose VMs the daemon cannot suspend: it is reset instead (safety rules 32 and 33).
+
+A host announces its watchdog only while it is *bound*: it then starves the watchdog without a lease. It binds itself before the
+announcement, and is free again only when the ledger has committed that it has no watchdog.
+"""
+
+from corolistener.core.ledger import replication, sync
+from corolistener.core.membership import admission
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.rows import Proven
+from corolistener.core.model.xapi import ENGAGED, HostStage
+from corolistener.core.protocol.actions import Multicast, ShortenWatchdog
+from corolistener.core.protocol.events import Outcome
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import Absent
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.xapi import rows
+from corolistener.core.xapi.scope import XapiScope
+from corolistener.ids import Instant
+
+SHORT_MS = 2000
+"""The watchdog's timeout on a host that fences itself. It leaves time for the answer on the heartbeat disk."""
+
+
+def leaving(s: XapiScope) -> bool:
+    """Return whether the daemon was asked to end. It then disarms, but the host stays live."""
+    return s.departure.emptying is not None or s.mode is Mode.LEAVING
+
+
+def spared(s: XapiScope) -> bool:
+    """Return whether the other hosts are no majority once the cleanly stopped hosts are switched off."""
+    rest = [node for node in s.xapi.pool.nodes if s.xapi.row(node).proof != ProofKind.FAREWELL.value]
+    return not all(whole.kept(rest) for whole in s.quorum.wholes)
+
+
+def announced(s: XapiScope) -> bool:
+    """Return whether the committed ledger has this node's announcement, and no other is on its way."""
+    return not s.out.hello and admission.known(s, replication.committed(s))
+
+
+def settled(s: XapiScope) -> bool:
+    """Return whether the host is bound as it should be, and the other hosts know that."""
+    return announced(s) and (not s.guard.mute if s.xapi.wish else not s.xapi.own.bound)
+
+
+def proceed(s: XapiScope, joins: bool, now: Instant) -> None:
+    """Bind or free this host, and tell the lower rooms. `joins`: True if a starting host may enter the liveset."""
+    stack, stage = s.xapi, s.xapi.own.stage
+    online = stage is HostStage.ONLINE and not leaving(s)
+    stack.wish = (joins and not leaving(s)) or (online and not spared(s))
+    if stack.wish and s.lease.valid(now) and rows.committed(s):
+        stack.change(bound=True)
+    elif not stack.wish and stage is not HostStage.FENCING and _released(s, online):
+        stack.change(bound=False)
+    _tell(s, online)
+    _others(s)
+    if stage is HostStage.FENCING:
+        _doomed(s)
+
+
+def _released(s: XapiScope, online: bool) -> bool:
+    """Return whether no other host relies on this host's watchdog, nor runs an agent against a disarmed host."""
+    return s.guard.mute and announced(s) and (online or not (s.has_row and s.xapi.row(s.me).armed))
+
+
+def _tell(s: XapiScope, online: bool) -> None:
+    assert s.config.xapi is not None
+    guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
+    guard.bound, guard.doomed = own.bound, own.stage is HostStage.FENCING
+    guard.armed, guard.engaged = own.bound or guard.doomed or online, own.bound or own.stage in ENGAGED
+    guard.detached = s.config.xapi.shares_disk and not (own.present and stored.present)
+    speaks = (s.xapi.wish or guard.doomed) and own.bound and stored.bound and not s.watchdog.resting
+    s.out.hello = s.out.hello or (guard.mute == speaks and bool(s.watchdog.timeout_ms))
+    guard.mute = not speaks
+
+
+def _others(s: XapiScope) -> None:
+    """Say which hosts need a proof. A half that has won the disk's vote needs no other proof about a dead host."""
+    hosts = rows.protected(s)
+    s.guard.live = frozenset(node for node, row in hosts.items() if not row.proof)
+    s.guard.fenceable = frozenset(node for node, row in hosts.items() if row.armed or row.proof)
+    for node in sync.missing(s) if s.arbiter.won and replication.stranded(s) else ():
+        if node in s.arbiter.won and node in hosts and hosts[node].proof and node in s.replica.ledger.known:
+            s.fencing.observed(Proven(node, s.replica.ledger.known[node].boot, ProofKind.FAREWELL, "xapi"))
+
+
+def fence(s: XapiScope, why: str, now: Instant) -> None:
+    """Fence this host. Setting a timeout also feeds the watchdog, so that happens only if it does not delay the reset."""
+    s.xapi.change(stage=HostStage.FENCING)
+    s.out.note(NoteCode.XAPI_FENCING, why=why)
+    fed_until = now if s.lease.valid(now) else s.lease.ended_at
+    if fed_until is not None and now + SHORT_MS < fed_until + s.watchdog.timeout_ms:
+        s.xapi.shortening = s.out.ticket(Owner.XAPI)
+        s.out.do(ShortenWatchdog(s.xapi.shortening, SHORT_MS))
+
+
+def _doomed(s: XapiScope) -> None:
+    """Leave the view, so that the others seek their proof. The reset is certain when the next process would not feed either."""
+    stack = s.xapi
+    s.standing.step_aside(True)
+    if s.me in s.group.peers and stack.declared.changed(s.group.ring, s.group.epoch):
+        s.out.do(Multicast(Absent(s.group.ring, s.me)))
+    if stack.stored == stack.own and stack.shortening is None and not s.watchdog.resting:
+        s.guard.reset_ms = stack.short_ms or s.watchdog.timeout_ms
+
+
+def shortened(s: XapiScope, outcome: Outcome) -> None:
+    """Record the timeout that the watchdog has accepted."""
+    s.xapi.shortening, s.xapi.short_ms = None, int(dict(outcome.facts).get("timeout_ms", 0))

@@ -1,0 +1,47 @@
+"""Checks xapi on an online host. A failed check restarts xapi; after XapiRestartAttempts, the host fences itself."""
+
+from corolistener.core.model.xapi import HostStage
+from corolistener.core.protocol.actions import CheckXapi
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.xapi import guard
+from corolistener.core.xapi.scope import XapiScope
+from corolistener.ids import Instant
+
+ERROR_MOST = 200
+
+
+def watched(s: XapiScope) -> bool:
+    """Return whether xapi must work. On a disarmed host it may be shutting down."""
+    return s.xapi.own.stage is HostStage.ONLINE and not guard.leaving(s)
+
+
+def proceed(s: XapiScope, now: Instant) -> None:
+    """Begin the next check or restart if it is due."""
+    health, pool = s.xapi.health, s.xapi.pool
+    if watched(s) and health.ticket is None and now >= health.at:
+        health.ticket, health.began = s.out.ticket(Owner.XAPI), now
+        within_s = pool.restart_timeout_s if health.restart else pool.check_timeout_s
+        s.out.do(CheckXapi(health.ticket, health.restart, within_s * 1000))
+
+
+def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
+    """Take in a result. The first check of a process may fail, because xapi may still be starting. SUPERSEDED: no check."""
+    health, pool = s.xapi.health, s.xapi.pool
+    health.ticket, failed = None, outcome.result in (Result.FAILED, Result.TIMED_OUT)
+    if failed:
+        health.error = (outcome.why or outcome.result.value)[-ERROR_MOST:]
+    if health.restart:
+        health.restart = False  # only the check says whether the restart has helped
+        return
+    if outcome.result is not Result.SUPERSEDED:
+        health.latency = health.latency.plus(now - health.began)
+    if not (failed and health.checked and watched(s)):
+        health.checked, health.restarts, health.error = True, 0, health.error * failed
+        health.at = Instant(health.began + pool.check_interval_s * 1000)
+    elif health.restarts < pool.restart_attempts:
+        health.restart, health.restarts = True, health.restarts + 1
+        s.out.note(NoteCode.XAPI_UNHEALTHY, why=health.error, tries=health.restarts)
+    else:
+        guard.fence(s, f"xapi fails its health check after {health.restarts} restarts: {health.error}", now)

@@ -1,0 +1,86 @@
+"""The step of xapi mode, and its events. The room does nothing before the former process's checkpoint is known."""
+
+from corolistener.core.membership.facts import MessagesLost, ViewFormed
+from corolistener.core.model.xapi import JOINED
+from corolistener.core.protocol.actions import StoreCheckpoint
+from corolistener.core.protocol.events import Outcome, Result, XapiAsked, XapiRecalled
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.messages import HostReport, PoolInvalid
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.xapi import calls, guard, health, liveset, rows, starting, state_file
+from corolistener.core.xapi.scope import XapiScope
+from corolistener.ids import Instant, NodeId, Ticket
+
+REFRESH_MS = 1000
+"""The longest time between two snapshots, and between two passes."""
+
+
+def proceed(s: XapiScope, now: Instant) -> list[Instant]:
+    """Run the step, and return its deadlines."""
+    stack = s.xapi
+    if stack.stored is None:
+        return []
+    rows.follow(s)
+    guard.proceed(s, starting.joins(s, now), now)
+    calls.advance(s, now)
+    guard.proceed(s, starting.joins(s, now), now)  # for the new stage
+    state_file.proceed(s, now)
+    health.proceed(s, now)
+    calls.answer(s, now)
+    _store(s, now)
+    liveset.report(s, now)
+    return [stack.store_at, stack.file.at, stack.health.at, Instant(now + REFRESH_MS)]
+
+
+def _store(s: XapiScope, now: Instant) -> None:
+    """Store the checkpoint and the snapshot, if either has changed in more than its measurements, or is old."""
+    stack = s.xapi
+    if stack.storing is not None:
+        return
+    shown = liveset.snapshot(s, now)
+    facts = shown and [(each.access, each.corrupted, each.excluded) for each in shown.hosts]
+    due = now >= stack.store_at and (stack.own.present or stack.stored != stack.own)
+    if stack.shown.changed(stack.own, facts) or due:
+        stack.storing, stack.store_at = (s.out.ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
+        s.out.do(StoreCheckpoint(stack.storing[0], stack.own, shown))
+
+
+def heard(s: XapiScope, event: XapiRecalled | XapiAsked, now: Instant) -> None:
+    """Handle the checkpoint of the former process, or a call of xapi."""
+    if isinstance(event, XapiAsked):
+        calls.asked(s, event, now)
+    else:
+        s.xapi.own = s.xapi.stored = event.checkpoint
+        s.xapi.recalled_at = now
+
+
+def delivered(s: XapiScope, sender: NodeId, message: HostReport | PoolInvalid, now: Instant) -> None:
+    """Handle a member's message. A host that has lost the state file learns in this way that HA is disabled."""
+    if isinstance(message, HostReport):
+        liveset.delivered(s, sender, message, now)
+    elif message.generation == s.xapi.pool.generation and s.xapi.own.stage in JOINED:
+        calls.invalidate(s, tell=False)
+
+
+def report_again(s: XapiScope, fact: ViewFormed | MessagesLost, now: Instant) -> None:
+    s.xapi.reported.clear()
+
+
+def finished(s: XapiScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Take in the outcome of an action. Those of an earlier start are dropped."""
+    stack = s.xapi
+    if ticket == stack.file.ticket:
+        state_file.finished(s, outcome, now)
+    elif ticket == stack.health.ticket:
+        health.finished(s, outcome, now)
+    elif ticket == stack.shortening:
+        guard.shortened(s, outcome)
+        return outcome.result is Result.DONE
+    elif stack.storing is not None and ticket == stack.storing[0]:
+        if outcome.result is Result.DONE:
+            stack.stored = stack.storing[1]
+            s.out.told.pop("xapi", None)
+        else:
+            s.tell("xapi", NoteCode.EFFECT_FAILED, result=outcome.result.value, why=outcome.why)
+        stack.storing = None
+    return True

@@ -1,0 +1,72 @@
+"""Reads the state file, and writes this host's slot. Its loss fences no host. At most one access is in flight."""
+
+from corolistener.core.model.xapi import HostSlot, HostStage, PoolState
+from corolistener.core.protocol.actions import AccessStateFile
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.xapi.scope import XapiScope
+from corolistener.ids import Instant, NodeId
+
+STARTING_MS = 250
+LATE_INTERVALS = 3
+"""An access that takes this number of intervals has failed."""
+
+
+def proceed(s: XapiScope, now: Instant) -> None:
+    """Begin the next access if it is due. A host writes only when it has joined, so until then its exclusion stays."""
+    stack, file, pool = s.xapi, s.xapi.file, s.xapi.pool
+    attached = stack.stored is not None and stack.stored.session == stack.own.session
+    if not (stack.own.present and attached) or file.ticket is not None or now < file.at:
+        return
+    starting = stack.own.stage is HostStage.STARTING
+    file.ticket, file.began = s.out.ticket(Owner.XAPI), now
+    file.at, file.writing = Instant(now + (STARTING_MS if starting else pool.file_interval_s * 1000)), None
+    if file.good is not None and s.has_row:
+        formed, master = starting or file.good.state is PoolState.ACTIVE, bool(stack.row(s.me).master)
+        sequence = file.good.slot(s.me).sequence + 1
+        file.writing = HostSlot(s.me, sequence, formed, stack.own.excluding, master, s.group.present, moving(s, now))
+    within_s = min(LATE_INTERVALS * pool.file_interval_s, pool.file_timeout_s)
+    s.out.do(AccessStateFile(file.ticket, pool, file.writing, within_s * 1000))
+
+
+def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
+    """Take in the result of an access."""
+    file, found = s.xapi.file, outcome.state_file
+    file.ticket, file.found = None, found
+    before, file.why = file.why, _flaw(s, outcome)
+    if file.why and not before:
+        s.out.note(NoteCode.XAPI_STATE_FILE_LOST, why=file.why)
+    elif before and not file.why:
+        s.out.note(NoteCode.XAPI_STATE_FILE_BACK)
+    if found is None or file.why:
+        return
+    for slot in found.slots:
+        if file.good is not None and slot.sequence != file.good.slot(slot.node).sequence:
+            file.moved[slot.node] = now
+    file.good, file.latency = found, file.latency.plus(now - file.began)
+    file.written = file.written or file.writing is not None
+
+
+def _flaw(s: XapiScope, outcome: Outcome) -> str:
+    found = outcome.state_file
+    if outcome.result is not Result.DONE or found is None:
+        return outcome.why or outcome.result.value
+    if found.state is None:
+        return "it is damaged, or was not made by this stack"
+    return f"it has the generation {found.generation}" if found.generation != s.xapi.pool.generation else ""
+
+
+def works(s: XapiScope) -> bool:
+    """Return whether the last access has succeeded."""
+    return s.xapi.file.good is not None and not s.xapi.file.why
+
+
+def corrupted(s: XapiScope) -> bool:
+    """Return whether the state file can be read, but is not that of this generation."""
+    return s.xapi.file.found is not None and bool(s.xapi.file.why)
+
+
+def moving(s: XapiScope, now: Instant) -> tuple[NodeId, ...]:
+    """Return the hosts whose slots have changed within StateFileTimeout."""
+    return tuple(sorted(node for node, at in s.xapi.file.moved.items() if now < at + s.xapi.pool.file_timeout_s * 1000))

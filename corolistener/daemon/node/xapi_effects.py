@@ -1,0 +1,120 @@
+"""The effects of xapi mode: the checkpoint, the state file with the heartbeat disk behind it, and the programs for xapi."""
+
+import asyncio
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+from corolistener.core.model.xapi import Checkpoint, ExitCode, Pool
+from corolistener.core.protocol.actions import AccessStateFile, BeatDisk, CheckXapi, StoreCheckpoint
+from corolistener.core.protocol.events import Outcome, Result, XapiRecalled
+from corolistener.daemon.process.log import Log
+from corolistener.effects.disk.heartbeat import Heartbeat
+from corolistener.effects.xapi import snapshot, state_file, xhad_conf
+from corolistener.effects.xapi.xhad_conf import XapiError
+from corolistener.errors import EffectError
+from corolistener.host.programs import Programs, how
+from corolistener.host.rawdevice import RawDevice
+from corolistener.host.threads import detached
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings
+
+CLOSE_S = 2.0
+"""How long a stop waits for an access in flight. xapi detaches the device next."""
+
+
+class XapiEffects:
+    """The effect of the lane kind `xapi`, and of `disk` if the heartbeat disk is on the state file's device.
+
+    `heartbeat` makes the effect for a heartbeat disk on a device.
+    """
+
+    def __init__(self, settings: Settings, me: NodeId, log: Log, heartbeat: Callable[[RawDevice], Heartbeat]) -> None:
+        self._settings, self._me, self._log, self._heartbeat = settings, me, log, heartbeat
+        self._thread = ThreadPoolExecutor(1, "xapi")
+        self._programs = Programs()
+        self._pool: Pool | None = None
+        self._devices: tuple[RawDevice, Heartbeat] | None = None
+        self._busy: set[asyncio.Future[None]] = set()
+        self._unchecked = False
+
+    def recall(self, boot: str) -> XapiRecalled:
+        """Return the checkpoint of the former process. Raises EffectError, because a guess could break a promise."""
+        try:
+            found = snapshot.recall(self._settings.paths.run, boot)
+        except (OSError, ValueError) as error:
+            raise EffectError(f"{self._settings.paths.run}/{snapshot.CHECKPOINT}", str(error)) from None
+        self._attach(found)
+        return XapiRecalled(found)
+
+    async def pool(self) -> Pool:
+        """Read xhad.conf. Raises XapiError."""
+        path, conf = self._settings.xapi.config or "", self._settings.cluster.corosync_conf
+        pool = await detached(lambda: xhad_conf.pool_of(path, conf))
+        if (self._me, pool.local) not in pool.hosts:
+            raise XapiError(ExitCode.INVALID_CONFIG, f"{path}: <HostID> {pool.local} of <localhost> has another node's address")
+        return pool
+
+    async def perform(self, action: StoreCheckpoint | AccessStateFile | CheckXapi | BeatDisk) -> Outcome:
+        """Carry out an action. Raises EffectError."""
+        if isinstance(action, StoreCheckpoint):
+            return await self._store(action)
+        if isinstance(action, CheckXapi):
+            return await self._check(action)
+        if self._devices is None or (isinstance(action, AccessStateFile) and action.pool != self._pool):
+            raise EffectError("state file", "the stack is not started")
+        (file, disk), done = self._devices, asyncio.get_running_loop().create_future()
+        self._busy.add(done)
+        try:
+            if isinstance(action, BeatDisk):
+                return await disk.perform(action)
+            return Outcome(Result.DONE, state_file=await state_file.access(file, action.pool, action.slot))
+        finally:
+            self._busy.discard(done)
+            done.set_result(None)
+            if self._devices != (file, disk):
+                (disk if isinstance(action, BeatDisk) else file).close()
+
+    def _attach(self, checkpoint: Checkpoint) -> None:
+        """Use the device of this checkpoint. A former device is closed now, or after the accesses in flight."""
+        pool, run = checkpoint.pool if checkpoint.present else None, self._settings.paths.run
+        if pool == self._pool:
+            return
+        for each in self._devices or () if not self._busy else ():
+            each.close()
+        self._pool, self._devices = pool, None
+        if pool is not None:
+            disk = RawDevice(pool.state_file, "shared", None, f"{run}/disk.daemon", state_file.disk_at(pool))
+            self._devices = state_file.opened(pool, None, f"{run}/xapi.daemon"), self._heartbeat(disk)
+
+    async def _store(self, action: StoreCheckpoint) -> Outcome:
+        if self._busy and not action.checkpoint.present:
+            await asyncio.wait(self._busy, timeout=CLOSE_S)
+        self._attach(action.checkpoint)
+        words = self._settings.paths.run, action.checkpoint, action.liveset, self._settings.xapi.host_index
+        try:
+            await asyncio.get_running_loop().run_in_executor(self._thread, snapshot.store, *words)
+        except OSError as error:
+            raise EffectError("checkpoint", f"{error.filename or words[0]}: {error.strerror}") from None
+        return Outcome(Result.DONE)
+
+    async def _check(self, action: CheckXapi) -> Outcome:
+        """Run the check or the restart. A check that is not installed says nothing about xapi, so it fences no host."""
+        xapi = self._settings.xapi
+        argv = xapi.restart if action.restart else (xapi.health_check,)
+        if not action.restart and not os.access(argv[0], os.X_OK):
+            if not self._unchecked:
+                self._log.say("xapi-unchecked", path=argv[0])
+            self._unchecked = True
+            return Outcome(Result.SUPERSEDED)
+        try:
+            done = await self._programs.run(argv, {}, b"")
+        except OSError as error:
+            raise EffectError(argv[0], f"{argv[0]}: {error.strerror}") from None
+        return Outcome(Result.FAILED, done.last_line() or f"{argv[0]}: {how(done.code)}") if done.code else Outcome(Result.DONE)
+
+    def close(self) -> None:
+        """Stop using the device. The checkpoint and the snapshot stay for the next process."""
+        self._thread.shutdown(cancel_futures=True)
+        for each in self._devices or ():
+            each.close()

@@ -1,0 +1,103 @@
+"""The state file: a header, one slot for each host, and behind them a heartbeat disk (docs/xapi.md, "The state file").
+
+Only `ha_set_pool_state` writes the header, and only a host writes its slot. So no late write of a daemon can undo INVALID.
+"""
+
+import time
+from dataclasses import dataclass, replace
+
+import msgspec
+
+from corolistener.core.model.config import Cluster
+from corolistener.core.model.xapi import HostSlot, Pool, PoolState, StateFile
+from corolistener.effects.disk import slots
+from corolistener.effects.disk.layout import MAGIC, Layout, Table, decode, encode
+from corolistener.errors import EffectError
+from corolistener.host.rawdevice import EMPTY, Image, RawDevice
+from corolistener.host.rawworker import CELL
+from corolistener.wire.codec import Codec
+from corolistener.wire.names import NAMES
+
+TITLE = "corolistener xapi state file, format 1"
+
+
+@dataclass(frozen=True, slots=True)
+class Header:
+    """The first cell."""
+
+    title: str
+    generation: str
+    state: PoolState
+    hosts: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """The cell of a slot. The generation makes a late write of an earlier one void."""
+
+    generation: str
+    host: str
+    slot: HostSlot
+
+
+HEADERS = Codec(Header, msgspec.json, {Header: "title generation state hosts"})
+ENTRIES = Codec(Entry, msgspec.json, {**NAMES, Entry: "generation host slot"})
+
+
+def opened(pool: Pool, limit_s: float | None, lock: str) -> RawDevice:
+    """Return the device of the state file."""
+    return RawDevice(pool.state_file, "shared", limit_s, lock)
+
+
+def disk_at(pool: Pool) -> int:
+    """Return the first cell of the heartbeat disk."""
+    return 1 + len(pool.hosts)
+
+
+def _header(pool: Pool, state: PoolState) -> tuple[int, bytes]:
+    return 0, encode(HEADERS, Header(TITLE, pool.generation, state, tuple(uuid for _, uuid in pool.hosts)), time.time())
+
+
+def _content(image: Image, pool: Pool) -> StateFile:
+    header = decode(HEADERS, image.sealed(0))
+    if header is None or header.title != TITLE:
+        return StateFile()
+    if header.generation != pool.generation:
+        return StateFile(header.state, header.generation)
+    found = []
+    for index, (node, uuid) in enumerate(pool.hosts, 1):
+        entry = decode(ENTRIES, image.sealed(index))
+        if entry is not None and (entry.generation, entry.host) == (pool.generation, uuid):
+            found.append(replace(entry.slot, node=node))
+    formed = header.state is PoolState.INIT and any(each.formed for each in found)
+    return StateFile(PoolState.ACTIVE if formed else header.state, header.generation, tuple(found))
+
+
+async def access(device: RawDevice, pool: Pool, slot: HostSlot | None = None) -> StateFile:
+    """Read the file. If it is of this generation, write this host's slot, and read it again. Raises EffectError."""
+    cells = [range(disk_at(pool))]
+    found = _content(await device.exchange(reads=cells), pool)
+    if slot is None or found.generation != pool.generation:
+        return found
+    index = 1 + [uuid for _, uuid in pool.hosts].index(pool.local)
+    cell = encode(ENTRIES, Entry(pool.generation, pool.local, slot), time.time())
+    return _content(await device.exchange([(index, cell)], cells), pool)
+
+
+async def set_state(device: RawDevice, pool: Pool, state: PoolState) -> None:
+    """Change the pool state. Raises EffectError."""
+    await device.exchange([_header(pool, state)])
+
+
+async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
+    """Write a new file with the state INIT. The header is last, so an interrupted attempt leaves none. Raises EffectError."""
+    layout, first = Layout(len(pool.hosts)), disk_at(pool)
+    size, needed = (await device.exchange()).size, first + layout.size
+    if size < needed:
+        raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {needed * CELL // 1024} KiB")
+    image = await device.exchange(reads=[range(needed)])
+    image = await device.exchange([(index, EMPTY) for index in range(needed) if image[index] != EMPTY], [range(needed)])
+    empty = Table(0, cluster.name)
+    disk = slots.writes(image, layout, empty, slots.arranged(empty, layout, cluster, ""), cluster, time.time())
+    writes = [(first + index, cell) for index, cell in (*disk, (MAGIC, layout.header))]
+    await device.exchange([*writes, _header(pool, PoolState.INIT)])

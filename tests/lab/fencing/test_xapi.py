@@ -1,0 +1,246 @@
+"""A scripted xapi plays its sequences against real daemons. lab/pool.py judges every query on the way."""
+
+import os
+import re
+import signal
+
+import pytest
+
+from lab import disk as lab_disk
+from lab.disk import Manner
+from lab.pool import CONF, SICK, STATE_FILE, Pool
+from lab.stories import status
+from lab.waiting import stays, wait_for
+
+
+@pytest.fixture(autouse=True)
+def can(machine_can):
+    if reason := lab_disk.cannot():
+        pytest.skip(f"no shared disk here: {reason}")
+
+
+def proofs(observer, node):
+    return re.findall(rf"xapi-host-dead .*node={node.nodeid}\b.*proof=(\w+)", observer.log_text())
+
+
+def restart_daemon(node):
+    before = node.pid("daemon")
+    node.kill_daemon()
+    wait_for(lambda: node.pid("daemon") not in (None, before) and status(node).get("quorate"), f"{node.name} has a new daemon")
+
+
+def test_the_master_is_cut_off_and_a_slave_takes_over():
+    with Pool(3) as pool:
+        n1, n2, n3 = pool.nodes
+        pool.unarmed(n1, n2, n3)
+        pool.enable(n1)
+        assert [pool.call(node, "propose_master") for node in (n2, n1)] == ["FALSE", "TRUE"]
+        n1.cut()
+        pool.dead(n1)
+        assert (n1.dog.bitten, proofs(n2, n1)) == (True, ["disk"])
+        assert sorted(pool.each(lambda node: pool.call(node, "propose_master"), (n2, n3))) == ["FALSE", "TRUE"]
+        pool.disable_with_state_file(n2)
+        pool.unarmed(n2, n3)
+
+
+def test_one_host():
+    with Pool(1) as pool:
+        (n1,) = pool.nodes
+        for program, code in (("query_liveset", 14), ("propose_master", 14), ("disarm_fencing", 14), ("stop_daemon", 0)):
+            pool.call(n1, program, code=code)
+        pool.call(n1, "start_daemon", code=6)
+        pool.configure(HeartbeatTimeout=2)
+        assert re.search(r"HeartbeatTimeout 2 s .* \d+ ms", pool.call(n1, "start_daemon", code=7))
+        pool.configure(HeartbeatWatchdogTimeout=2)
+        assert "8000 ms" in pool.call(n1, "start_daemon", code=7)
+        pool.configure()
+        pool.call(n1, "start_daemon", code=8)
+        pool.enable()
+        pool.call(n1, "start_daemon", code=15)
+        pool.call(n1, "set_pool_state", "init", code=15)
+        restart_daemon(n1)
+        assert pool.call(n1, "propose_master") == "TRUE"
+        seen = wait_for(lambda: (seen := pool.query(n1)) and min(seen.latencies.values()) >= 0 and seen, "all is measured")
+        assert seen.timeouts == {"T1": 10_000, "T2": 10_000, "T3": 10_000, "Wh": 10_000, "Ws": 25_000}
+        pool.shut_down(n1)
+        pool.boot(n1)  # all hosts are excluded
+        pool.shows("excluded", [])
+
+        n1.stop_daemon()  # a daemon that ends disarms, and its snapshot stays
+        pool.unarmed(n1)
+        assert pool.query(n1).status == "Online"
+        pool.call(n1, "stop_daemon")
+        pool.call(n1, "query_liveset", code=14)
+        pool.call(n1, "set_pool_state", "invalid")
+        n1.start_daemon(supervised=True)
+        pool.call(n1, "start_daemon", code=11)
+        pool.call(n1, "set_excluded", code=11)
+        pool.call(n1, "set_pool_state", "active")
+        pool.call(n1, "start_daemon")
+
+
+def test_two_hosts_go_on_by_the_arbiter_on_the_state_file():
+    with Pool(2) as pool:
+        n1, n2 = pool.nodes
+        pool.enable(n1)
+        n1.power_off()
+        pool.dead(n1)
+        assert (proofs(n2, n1), pool.call(n2, "propose_master")) == (["watchdog"], "TRUE")
+        pool.boot(n1)
+        assert pool.call(n1, "propose_master") == "FALSE"
+        pool.shut_down(n2)
+        pool.dead(n2)
+        assert pool.call(n1, "propose_master") == "TRUE"
+        pool.boot(n2)
+        n2.cut()
+        wait_for(lambda: n1.dog.bitten or n2.dog.bitten, "one of the two is reset")
+        loser, winner = (n1, n2) if n1.dog.bitten else (n2, n1)
+        pool.reset(loser)
+        pool.dead(loser)
+        assert (proofs(winner, loser)[-1], pool.call(winner, "propose_master")) == ("disk", "TRUE")
+        pool.boot(loser)
+        pool.disable_without_state_file()
+        pool.unarmed(n1, n2)
+
+
+def test_two_hosts_go_on_by_an_agent():
+    with Pool(2, agents=True, disk={"arbiter": False}) as pool:
+        n1, n2 = pool.nodes
+        pool.enable(n2)
+        n2.cut()
+        pool.dead(n2)
+        assert (n2.on, proofs(n1, n2), pool.call(n1, "propose_master")) == (False, ["agent"], "TRUE")
+
+
+def test_shutdown_reboot_and_kill_of_a_slave_and_of_the_master():
+    with Pool(3, agents=True) as pool:
+        n1, n2, n3 = pool.nodes
+        pool.enable(n1)
+        for node in (n1, n3):
+            restart_daemon(node)
+        pool.shut_down(n3)
+        pool.dead(n3)
+        pool.shows("excluded", [n3])
+        pool.boot(n3)
+        pool.shows("excluded", [])
+        n3.power_off()
+        pool.dead(n3)
+        pool.boot(n3)
+        assert (proofs(n1, n3), pool.call(n3, "propose_master")) == (["farewell", "agent"], "FALSE")
+
+        pool.shut_down(n1)
+        assert pool.call(n2, "propose_master") == "TRUE"
+        pool.boot(n1)
+        assert pool.call(n1, "propose_master") == "FALSE"
+        n2.power_off()
+        pool.dead(n2)
+        assert pool.call(n3, "propose_master") == "TRUE"
+        pool.boot(n2)
+
+        pool.shut_down(n1)
+        pool.shut_down(n2)
+        wait_for(lambda: not n3.quorate(), "the last host has no quorum")
+        stays(lambda: n3.on, "the last host of a clean shutdown is not reset", 10)
+        pool.shut_down(n3)
+
+
+def test_cold_starts_and_exclusion():
+    with Pool(3) as pool:
+        n1, n2, n3 = pool.nodes
+        pool.configure(EnableJoinTimeout=3)
+        pool.call(n1, "set_pool_state", "init")
+        assert all(pool.uuids[n3] in why for why in pool.each(lambda node: pool.call(node, "start_daemon", code=12), (n1, n2)))
+        pool.disable_with_state_file(n1)
+        pool.unarmed(n1, n2, n3)
+
+        pool.enable(n3)
+        for node in pool.nodes:
+            node.power_off()
+        pool.configure(pool.generation, BootJoinTimeout=8)
+        pool.boot(n1, n2)
+        pool.dead(n3)  # no daemon has seen it since the cold start
+        assert pool.call(n1, "propose_master") == "TRUE"
+
+        for disarmed in (0, 14):  # the emergency disable, twice
+            pool.call(n2, "disarm_fencing", code=disarmed)
+            pool.call(n2, "stop_daemon")
+            pool.call(n2, "set_excluded")
+        pool.call(n1, "stop_daemon")
+        pool.configure(pool.generation, BootJoinTimeout=2)
+        pool.call(n2, "start_daemon", code=18)
+        pool.call(n2, "clear_excluded")
+        pool.call(n2, "start_daemon")
+        n1.power_off()
+        n2.power_off()
+        n3.power_on(start=True)
+        pool.call(n3, "start_daemon", code=13)
+        pool.unarmed(n3)
+
+
+def test_the_state_file_fails():
+    with Pool(3) as pool:
+        n1, n2, n3 = pool.nodes
+        pool.enable(n1)
+        pool.disk.set(Manner.HANGS, n3)
+        pool.shows("statefile_access", [n1, n2])
+        assert [pool.query(node).warnings["statefile_lost"] for node in pool.nodes] == [False, False, True]
+        pool.disk.set(Manner.FAILS, n1, n2, n3)
+        pool.shows("statefile_access", [])
+        pool.call(n1, "set_pool_state", "invalid", code=8)
+        stays(lambda: all(node.on for node in pool.nodes), "no host is fenced", 10)
+        pool.disk.set(Manner.WORKS, n1, n2, n3)
+        pool.shows("statefile_access", pool.nodes)
+
+        header = pool.disk.cell(0)
+        pool.disk.put(0, os.urandom(4096))
+        pool.shows("statefile_corrupted", pool.nodes)
+        pool.call(n1, "set_pool_state", "invalid", code=9)
+        pool.disable_without_state_file()
+        pool.call(n1, "start_daemon", code=8)
+        pool.disk.put(0, header)
+        pool.configure()
+        pool.call(n1, "start_daemon", code=10)
+        pool.call(n1, "set_excluded", code=9)
+        n1.path(CONF).write_text(n1.path(CONF).read_text().replace(n3.address, "192.0.2.1"))
+        why = pool.call(n1, "start_daemon", code=7)
+        assert (n3.address in why, "192.0.2.1" in why) == (True, True)
+
+        pool.enable(n2)
+        pool.disk.set(Manner.FAILS, n3)
+        pool.shows("statefile_access", [n1, n2])
+        pool.disable_with_state_file(n2)  # n3 hears of it on the ring
+        pool.unarmed(n1, n2, n3)
+        n3.path(STATE_FILE).unlink()
+        pool.call(n3, "set_excluded", code=8)
+
+
+def test_hosts_fence_themselves():
+    with Pool(3) as pool:
+        n1, n2, n3 = pool.nodes
+        pool.enable(n1)
+        wait_for(lambda: pool.query(n3).latencies["Xapi_healthcheck_latency"] >= 0, "xapi was checked")
+        n3.path(SICK).touch()
+        wait_for(lambda: not n3.path(SICK).exists(), "xapi is restarted")
+        stays(lambda: n3.on, "a restart that helps is enough", 3)
+        n3.path(SICK).write_text("for good")
+        pool.dead(n3)
+        pool.reset(n3)
+        assert n3.path("/var/log/xapi-restarts").read_text().count("restart") == 2
+        n3.path(SICK).unlink()
+        pool.boot(n3)
+
+        pool.run(n2, "set_excluded")  # while it is armed
+        pool.dead(n2)
+        pool.reset(n2)
+        pool.shows("excluded", [n2])
+        pool.boot(n2)
+
+        n3.send("daemon", signal.SIGSTOP)
+        pool.dead(n3)
+        assert (n3.dog.bitten, proofs(n1, n3)[-1]) == (True, "watchdog")
+        pool.reset(n3)
+        pool.boot(n3)
+
+        pool.call(n3, "disarm_fencing")
+        n3.cut()
+        stays(lambda: n3.on and pool.uuids[n3] in pool.query(n1).having("liveness"), "a disarmed host stays live", 16, 0.5)
