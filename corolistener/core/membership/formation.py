@@ -119,7 +119,7 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     quarantined, the nodes with the newest epoch are exempt. Missing a recovery quarantines a node, whatever its epoch.
     """
     doubtful = stale_replicas.doubted(hellos)
-    recovery = max((hello.ledger.recovery for node, hello in hellos.items() if node not in doubtful), default=0)
+    recovery = _last_recovery(hellos, doubtful)
     overruled = _overruled(hellos, recovery)
     current, pending, behind = _by_epoch({node: hello for node, hello in hellos.items() if node not in overruled})
     behind |= overruled
@@ -144,6 +144,10 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
         met=frozenset(hellos).union(*(hello.met for hello in hellos.values())),
         recovery=recovery,
     )
+
+
+def _last_recovery(hellos: dict[NodeId, Hello], doubtful: dict[NodeId, str]) -> int:
+    return max((hello.ledger.recovery for node, hello in hellos.items() if node not in doubtful), default=0)
 
 
 def _overruled(hellos: dict[NodeId, Hello], last: int) -> frozenset[NodeId]:

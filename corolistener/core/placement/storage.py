@@ -1,4 +1,4 @@
-"""Which VMs have lost their storage, according to the members' reports (safety rule 30)."""
+"""Which VMs have lost their storage, according to the members' reports (safety rule 31)."""
 
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.health import StorageFailure

@@ -1,4 +1,4 @@
-"""Moves VMs away from members on which their storage has failed, if other members reach it (safety rule 30)."""
+"""Moves VMs away from members on which their storage has failed, if other members reach it (safety rule 31)."""
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model.reports import Pause, VmState

@@ -1,7 +1,7 @@
 """Storage that has failed on members: for how long others have reached it, and what this node does with its instances.
 
 Nodes notice the beginning and the end of one outage at different times. So a time limit counts only while the same other
-member reaches the storage (safety rule 30).
+member reaches the storage (safety rule 31).
 """
 
 from corolistener.core.disk import paths

@@ -1,4 +1,4 @@
-"""A node has itself fenced if it cannot kill an instance whose storage has failed (safety rule 30).
+"""A node has itself fenced if it cannot kill an instance whose storage has failed (safety rule 31).
 
 Such a process waits in the kernel for a write, which lands when the storage returns. Only a reset discards that write. So the
 node hands over its duties, has its other VMs migrated, and declares itself absent. It is then an ordinary lost node: the master

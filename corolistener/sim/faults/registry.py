@@ -27,10 +27,9 @@ from corolistener.sim.faults.pauses import PAUSE_FAULTS
 from corolistener.sim.faults.processes import PROCESS_FAULTS
 from corolistener.sim.faults.recovery import RECOVERY_FAULTS
 from corolistener.sim.faults.service import KEEPER_FAULTS, SERVICE_FAULTS
-from corolistener.sim.faults.storage import STORAGE_FAULTS
 from corolistener.sim.faults.user import USER_FAULTS
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
-from corolistener.sim.faults.vms import VM_FAULTS
+from corolistener.sim.faults.vms import STORAGE_FAULTS, VM_FAULTS
 from corolistener.sim.faults.votes import VOTES_FAULTS
 from corolistener.sim.world.world import World
 from corolistener.wire import former

@@ -13,6 +13,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.world.options import STORAGE, read_vm
+from corolistener.sim.world.storage import NOTICE_MS
 from corolistener.sim.world.world import World
 
 VMS_MOST = 60
@@ -99,6 +100,26 @@ def _storage(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     storages = world.vm_world.nodes[node].hypervisor.storages
     storages.discard(STORAGE)
     return partial(storages.add, STORAGE)
+
+
+def _breaks(state: str, world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Break a node's path to the shared storage, so that the daemon's test notices it.
+
+    The words are `[writing] [forgotten] [notice=MS]`.
+
+    - `writing`: the running VMs have writes in flight, so their processes cannot end while the path hangs.
+    - `forgotten`: the hypervisor stops listing such a process when it is killed.
+    - `notice`: how long the daemon needs to notice the beginning, and the end.
+    """
+    if world.vm_world is None:
+        return None
+    late_ms = next((int(word.removeprefix("notice=")) for word in words if word.startswith("notice=")), NOTICE_MS)
+    path, hypervisor = world.vm_world.nodes[node].path, world.vm_world.nodes[node].hypervisor
+    path.set(state, late_ms)
+    if state == "hangs" and "writing" in words:
+        hypervisor.writing |= {name for name, each in hypervisor.instances.items() if each.running and hypervisor.cut(each.vm)}
+        hypervisor.forgets = "forgotten" in words
+    return partial(path.set, "", late_ms)
 
 
 def _agent(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
@@ -239,3 +260,5 @@ VM_FAULTS: dict[str, Fault] = {
 
 TRUSTING = frozenset({"daemon-killed", "daemon-crashes", "daemon-paused", "machine-paused", "vm-hangs", "hypervisor-stopped"})
 """Faults that must not occur if the cluster trusts lost nodes to suspend their own VMs (the proof kind `suspend`)."""
+STORAGE_FAULTS = {f"storage-{state}": Fault(partial(_breaks, state)) for state in ("hangs", "fails", "unmounted")}
+"""Only stories and `--aim storage` use these faults."""

@@ -1,4 +1,4 @@
-"""Checks what the cluster does when storage fails (safety rule 30), against the true state of the paths."""
+"""Checks what the cluster does when storage fails (safety rule 31), against the true state of the paths."""
 
 from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.actions import ResumeVm, StartVm, TicketedAction
