@@ -40,7 +40,15 @@ def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
 def test_all_faults_and_conditions_are_drawn() -> None:
     drawn = [each for seed in range(80) for each in _drawn(seed).entries]
     drawn += [each for name in aimed.AIMS for seed in range(400) for each in aimed.draw(name, seed).entries]
-    for_stories = {"data-lost", "disk-foreign", "failures-cleared", "keeper-missing", "loss-accepted", "watching-paused"}
+    for_stories = {
+        "data-lost",
+        "disk-blank",
+        "disk-foreign",
+        "failures-cleared",
+        "keeper-missing",
+        "loss-accepted",
+        "watching-paused",
+    }
     assert {each.fault for each in drawn} == ALL_FAULTS.keys() - for_stories
     assert {each.when for each in drawn} == {None, *ALL_CONDITIONS}
     assert all(entry(str(each)) == each for each in drawn)
