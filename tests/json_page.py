@@ -64,6 +64,7 @@ class Entry(NamedTuple):
     type: str
     meaning: str
     codes: Mapping[str, str]
+    required: bool
 
 
 Entries = dict[str, Entry]
@@ -76,7 +77,7 @@ def entries(kind: type, without: type = object) -> Entries:
     for name, key in keys_of(kind).items():
         if name not in keys_of(without):
             codes = pkgutil.resolve_name(f"corolistener.{key.codes}") if key.codes else {}
-            found[name] = Entry(_word(key.kind) + " or null" * key.nullable, key.meaning, codes)
+            found[name] = Entry(_word(key.kind) + " or null" * key.nullable, key.meaning, codes, key.required)
             inner, path = (get_args(key.kind)[0], f"{name}[]") if get_origin(key.kind) is list else (key.kind, name)
             if _word(inner) == "object":
                 found |= {f"{path}.{below}": entry for below, entry in entries(inner).items()}

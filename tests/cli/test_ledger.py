@@ -116,7 +116,7 @@ def test_panic_heads_the_status(typed: Type, panicking: Told) -> None:
 
 
 def test_panic_heads_what_other_verbs_say(typed: Type, panicking: Told) -> None:
-    panicking.answer = answering({"restart_ms": 5000})
+    panicking.answer = answering({"restart_ms": 5000, "losses": []})
     assert typed("prepare-restart").err == f"corolistener: {HEAD}\n"
     assert HEAD in typed("check").out
 

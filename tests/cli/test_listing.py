@@ -146,7 +146,7 @@ def test_the_run_directory_is_found_without_reading_all_settings(tmp_path: Path,
 def test_what_is_said_twice_is_said_alike() -> None:
     assert run_directory.RUN_DIRECTORY == control.RUN_DIRECTORY == schema.Paths().run
     assert run_directory.PATH == schema.PATH
-    assert set(STATUS) == set(keys_of(Status))
+    assert set(STATUS) == {name for name, key in keys_of(Status).items() if key.required}
     keys = set(STATUS["nodes"][0])
     assert set(list_from_corosync._row(1, "", True)) == keys
     assert control.encode({"id": 1, "verb": "status", "args": {"table": True}}) == listing.REQUEST

@@ -73,7 +73,7 @@ def test_every_setting_is_described_with_its_default() -> None:
         for key in fields(kind):
             line = re.search(rf"^\.BR {key.name} +\((.*)\)$", section, re.M)
             assert line, f"{table}.{key.name}"
-            if isinstance(key.default, str | int | float) and key.name != "hook":
+            if isinstance(key.default, str | int | float) and not key.name.endswith("hook"):
                 words = (
                     [f"{key.default:g}"]
                     if isinstance(key.default, float)

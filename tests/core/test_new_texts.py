@@ -33,7 +33,7 @@ def kinds(s: State, at: int) -> list[type]:
 
 def test_the_row_waits_for_the_definition(s: State) -> None:
     assert kinds(s, 0) == []
-    assert replication.deadline(s) == NOW + replication.TEXTS_MS
+    assert NOW + replication.TEXTS_MS in replication.deadline(s)
     s.definitions.delivered(Definition(NEW.vm.name, "sha", b"<domain/>"), False, s.out)
     assert kinds(s, 10) == [KeepDefinitions, Record], "the disk writes them in this order"
 

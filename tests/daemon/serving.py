@@ -73,6 +73,7 @@ STATUS: dict[str, Any] = {
         "doubt": None,
         "waits": None,
         "owner": None,
+        "without": [],
     },
     "owed": [],
     "proven": [],
@@ -86,6 +87,7 @@ STATUS: dict[str, Any] = {
     "rolled_back": None,
     "panic": None,
     "hook": None,
+    "alone": None,
 }
 """The status of a cluster with three nodes, as the daemon on node 7 reports it."""
 

@@ -7,7 +7,7 @@ core knows. The virtual cluster and the server share one thread; other threads s
 import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NoReturn
 
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import RequestMade
@@ -17,6 +17,7 @@ from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
+from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.runs.script import Teller
 
@@ -62,6 +63,9 @@ class VirtualNode:
     def status(self) -> Status:
         status: Status = self.core.status(Instant(self.daemon.now()))
         return status
+
+    def asking(self) -> NoReturn:
+        raise EffectError("pull", "a virtual node has no network")
 
     def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
         why: str = self.core.reason_not_to_start(name, self.daemon.now(), uuid, sharing)

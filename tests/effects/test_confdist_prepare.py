@@ -226,7 +226,7 @@ def test_a_node_is_edited(here: Here) -> None:
 
 def test_a_node_that_is_away_is_removed(here: Here) -> None:
     outcome = here.prepare(RemoveNode(NodeId(4)))
-    assert outcome.text == conf(6, nodes=NODES[:2])
+    assert outcome.text == conf(6, nodes=NODES[:2]).replace(b"votes: 2\n", b"votes: 2\n\ttwo_node: 1\n")
 
 
 def test_a_restamped_file_differs_in_its_version_alone(here: Here) -> None:

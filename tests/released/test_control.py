@@ -104,7 +104,8 @@ def test_the_client_gives_every_documented_key(older: Recorded, tmp_path: Path) 
     for name, value in (("status", status), ("vm", vms["vms"]), ("node", vms["nodes"])):
         found = {line.split()[0].removeprefix("[].") for line in shape(value)}
         parents = {"", *(path.rpartition(".")[0] for path in found)}
-        assert {path for path in entries(OBJECTS[name]) if path.rpartition(".")[0] in parents} - found <= {"owed[].agent_said"}
+        keys = entries(OBJECTS[name])
+        assert {path for path in keys if path.rpartition(".")[0] in parents and keys[path].required} <= found
 
 
 def test_the_commands_change_through_an_older_daemon(older: Recorded, tmp_path: Path) -> None:

@@ -59,7 +59,7 @@ def test_election(row: Row) -> None:
 
 
 def _state(row: Row) -> State:
-    listed = tuple(NodeEntry(NodeId(n)) for n in (1, 2, 3))
+    listed = tuple(NodeEntry(NodeId(n)) for n in (1, 2, 3, 4))
     config = Config(NodeId(1), "boot", "run", Cluster(AGREED, "vm", listed))
     members = tuple(NodeId(int(text)) for text in row["members"].split())
     s = State.of(config)

@@ -90,7 +90,8 @@ def _nodes(cmap: Cmap, members: tuple[int, ...]) -> list[Row]:
 
 def _row(node: int, ip: str, joined: bool) -> Row:
     status = "joined" if joined else "left"
-    return {**dict.fromkeys(keys_of(Node)), "id": node, "ip": ip, "status": status, "role": "-", "priority": 0, "why": []}
+    empty = {name: None for name, key in keys_of(Node).items() if key.required}
+    return {**empty, "id": node, "ip": ip, "status": status, "role": "-", "priority": 0, "why": []}
 
 
 def _get(cmap: Cmap, key: str) -> object:

@@ -66,7 +66,8 @@ def _without(args: argparse.Namespace) -> int:
     if not args.dry_run:
         _confirm(args, _names(status, nodes))
         with session.admin(args.config, WAIT_S) as daemon:
-            answer = daemon.request("recover-without", {"nodes": nodes, "confirmed": True})
+            done: Recovery = daemon.request("recover-without", {"nodes": nodes, "confirmed": True})
+        answer = done
     if args.json:
         print(json.dumps(answer, indent=2))
     elif answer["in_force"]:
