@@ -71,7 +71,10 @@ def _heard_at(s: MembershipScope) -> Instant:
 
 
 def _lowers(s: MembershipScope) -> bool:
-    return s.quorate and not s.quorum.said and s.me == min(s.group.present, default=0)
+    """Return whether this node must lower the expected votes. votequorum always adds those of a quorum device to them."""
+    quorum = s.quorum
+    helps = s.quorate and not quorum.said and _there(quorum, s.group.ring_nodes) > quorum.offered
+    return helps and s.me == min(s.group.present, default=0)
 
 
 def reconcile(s: MembershipScope, now: Instant) -> None:

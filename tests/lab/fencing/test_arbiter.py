@@ -5,11 +5,15 @@ import json
 
 import pytest
 
+from corolistener.client import connect_admin
+from corolistener.errors import RequestRefused
 from lab import disk as lab_disk
 from lab.cluster import plain_conf
-from lab.disk import QUICK, Manner
+from lab.disk import DEVICE, QUICK, Manner, SharedDisk
+from lab.install.test_init import INIT, ended, fresh, typed
 from lab.stories import FENCING, everything, master_is, noted, nothing, settled, status
 from lab.vm_stories import vms
+from lab.vms.test_recover import recover
 from lab.waiting import stays, wait_for
 
 TIMERS = {"token": 1000, "coefficient": 0}
@@ -119,6 +123,42 @@ def test_the_loser_never_goes_on_and_the_winner_always_does():
         ready(n1, n2)
 
 
+def test_an_operator_lets_the_loser_go_on_and_the_former_winner_is_refused():
+    with pair() as made:
+        n1, n2 = made.cluster.nodes
+        n2.cut()
+        goes_on(made, n1)
+        n1.power_off()
+        wait_for(lambda: state(n2) == "refused", "the loser is refused")
+        recover(n2, n1)
+        for name in BOTH:
+            made.runs_on(name, n2)
+        n1.power_on(start=True)
+        is_refused(made, n1)
+        n2.heal()
+        wait_for(lambda: status(n2)["ledger"]["without"] == [], "the former winner has its vote again")
+        ready(n1, n2)
+
+
+def test_init_and_join_make_the_disk_the_arbiter_of_two_nodes(make_cluster, tmp_path):
+    n2, n3 = nodes = fresh(make_cluster, 2)
+    with SharedDisk(tmp_path) as disk:
+        for node in nodes:
+            node.path(DEVICE).symlink_to(disk.device(node))
+        with typed(n2, *INIT, "--disk", DEVICE) as running:
+            token = ended(n2, running).partition("within an hour: ")[2].split()[0]
+        with typed(n3, "join", n2.address, token=token) as running:
+            ended(n3, running)
+        assert ready(n2, n3) is n2
+        with connect_admin(str(n3.path("/run/corolistener"))) as daemon, pytest.raises(RequestRefused, match="heartbeat disk"):
+            daemon.register_quorum_device("mine", 1)
+        n2.power_off()
+        wait_for(lambda: everything(n3), "the other node takes over")
+        assert "corolistener fence --confirm 2" in n3.cli("status", check=False).stdout
+        n3.cli("fence", "--confirm", "2")
+        wait_for(lambda: noted(n3, "ledger-alone"), "it goes on alone")
+
+
 def test_after_a_loss_of_all_power_both_start_or_one_alone():
     with pair() as made:
         n1, n2 = nodes = made.cluster.nodes
@@ -158,6 +198,11 @@ def test_the_arbiter_follows_the_number_of_nodes(make_cluster):
     cluster = make_cluster(nodes=4, daemons=True, settings=settings, **TIMERS)
     n1, n2, n3, n4 = cluster.nodes
     settled(cluster, n1)
+    ready(*cluster.nodes)
+    cluster.split([n1, n2], [n3, n4])
+    wait_for(lambda: state(n3) == state(n4) == "refused", "the master's half wins")
+    assert [node.quorate() for node in cluster.nodes] == [True, True, False, False]
+    cluster.heal()
     ready(*cluster.nodes)
     for gone, rest in ((n4, (n1, n2, n3)), (n3, (n1, n2)), (n2, (n1,))):
         gone.stop_daemon()

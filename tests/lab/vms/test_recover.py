@@ -109,14 +109,14 @@ def test_the_recovery_lasts_and_wins_over_a_longer_history() -> None:
         serves(made, n3, "web")
         reboot(made, n3, "web")
 
-        starts = made.witness.starts("web")
+        starts = noted(n3, "vm-started")
         for node in (n1, n2):
             made.power.switch_on(node)
         wait_for(lambda: all(without(node) == [] for node in made.cluster.nodes), "both have their votes back")
         in_force(made.cluster, n3.config_version())
         assert not any(status(node)["panic"] for node in made.cluster.nodes)
         assert 99 not in [each["priority"] for each in status(n1)["nodes"]]
-        assert (made.witness.running_on("web"), made.witness.starts("web")) == ([n3.name], starts)
+        assert (made.witness.running_on("web"), noted(n3, "vm-started")) == ([n3.name], starts)
 
         n3.power_off()
         made.cluster.wait_quorate([n1, n2])
@@ -152,6 +152,8 @@ def test_the_quorum_device_is_gone_too() -> None:
         n1.power_off()
         wait_for(lambda: not status(n2)["quorate"], "the survivor has no quorum")
         recover(n2, n1)
+        made.runs_on("web", n2)
+        n2.cli("config", "qdevice", "--remove")
         serves(made, n2, "web")
         reboot(made, n2, "web")
     finally:
