@@ -201,7 +201,7 @@ def test_the_arbiter_follows_the_number_of_nodes(make_cluster):
     ready(*cluster.nodes)
     cluster.split([n1, n2], [n3, n4])
     wait_for(lambda: state(n3) == state(n4) == "refused", "the master's half wins")
-    assert [node.quorate() for node in cluster.nodes] == [True, True, False, False]
+    wait_for(lambda: [node.quorate() for node in cluster.nodes] == [True, True, False, False], "only it has a quorum")
     cluster.heal()
     ready(*cluster.nodes)
     for gone, rest in ((n4, (n1, n2, n3)), (n3, (n1, n2)), (n2, (n1,))):

@@ -152,9 +152,12 @@ def test_the_quorum_device_is_gone_too() -> None:
         n1.power_off()
         wait_for(lambda: not status(n2)["quorate"], "the survivor has no quorum")
         recover(n2, n1)
-        made.runs_on("web", n2)
-        n2.cli("config", "qdevice", "--remove")
-        serves(made, n2, "web")
-        reboot(made, n2, "web")
+        for boots in (True, False):  # votequorum stays inquorate, because it always expects the device's vote
+            made.runs_on("web", n2)
+            wait_for(lambda: everything(n2), "n2 serves")
+            if boots:
+                n2.power_off()
+                made.witness.await_still("web")
+                made.power.switch_on(n2)
     finally:
         made.down()
