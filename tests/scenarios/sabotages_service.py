@@ -51,7 +51,10 @@ def _always_awaited(s: State, now: Instant) -> bool:
 
 
 SERVICE: dict[str, list[tuple[Any, str, Any]]] = {
-    "a stop of the service has all the time it wants": [(service_limits, "overdue", lambda s, now: False)],
+    "a stop of the service has all the time it wants": [
+        (service_limits, "overdue", lambda s, now: False),
+        (keeper, "_deadline", lambda s, now: 10**12),
+    ],
     "time proves that a node without a keeper has let go": [(possible_holders, "KEEPER_SINCE", 0)],
     "the service never fails over": [(possible_holders, "stopped_at", lambda s, node: None)],
     "a database is promoted without a proof": [(possible_holders, "stopped_at", _without_proofs)],
