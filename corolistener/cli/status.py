@@ -6,10 +6,11 @@ import json
 from collections.abc import Iterator
 from typing import cast
 
-from corolistener.cli.common import database_text, health_text, render, session, tolerance, vm_text
-from corolistener.cli.common.outputs import FullStatus
+from corolistener.cli.common import database_text, health_text, render, session, vm_text
+from corolistener.cli.common.outputs import FullStatus, Tolerance
 from corolistener.cli.common.parser import Parser
 from corolistener.client import Client
+from corolistener.core.placement.obstacles import loss_of
 from corolistener.errors import RequestRefused
 from corolistener.wire.answers.status import Address, Debt, Ledger, Status
 from corolistener.wire.answers.vms import VmCounts
@@ -42,6 +43,8 @@ def fetch(daemon: Client) -> FullStatus:
         status["vms"] = {"states": told["states"], "owed": told["owed"], "nodes": told["nodes"]}
         status["info"] = daemon.request("info", {})
         if told["states"]:
+            from corolistener.cli.common import tolerance  # it imports the planner, which a cluster without VMs does not need
+
             status["tolerance"] = tolerance.summary(daemon.request("layout", {}))
     return status
 
@@ -86,7 +89,7 @@ def facts(status: FullStatus) -> Iterator[tuple[str, str]]:
     for debt in status["owed"]:
         yield "owed", _owed(debt, status["quorate"])
     if "vms" in status:
-        yield from (*_vms(status["vms"]), *tolerance.facts(status.get("tolerance")))
+        yield from (*_vms(status["vms"]), *_tolerance(status.get("tolerance")))
     if status["bad_messages"]:
         yield "undecodable", f"{status['bad_messages']} messages from other nodes"
 
@@ -259,6 +262,20 @@ def _vms(vms: VmCounts) -> Iterator[tuple[str, str]]:
             how = "leaves" if maintenance["leaving"] else "drained" if maintenance["drained"] else "given no VMs"
             by = f", by {maintenance['by']}" if maintenance["by"] else ""
             yield "maintenance", f"{vm_text.called(names, each['id'])}: {how}{by}; {vm_text.count(each['vms'])} there"
+
+
+def _tolerance(found: Tolerance | None) -> Iterator[tuple[str, str]]:
+    """Yield the status lines about the losses that the cluster survives."""
+    if found is None:
+        return
+    text = loss_of(found["any"]) if found["any"] else "no loss for certain; see `corolistener plan --any 1`"
+    if found["any"] < found["tolerate"]:
+        text += f"; LESS than [vms] tolerate = {found['tolerate']}"
+    yield "tolerates", text
+    if found["pinned"]:
+        yield "pinned", f"{vm_text.enumerated(found['pinned'], vm_text.NAMED_MOST)} cannot fail over"
+    if found["load_percent"] is not None:
+        yield "load", f"{found['load_percent']} % of the memory without the biggest node"
 
 
 def nodes(status: Status) -> Iterator[str]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.cli.common import render, tolerance, vm_text
 from corolistener.client import ClientError, connect_to_read
+from corolistener.core.placement.obstacles import loss_of
 from corolistener.effects.fencing import agent_facts
 from corolistener.effects.fencing import agents as fence
 from corolistener.effects.fencing.watchdog_device import objection
@@ -58,7 +59,7 @@ def reserve(found: Found) -> Iterator[Finding]:
     if not wanted and not (answer["bearable"] and found.settings.vms.uri):  # `failover` reports the votes and proofs
         return
     count = wanted or 1
-    loss = tolerance.loss_of(count) + " ([vms] tolerate)" * bool(wanted)
+    loss = loss_of(count) + " ([vms] tolerate)" * bool(wanted)
     if not tolerance.survives(answer, count):
         text = f"it is not certain that all VMs survive {loss}: see `corolistener plan --any {count}`"
         yield Finding(WARNING if wanted else NOTE, "failover", text)

@@ -5,12 +5,12 @@ from collections.abc import Iterable, Iterator
 from corolistener.cli.common import render, vm_text
 from corolistener.cli.common.outputs import AnyLosses, Stage, Tolerance
 from corolistener.core.placement import losses, obstacles
+from corolistener.core.placement.obstacles import loss_of
 from corolistener.wire.answers.vms import Layout, Refusal
 from corolistener.wire.control.layout import layout_in
 
 WORK = 500_000
 """The limit of a search (core/placement/losses)."""
-NAMED_MOST = 5
 
 
 def summary(answer: Layout) -> Tolerance:
@@ -56,25 +56,6 @@ def _plain(refusals: Iterable[obstacles.Refusal]) -> list[Refusal]:
     return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]
 
 
-def loss_of(count: int) -> str:
-    """Return `the loss of any node`, `the loss of any 2 nodes` and so on."""
-    return f"the loss of any {count} nodes" if count > 1 else "the loss of any node"
-
-
-def facts(found: Tolerance | None) -> Iterator[tuple[str, str]]:
-    """Yield the lines of `status`."""
-    if found is None:
-        return
-    text = loss_of(found["any"]) if found["any"] else "no loss for certain; see `corolistener plan --any 1`"
-    if found["any"] < found["tolerate"]:
-        text += f"; LESS than [vms] tolerate = {found['tolerate']}"
-    yield "tolerates", text
-    if found["pinned"]:
-        yield "pinned", f"{vm_text.enumerated(found['pinned'], NAMED_MOST)} cannot fail over"
-    if found["load_percent"] is not None:
-        yield "load", f"{found['load_percent']} % of the memory without the biggest node"
-
-
 def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
     """Yield the output of `plan --any`. The verdict is the last line."""
     if found["pinned"]:
@@ -92,7 +73,7 @@ def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
         yield from (*render.table([("vm", "from", "why"), *rows]), "")
     yield from (f"if {_listed(found['lose'], names)} were lost, {vm_text.gap(each, names)}" for each in found["gaps"])
     if found["waiting"]:
-        yield f"still on a node that is lost already: {vm_text.enumerated(found['waiting'], NAMED_MOST)}"
+        yield f"still on a node that is lost already: {vm_text.enumerated(found['waiting'], vm_text.NAMED_MOST)}"
     yield _verdict(found)
 
 

@@ -9,6 +9,8 @@ from corolistener.wire.answers.vms import Carrier, Gap, Plan, Refusal, Vm, VmLis
 from corolistener.wire.control.arguments import one_line
 
 LABEL = 14
+NAMED_MOST = 5
+"""The number of VMs that one line about the whole cluster names."""
 
 
 def names_of(carriers: Iterable[Carrier | Node]) -> dict[int, str]:

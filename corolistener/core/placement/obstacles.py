@@ -63,3 +63,8 @@ def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
         counted = f" ({nodes} node{'s' * (nodes > 1)})" if nodes else ""
         found.append(f"{WORDS.get(code, code)}{f' {subject}' if subject else ''}{counted}")
     return ", ".join(found) or "no node takes VMs now"
+
+
+def loss_of(count: int) -> str:
+    """Return `the loss of any node`, `the loss of any 2 nodes` and so on."""
+    return f"the loss of any {count} nodes" if count > 1 else "the loss of any node"

@@ -7,6 +7,7 @@ from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators.pending import Objection
 from corolistener.core.placement import inputs, losses
 from corolistener.core.placement.layout import Layout, layout_of
+from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
 from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
@@ -30,8 +31,7 @@ def objection(s: StatusScope, change: Rows) -> Objection | None:
     wanted = s.config.vms.tolerate
     if not wanted:
         return None
-    loss = f"the loss of any {wanted} nodes" if wanted > 1 else "the loss of any node"
-    promise, plan = f"{loss} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`"
+    promise, plan = f"{loss_of(wanted)} ([vms] tolerate)", f"see `corolistener plan --any {wanted}`"
     work = WORK_PER_MS * min(s.config.timing.heartbeat_ms, HEARTBEAT_MOST_MS)
     work -= losses.SETUP_PER_VM * len(s.replica.ledger.placements)
     if work <= 0:
