@@ -28,6 +28,8 @@ from .test_convert import EXAMPLE
 from .test_events import store as store
 
 OBJECTS = {name: json_page.entries(kind) for name, kind in outputs.OBJECTS.items()}
+ELSEWHERE = ("disk", "xapi choose")
+"""The commands whose keys test_disk and test_xapi_choose check."""
 OUTPUTS = {name: json_page.described(kind) for name, (kind, _) in outputs.OUTPUTS.items()}
 TYPES = {str: "string", int: "number", float: "number", bool: "boolean", dict: "object", list: "array", type(None): "null"}
 CLUSTER = (
@@ -142,7 +144,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), "nodes 3", "vms memory=90G,64G,8G", "boot", "settle", *full, "settle"):
         found |= asked(typed, ("plan --any 2",))
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
-    known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith("disk")}  # test_disk
+    known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith(ELSEWHERE)}
     assert found - known == set(), "these keys are missing in the types"
     assert known - found == set(), "no output has these keys of the types"
 

@@ -60,6 +60,15 @@ class FullStatus(Status):
     tolerance: NotRequired[Annotated[Tolerance, "How many nodes can be lost. Missing without a quorum or without VMs."]]
 
 
+class StackChoice(TypedDict):
+    """The cluster stack of a pool of xapi, or the error."""
+
+    stack: Annotated[str | None, "The stack. Null after an error, and with --plug."]
+    error: Annotated[str | None, "The code of the error, for example UNKNOWN_CLUSTER_STACK. Null if there is no error."]
+    parameters: Annotated[list[str], "The parameters of the error."]
+    text: Annotated[str, "The result and its reason as human-readable text."]
+
+
 class Converted(TypedDict):
     """The files that replace a cluster.conf."""
 
@@ -338,6 +347,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "database status": (Database, OBJECT),
     "disk status": (Disk, OBJECT),
     "disk dump": (DiskCell, ARRAY),
+    "xapi choose": (StackChoice, OBJECT),
     "hooks list": (Hook, ARRAY),
     "replay": (ReplayedStep, LINES),
     "simulate": (Simulated, f"{LINES} Its keys depend on what it reports."),

@@ -3,11 +3,12 @@
 import argparse
 
 from corolistener.cli.common.parser import Parser
-from corolistener.cli.xapi import call, corosync, install
+from corolistener.cli.xapi import call, choose, corosync, install
 
 SUBCOMMANDS = (
     install,
     corosync,
+    choose,
     call,
 )
 """Each module has `arguments(subparsers)`, which adds its subcommands and sets `perform` for each."""
