@@ -136,7 +136,7 @@ def test_a_record_that_stays_wrong_fails_the_call(typed: Type, root: Path, monke
 def test_check_allows_only_one_to_relocate(
     root: Path, monkeypatch: pytest.MonkeyPatch, service: dict[str, Any], other: dict[str, Any], level: str, said: str
 ) -> None:
-    monkeypatch.setattr(check_vms, "HOOK", str(root / "hook"))
+    monkeypatch.setattr(check_vms, "hook_of", lambda _: str(root / "hook"))
     fixed = {"vmmgr": Vmmgr(mgrctl=str(root / "mgrctl")), "paths": Paths(run=str(root / "run")), "vms": Vms("qemu:///system")}
     found = Found(Settings(str(root / "corolistener.toml"), service=Service(**service), **(fixed | other)), None, None)
     [finding] = check_vmmanager.look(found)

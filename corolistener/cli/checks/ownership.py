@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
+from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.settings.schema import Settings
@@ -23,7 +24,7 @@ OWNER = "images must then belong to QEMU's user (Debian: chown libvirt-qemu IMAG
 def matters(settings: Settings) -> bool:
     """Return whether QEMU may use files on shared storage. Network disks (RBD, iSCSI) have no owner."""
     shared = any(each.startswith(("/", "pool:")) for each in settings.vms.shared_storage)
-    return shared and (settings.vms.uri or "").startswith("qemu")
+    return shared and settings.vms.uri is not None and kind_of(settings.vms.uri).own_files
 
 
 def turn_off(settings: Settings) -> bool:

@@ -11,11 +11,12 @@ from shlex import quote
 import corolistener
 from corolistener.cli.checks.findings import ERROR, OK, WARNING
 from corolistener.cli.checks.ownership import QEMU_CONF
-from corolistener.cli.checks.vms import HOOK
+from corolistener.cli.checks.vms import hook_of
 from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.state import directories
+from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import ConfigError
 from corolistener.host import trust
 from corolistener.settings.schema import Settings
@@ -104,7 +105,10 @@ def _migration(settings: Settings) -> Iterator[Said]:
     if not settings.vms.migrate_tls:
         yield WARNING, "migration", "migrate_tls is off: the memory of VMs crosses the network unencrypted", settings.path
         return
-    if not str(settings.vms.uri).startswith("qemu"):
+    kind = kind_of(settings.vms.uri)
+    if why := kind.exposes(settings.vms.migrate_uri):
+        yield WARNING, "migration", f"live migrations will be refused: {why}", settings.path
+    if not kind.own_files:
         return
     directory = certificates(QEMU_CONF)
     missing = [name for name in CERTIFICATES if not Path(directory, name).is_file()]
@@ -133,7 +137,7 @@ def _programs(settings: Settings) -> Iterator[Said]:
     The settings file is not included, because it is checked whenever it is loaded.
     """
     package = Path(corolistener.__file__).resolve().parent
-    problems = trust.objections([*settings.programs(), HOOK, str(package), settings.cluster.corosync_conf])
+    problems = trust.objections([*settings.programs(), hook_of(settings), str(package), settings.cluster.corosync_conf])
     for problem in problems:
         yield ERROR, "programs", problem.why, problem.path
     if not problems:

@@ -12,6 +12,7 @@ from corolistener.cli.common import tls
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
 from corolistener.effects.keys import certificates
+from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.local_node import node_here
 from corolistener.host.reach import Reached, reach, silent_links, taken
@@ -69,7 +70,7 @@ def migration(settings: Settings) -> list[Port]:
     """Return the ports for live migration, or [] if no hypervisor is configured."""
     if settings.vms.uri is None:
         return []
-    parts = urlsplit(settings.vms.migrate_uri)
+    parts = urlsplit(kind_of(settings.vms.uri).peer(settings.vms.migrate_uri))
     port = parts.port or LIBVIRT.get(parts.scheme.partition("+")[2], LIBVIRT["tls"])
     idle = f"libvirt does not listen there for {parts.scheme}, so no VM can be migrated to this node"
     return [

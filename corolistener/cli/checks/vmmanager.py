@@ -41,9 +41,9 @@ def _settings(settings: Settings) -> Iterator[Finding]:
     if settings.locks.directory.rstrip("/") != Locks().directory:
         why = f"it looks for the lock files in {Locks().directory}, and relocates VMs if it finds no {PREFIX}relocated"
         yield Finding(ERROR, TOPIC, f"{why}: remove [locks] directory", settings.path)
-    if not os.access(vms.HOOK, os.X_OK):
+    if not os.access(vms.hook_of(settings), os.X_OK):
         why = "without libvirt's hook, nothing stops it from starting a VM that may still run elsewhere"
-        yield Finding(ERROR, TOPIC, f"{why}: `corolistener hooks install`", vms.HOOK)
+        yield Finding(ERROR, TOPIC, f"{why}: `corolistener hooks install`", vms.hook_of(settings))
 
 
 def _loads_replica(settings: Settings) -> bool:

@@ -13,13 +13,14 @@ from corolistener.cli.checks import fencing, host, ownership
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
 from corolistener.cli.common import render, session, vm_text
 from corolistener.client import ClientError, connect_to_read
+from corolistener.effects.vm.settings import kind_of
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
+from corolistener.settings.schema import Settings
 
-HOOK = "/etc/libvirt/hooks/qemu.d/corolistener"
+HOOKS = "/etc/libvirt/hooks"
 CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"
 PATIENCE_S = 0.9
-HYPERVISORS = ("libvirtd", "virtqemud")
 PROC = Path("/proc")
 
 
@@ -36,6 +37,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _libvirt, found.settings.vms.uri, grave=True),
         *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),
         Check("vms", _hook, "the directory of libvirt's hooks"),
+        Check("vms", _own_memory, "the hypervisor's boot options"),
         Check("vms", ownership.check, ownership.QEMU_CONF),
         Check("vms", _guests, "systemd"),
         Check("vms", _rivals),
@@ -92,22 +94,42 @@ def needs(found: Found) -> Iterator[Finding]:
             yield Finding(WARNING, "vms", text)
 
 
+def _own_memory(found: Found) -> Iterator[Finding]:
+    """Check that Xen's own tool works, and that dom0 leaves memory for a failover."""
+    if not (words := kind_of(found.settings.vms.uri).boot_line):
+        return
+    try:
+        line = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        yield Finding(ERROR, "vms", f"`{' '.join(words)}` fails, and the daemon needs {words[0]}: run this as root in dom0")
+        return
+    if "dom0_mem=" not in line:
+        text = "Domain-0 has all memory that no guest uses, so no VM fits on this node: boot Xen with dom0_mem=4G,max:4G"
+        yield Finding(ERROR, "vms", text)
+
+
+def hook_of(settings: Settings) -> str:
+    """Return the path of our hook for this node's hypervisor."""
+    return f"{HOOKS}/{kind_of(settings.vms.uri).hook}"
+
+
 def _hook(found: Found) -> Iterator[Finding]:
     """Check that our libvirt hook is installed, and that libvirt was started after the installation.
 
     libvirt looks for hooks only at startup.
     """
-    if not os.access(HOOK, os.X_OK):
+    hook, kind = hook_of(found.settings), kind_of(found.settings.vms.uri)
+    if not os.access(hook, os.X_OK):
         text = "libvirt's hook is not installed, so users can start VMs on the wrong node: `corolistener hooks install`"
-        yield Finding(WARNING, "vms", text, HOOK)
+        yield Finding(WARNING if kind.locks else ERROR, "vms", text, hook)
         return
-    written = os.stat(HOOK).st_ctime
-    if older := [name for name, since in _hypervisors().items() if since < written]:
+    written = os.stat(hook).st_ctime
+    if older := [name for name, since in _hypervisors(kind.daemon).items() if since < written]:
         text = f"{' and '.join(older)} started before this hook was written, and may not call it"
-        yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs keep running", HOOK)
+        yield Finding(WARNING, "vms", f"{text}: systemctl try-restart {' '.join(older)}; VMs keep running", hook)
 
 
-def _hypervisors() -> dict[str, float]:
+def _hypervisors(modular: str) -> dict[str, float]:
     """Return the running libvirt daemons with their start times, in seconds since 1970."""
     found = {}
     boot = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)  # btime in /proc/stat has only whole seconds
@@ -116,7 +138,7 @@ def _hypervisors() -> dict[str, float]:
             name, _, rest = (process / "stat").read_text().partition("(")[2].rpartition(")")
         except OSError:  # the process has ended
             continue
-        if name in HYPERVISORS:
+        if name in ("libvirtd", modular):
             found[name] = boot + int(rest.split()[19]) / os.sysconf("SC_CLK_TCK")
     return found
 

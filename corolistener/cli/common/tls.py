@@ -8,6 +8,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.keys import certificates
 from corolistener.effects.keys.certificates import LIBVIRT, QEMU, Credentials
+from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import systemd
 from corolistener.host.local_node import node_here
@@ -21,7 +22,7 @@ def needed(found: Settings) -> list[Credentials]:
     if vms.uri is None:
         return []
     transport = urlsplit(vms.migrate_uri).scheme.partition("+")[2]
-    uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and vms.uri.startswith("qemu")}
+    uses = {LIBVIRT: transport in ("", "tls"), QEMU: vms.migrate_tls and kind_of(vms.uri).own_files}
     return [each for each in uses if uses[each]]
 
 

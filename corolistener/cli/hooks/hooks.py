@@ -13,12 +13,12 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager
 from corolistener.effects.vm.managed_list import NAME
+from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings.schema import PATH, Settings, shipped_hook
 
 ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
-PLACE = "qemu.d/corolistener"
 VMMANAGER = "/usr/local/mgr5/sbin"
 """The directory in which VMmanager's scripts expect the `corolistener` program."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
@@ -52,12 +52,13 @@ def run(args: argparse.Namespace) -> int:
         return int(args.perform(args))
     directory, settings = Path(args.directory), session.load(args.config)
     if args.action == "status":
-        wanted, place = filled(settings), directory / PLACE
+        wanted, place = filled(settings), directory / kind_of(settings.vms.uri).hook
         found = _found(place)
         print(f"{place}: {_state(found, wanted)}")
         return int(found != wanted)
     if install(settings, directory):
-        print("libvirt looks for hooks when it starts: `systemctl try-restart libvirtd virtqemud`; VMs keep running")
+        units = f"libvirtd {kind_of(settings.vms.uri).daemon}"
+        print(f"libvirt looks for hooks when it starts: `systemctl try-restart {units}`; VMs keep running")
     return 0
 
 
@@ -67,7 +68,7 @@ def install(settings: Settings, directory: Path) -> bool:
     Return True if the hook did not exist before. libvirt must then be restarted, because libvirt looks for hooks only at
     startup.
     """
-    wanted, place = filled(settings), directory / PLACE
+    wanted, place = filled(settings), directory / kind_of(settings.vms.uri).hook
     found = _found(place)
     _link(Path(VMMANAGER, "corolistener"))
     if found is not None and MARK not in found:

@@ -117,7 +117,7 @@ def _plan(args: argparse.Namespace, found: Settings, first: Sequence[str]) -> Se
         f"keep {path}" if path.exists() else f"write {path}: defaults",
         "keep the key" if steps.has_key(found) else f"make the key {found.cluster.key_file}",
         *(f"in {found.cluster.corosync_conf}: {change}" for change in first),
-        *steps.start_plan(vms=False, corosync=bool(first)),
+        *steps.start_plan(vms=None, corosync=bool(first)),
     ]
 
 

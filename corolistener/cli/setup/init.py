@@ -222,7 +222,7 @@ def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, new_settings: bo
         f"write {path}: {shown or 'defaults'}" if new_settings else f"keep {path}",
         f"keep the key {keys.AUTHKEY}" if keys.AUTHKEY.exists() else f"make the key {keys.AUTHKEY}",
         f"write {conf}{before}: cluster {wanted.cluster}, this node at {', '.join(wanted.addresses)}, {wanted.timers} timers",
-        *steps.start_plan(("vms", "uri") in wanted.settings or found.vms.uri is not None),
+        *steps.start_plan(wanted.settings.get(("vms", "uri"), found.vms.uri)),
     ]
 
 

@@ -52,7 +52,7 @@ def run(args: argparse.Namespace) -> int:
         f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
         f"write {conf}, {steps.settings_file(args)} and the key; existing files are backed up",
         *(f"if the cluster manages VMs: {line}" for line in steps.vms_plan()),
-        *steps.start_plan(vms=False),
+        *steps.start_plan(vms=None),
     ]
     if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1
@@ -113,7 +113,7 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
     restart = bool(startable(steps.corosync_conf(args))[1])  # the fetched file has the lines that corosync 3 needs
     plan = [
         f"fetch the key and the settings from {args.source}, and its corosync.conf if it differs; earlier files are kept",
-        *steps.start_plan(vms=False, corosync=restart),
+        *steps.start_plan(vms=None, corosync=restart),
     ]
     if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1

@@ -24,6 +24,7 @@ from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
 from corolistener.effects.config import corosync_check
 from corolistener.effects.keys import certificates, keys
+from corolistener.effects.vm.settings import QEMU, XEN, kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
 from corolistener.host import files, systemd
 from corolistener.host.corosync_conf import Versions
@@ -180,22 +181,23 @@ def terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty()
 
 
-def vms_plan() -> list[str]:
+def vms_plan(uri: str | None = None) -> list[str]:
     """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
+    owner = f"write dynamic_ownership = 0 into {ownership.QEMU_CONF} if VMs share files; {ownership.OWNER}"
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
-        f"write dynamic_ownership = 0 into {ownership.QEMU_CONF} if VMs share files; {ownership.OWNER}",
+        *([owner] if kind_of(uri).own_files else []),
         f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",
     ]
 
 
-def start_plan(vms: bool, corosync: bool = True) -> list[str]:
+def start_plan(vms: str | None, corosync: bool = True) -> list[str]:
     """Return lines that tell the user how the setup (`carry_out`) will install and start the services.
 
-    - `vms`: True if this machine has VMs to manage.
+    - `vms`: the hypervisor's URI, if this machine has VMs to manage.
     - `corosync`: True if corosync will be restarted along with the daemon.
     """
-    lines = vms_plan() if vms else []
+    lines = vms_plan(vms) if vms else []
     if not systemd.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
         return [*lines, f"wait until you have started {what}: systemd does not run here"]
@@ -243,13 +245,14 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
     if systemd.systemd() and found.vms.uri is not None:
-        _after_vms((new_hook or new_setting) and not opened)
+        _after_vms(found, (new_hook or new_setting) and not opened)
 
 
 def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
     """Return the files that the setup may write besides the configuration: libvirt's files, units and certificates."""
     certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
-    return [Path(hooks.DIRECTORY, hooks.PLACE), Path(ownership.QEMU_CONF), *shipped_files, *certificate_files]
+    hook_files = [Path(hooks.DIRECTORY, kind.hook) for kind in (QEMU, XEN)]
+    return [*hook_files, Path(ownership.QEMU_CONF), *shipped_files, *certificate_files]
 
 
 def _roll_back(
@@ -279,9 +282,9 @@ def _restart(conf: Path, which: Sequence[str]) -> None:
         raise
 
 
-def _after_vms(changed: bool) -> None:
+def _after_vms(found: Settings, changed: bool) -> None:
     if changed:
-        systemd.restart_running("libvirtd", "virtqemud")
+        systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
         print("restarted libvirt, so that it finds its hook and settings; VMs keep running")
     if systemd.disable("libvirt-guests"):
         print("disabled libvirt-guests: corolistener moves VMs or shuts them down with the host")

@@ -12,9 +12,6 @@ from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
 from corolistener.ids import NodeId, VmName
 
-XEN_HOST = "Domain-0"
-"""The name under which Xen lists the host itself."""
-
 
 def inventory(
     instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore | None = None, all_named: bool = True
@@ -54,7 +51,7 @@ def _addressed(report: Report, instances: Instances) -> Report:
 
 def _unmanaged_kib(instances: Instances, ledger: Ledger) -> int:
     """Return the memory of the instances that are not in the ledger and will not be adopted."""
-    others = (each for name, each in instances.vms.items() if each.state is not None and name != XEN_HOST)
+    others = (each for each in instances.vms.values() if each.state is not None)
     return sum(each.vm.memory_kib for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None)
 
 

@@ -30,14 +30,17 @@ AGAIN_S = 1.0
 class Guarded:
     """Maintains the list of managed VMs, and tracks whether libvirt calls the hook.
 
-    `text` is a blocking callback that reads a VM definition and can raise EffectError.
+    `text` is a blocking callback that reads a VM definition and can raise EffectError. `hooked` learns of each request
+    from the hook.
     """
 
-    def __init__(self, state: Path, text: Callable[[VmName, str], bytes], log: Log) -> None:
+    def __init__(
+        self, state: Path, text: Callable[[VmName, str], bytes], log: Log, hooked: Callable[[VmName], None] = lambda _: None
+    ) -> None:
         self.silent: bool | None = None
         """True if the libvirt hook did not contact the daemon when the daemon last started a VM. None before the first
         start."""
-        self._state, self._text, self._log = state, text, log
+        self._state, self._text, self._log, self._hooked = state, text, log, hooked
         self._wanted: dict[VmName, Key] | None = None
         self._told: Version | None = None
         self._written: frozenset[VmName] = frozenset()
@@ -108,6 +111,7 @@ class Guarded:
         """
         self._unasked.discard(name)
         self.silent = False
+        self._hooked(name)
         if self._wanted is not None and not Path(self._state, managed_list.NAME).is_file():
             self._wanted = None
 

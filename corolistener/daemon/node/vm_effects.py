@@ -102,7 +102,8 @@ class VmEffects:
         self.volumes = StorageHook(settings.vms.storage_hook, groups, lambda: self._measured(self._found)) if groups else None
         self._addresses: GuestAddresses | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
-        self.guarded = Guarded(self._state, self.definitions.text, log)
+        hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
+        self.guarded = Guarded(self._state, self.definitions.text, log, hooked)
 
     def _hypervisor(self) -> "Hypervisor":
         try:

@@ -180,7 +180,7 @@ def _handshake(plain: socket.socket, address: str) -> str:
 
 def _listener() -> str:
     proxy, whole = LISTENERS
-    return proxy if systemd.observe(["virtqemud.socket"]).active else whole
+    return proxy if systemd.observe(["virtqemud.socket", "virtxend.socket"]).active else whole
 
 
 def _is_foreign(path: Path) -> bool:

@@ -60,6 +60,8 @@ class Told:
     - "missing": the disk file `path` is missing.
     - "pool": the state of a storage pool changed.
     - "closed": the connection was closed.
+
+    `id` is libvirt's id of the instance that a lifecycle event is about.
     """
 
     kind: str
@@ -67,6 +69,7 @@ class Told:
     event: int = 0
     detail: int = 0
     path: str = ""
+    id: int = -1
 
 
 Hear = Callable[[Told], None]
@@ -215,7 +218,7 @@ def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
     """
 
     def lifecycle(_c: object, domain: Domain, event: int, detail: int, _o: object) -> None:
-        hear(Told("lifecycle", domain.name(), event, detail))
+        hear(Told("lifecycle", domain.name(), event, detail, id=domain.ID()))
 
     def changed(_c: object, domain: Domain, *_: object) -> None:
         hear(Told("changed", domain.name()))

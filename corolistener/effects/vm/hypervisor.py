@@ -27,15 +27,15 @@ from corolistener.core.protocol.events import (
     Outcome,
     Result,
 )
-from corolistener.effects.vm import leftovers, operations
+from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
+from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import CallsInFlight, VmAction, name_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, read, survey
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.sights import Announced, same_instance
-from corolistener.effects.vm.stop_causes import Ends
+from corolistener.effects.vm.sights import Announced, same_instance, suspended_in
 from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
@@ -87,16 +87,17 @@ class Hypervisor:
         self.on_capacity: Callable[[Capacity | None], None] = lambda _: None
         self._settings, self._me, self._observe, self._told, self._definition = settings, me, observe, told, definition
         self._keep_text = keep
-        self._room = Room(settings, me)
+        self._driver = driver_of(settings.uri)
+        self._room = Room(settings, me, self._driver)
         self._storages = StorageWatch(settings, me, observe, self._measure_soon, definition)
-        self._flights = CallsInFlight(self._landed, me)
+        self._flights = CallsInFlight(self._landed, me, self._driver)
         self._opened: Lines | None = None
         self._lines: Lines | None = None
         self._life = 0
         self._listed = False
         self._lost = asyncio.Event()
         self._why = "it has not been reached yet"
-        self._ends = Ends(lambda: asyncio.get_running_loop().time())
+        self._ends = self._driver.ends(lambda: asyncio.get_running_loop().time())
         self._files = DefinitionFiles()
         self._pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
@@ -201,9 +202,13 @@ class Hypervisor:
             await self._files.wait()
             if self._room.lacks and asyncio.get_running_loop().time() >= self._room.measured_at + LACKS_S:
                 await self._measure(lines)
-            for name in sorted(await detached(self._files.changed)):
+            suspended = suspended_in(self._sights)
+            for name in sorted(await detached(partial(self._changed, suspended))):
                 if name in self._sights:
                     self._look_at(name)
+
+    def _changed(self, suspended: Mapping[VmName, tuple[str, bool]]) -> frozenset[VmName]:
+        return self._files.changed().union(self._driver.strayed(suspended))
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
@@ -268,8 +273,13 @@ class Hypervisor:
             case "lifecycle" if news.event == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN:
                 self._ends.shutdown(name, news.detail)
             case "lifecycle" if news.event == libvirt.VIR_DOMAIN_EVENT_STOPPED:
-                self._ends.stopped(name, news.detail)
+                self._ends.stopped(name, news.detail, news.id)
         self._look_at(name)
+
+    def hooked(self, name: VmName) -> None:
+        """Take note that libvirt's hook asks whether the VM may start."""
+        if name in self._sights and self._ends.hooked(name):
+            self._landed(name)
 
     def need(self, needs: frozenset[str]) -> None:
         """Set the resources that the managed VMs need, such as bridges. The capacity report lists the missing ones."""
@@ -280,7 +290,7 @@ class Hypervisor:
     def manage(self, rows: Mapping[str, Placed]) -> None:
         """Set the ledger's rows, by UUID.
 
-        The rows identify orphaned QEMU processes, which libvirt no longer tracks. They also show which definitions of stopped
+        The rows identify orphaned instances, which libvirt no longer tracks. They also show which definitions of stopped
         VMs the core needs, and which saved memory is outdated.
         """
         if any(uuid in rows and uuid not in self._managed for uuid in self._orphans):
@@ -300,7 +310,7 @@ class Hypervisor:
         """Report all VM instances to the core. If an action changes a VM during the listing, that VM is read again first."""
         await self._find_pools(lines)
         turns = dict(self._turns)
-        processes = await detached(leftovers.processes)  # list processes first, so that new VMs do not look like orphans
+        processes = await detached(self._driver.instances)  # list processes first, so that new VMs do not look like orphans
         sights = await within(LIST_S, lambda: survey(lines, self._rules))
         while changed := sorted(name for name, turn in self._turns.items() if turn != turns.get(name, 0)):
             turns = dict(self._turns)
@@ -311,6 +321,8 @@ class Hypervisor:
         lost = await self._end_lost(processes, sights)
         for name, inspected in sights.items():
             self._upkeep.notice(lines, inspected, self._sights.get(name))
+            if inspected.observed is not None:
+                self._cause(name, inspected, same=True)
         before, self._sights = self._sights, sights
         instances = [inspected.observed for _, inspected in sorted(sights.items()) if inspected.observed is not None]
         for _, inspected in sorted(sights.items()):
@@ -336,15 +348,15 @@ class Hypervisor:
             self._told("vm-definition-restored", {"vm": name})
 
     async def _end_lost(self, processes: Mapping[str, int], sights: Mapping[VmName, Inspection]) -> list[VmName]:
-        """Terminate the orphaned QEMU processes of managed VMs, which libvirt no longer tracks. Returns the VM names."""
+        """Terminate the orphaned instances of managed VMs, which libvirt no longer tracks. Returns the VM names."""
         known = {inspected.uuid: (name, inspected) for name, inspected in {**self._sights, **sights}.items()}
-        self._orphans = processes.keys() - {inspected.uuid for inspected in sights.values() if inspected.id >= 0}
+        self._orphans = processes.keys() - {inspected.uuid for inspected in sights.values() if inspected.observed is not None}
         ended = []
         for uuid, pid in processes.items():
             row = self._managed.get(uuid)
             name, inspected = known.get(uuid, (row.vm.name if row is not None else VmName(""), None))
             ours = bool(name) if inspected is None else not inspected.why
-            if ours and uuid in self._orphans and await detached(partial(leftovers.end, pid, uuid)):
+            if ours and uuid in self._orphans and await detached(partial(self._driver.end, pid, uuid)):
                 self._told("vm-process-ended", {"vm": name, "pid": pid})
                 ended.append(name)
         return ended
@@ -397,9 +409,7 @@ class Hypervisor:
 
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
-        # If libvirt still lists the same instance, this read may be older than a recorded stop event. So keep the stop event
-        # for the next read.
-        by_user = None if same_instance(inspected, was) else self._ends.take(name)
+        by_user = self._cause(name, inspected, same_instance(inspected, was))
         if inspected is None:
             self._sights.pop(name, None)
         else:
@@ -415,6 +425,11 @@ class Hypervisor:
         elif had is not None or by_user is not None or self._turns[name]:
             # libvirt can list a VM as stopped before the stop event arrives. Until then, the cause is unknown (None).
             self._observe(InstanceChanged(name, None, by_user))
+
+    def _cause(self, name: VmName, inspected: Inspection | None, same: bool) -> bool | None:
+        if inspected is None or inspected.observed is None:
+            return self._ends.cause(name, None, same, False)
+        return self._ends.cause(name, inspected.id, same, inspected.observed.state is VmState.RUNNING)
 
     def _compare(self, inspected: Inspection) -> None:
         """Act on how a VM in libvirt differs from its row in the ledger."""
@@ -432,7 +447,7 @@ class Hypervisor:
 
     @property
     def _rules(self) -> Rules:
-        return Rules(self._settings, self._me, self._pools)
+        return Rules(self._settings, self._me, self._pools, self._driver)
 
     # -- actions
 

@@ -14,8 +14,9 @@ from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
 from corolistener.core.protocol.events import ObservedInstance, Outcome
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import leftovers, operations
+from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Fault, Lines, plainly
+from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.operations import Call, Guard, Keep
 from corolistener.effects.vm.settings import VmSettings, target
 from corolistener.effects.vm.starting import Text
@@ -49,12 +50,11 @@ class Flight:
 class CallsInFlight:
     """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues."""
 
-    def __init__(self, landed: Callable[[VmName], None], me: NodeId) -> None:
-        self._landed, self._me = landed, me
+    def __init__(self, landed: Callable[[VmName], None], me: NodeId, driver: Qemu) -> None:
+        self._landed, self._me, self._driver = landed, me, driver
         self._air: dict[VmName, list[Flight]] = {}
         self._slow = asyncio.Semaphore(SLOW_MOST)
         self.progress: dict[VmName, tuple[int, int]] = {}
-        self._killer = leftovers.Killer()
         self.late: set[VmName] = set()
         """VMs whose suspend call finished late, after its caller had stopped waiting."""
 
@@ -89,7 +89,7 @@ class CallsInFlight:
         self, action: VmAction, lines: Lines, guard: Guard, text: Text, keep: Keep, settings: VmSettings, ends: Ends
     ) -> Outcome:
         """Carry out an action. Raises EffectError, Fault."""
-        call = Call(lines, guard)
+        call = Call(lines, guard, self._driver)
         match action:
             case StartVm():
                 if not self.rogue(action.vm.name, StopVm):
@@ -157,7 +157,7 @@ class CallsInFlight:
         for each in self._air.get(name, ()):
             each.call.given_up.set()
         while True:
-            risky = self._others(name, call, ResumeVm, MigrateVm)
+            risky = self._others(name, call, ResumeVm, *([MigrateVm] if self._driver.aborts else []))
             migrating = bool(self._others(name, call, MigrateVm))
             starting = bool(self._others(name, call, StartVm))
             outcome = await self._fly(action, call, partial(operations.suspend, call, action, starting, migrating))
@@ -172,7 +172,7 @@ class CallsInFlight:
 
         def stop() -> Outcome:
             # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
-            if action.reason is Reason.STORAGE and not self._killer.kill(action.uuid):
+            if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid):
                 raise EffectError("StopVm", "its process does not end: it waits for the storage")
             return operations.stop(call, action)
 
@@ -186,7 +186,7 @@ class CallsInFlight:
 
     async def _migrate(self, action: MigrateVm, call: Call, settings: VmSettings) -> Outcome:
         try:
-            to = target(settings.migrate_uri, call.lines.kind, action.address, settings.migrate_tls)
+            to = target(settings.migrate_uri, self._driver.kind, action.address, settings.migrate_tls)
         except ValueError as error:
             raise EffectError("MigrateVm", str(error)) from error
         loop = asyncio.get_running_loop()
@@ -195,7 +195,7 @@ class CallsInFlight:
         try:
             return await self._fly(action, call, lambda: operations.migrate(call, action, to), slow=True)
         except asyncio.CancelledError:
-            loop.create_task(detached(plainly(lambda: operations.abort(call.lines, action.name)))).add_done_callback(_heard)
+            loop.create_task(detached(plainly(lambda: operations.abort(call, action.name)))).add_done_callback(_heard)
             raise
         finally:
             watch.cancel()

@@ -2,7 +2,7 @@
 
 import contextlib
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from xml.etree import ElementTree
 
 import libvirt
@@ -16,6 +16,7 @@ from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
 from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
+from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.settings import Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
 from corolistener.ids import NodeId, VmName
@@ -51,6 +52,7 @@ class Rules:
     settings: VmSettings
     me: NodeId
     pools: Mapping[str, str]
+    driver: Qemu = field(default_factory=Qemu)
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +97,8 @@ def find(connection: Connection, name: VmName) -> Domain | None:
 
 def look(lines: Lines, rules: Rules, name: VmName) -> Inspection | None:
     """Return the current state of one VM, or None if libvirt has no VM with this name."""
+    if name in rules.driver.hosts:
+        return None
     with lines.line() as connection:
         for _ in range(LOOKS_MOST):
             domain = find(connection, name)
@@ -122,9 +126,8 @@ def survey(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
 
 def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
     """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
-    number, active = max(domain.ID(), -1), domain.isActive()
     now, secure = domain.XMLDesc(0), domain.XMLDesc(DEFINITION)
-    state, reason = domain.state()
+    active, state, reason, number = rules.driver.standing(domain)
     text, defined = b"", bool(domain.isPersistent())
     try:
         live, written = content(now), content(secure)
@@ -143,14 +146,13 @@ def read(domain: Domain, rules: Rules, name: VmName) -> Inspection:
         live = replace(live, generation=0, suspended="", ending=False)
     runs, released = VmState.SUSPENDED if state in STILL else VmState.RUNNING, written.policy.managed is False
     pause = paused(domain, state, reason, live)
+    obstacle = immovable(domain, live, rules.driver) if active else ""
     return Inspection(
         name=name,
         uuid=written.uuid,
-        id=number if active else -1,
+        id=number,
         why=why,
-        observed=ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, immovable(domain, live))
-        if active
-        else None,
+        observed=ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, obstacle) if active else None,
         text=text,
         autostart=_autostart(domain),
         mistakes=written.mistakes,
@@ -182,13 +184,12 @@ def saved(domain: Domain) -> int:
     return 0
 
 
-def immovable(domain: Domain, live: Content) -> str:
+def immovable(domain: Domain, live: Content, driver: Qemu) -> str:
     """Return why libvirt would refuse to migrate the VM, and the command that fixes this. Returns '' if the VM can migrate."""
-    with contextlib.suppress(libvirt.libvirtError):  # not every hypervisor has snapshots
-        if count := domain.snapshotNum():
-            some = "a snapshot" if count == 1 else f"{count} snapshots"
-            mend = commands.virsh("snapshot-delete", domain.name(), "SNAPSHOT")
-            return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
+    if count := driver.snapshots(domain):
+        some = "a snapshot" if count == 1 else f"{count} snapshots"
+        mend = commands.virsh("snapshot-delete", domain.name(), "SNAPSHOT")
+        return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
     if live.copying:
         mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"

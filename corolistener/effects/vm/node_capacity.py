@@ -8,6 +8,7 @@ from functools import partial
 from corolistener.core.model.needs import bounded
 from corolistener.core.model.vm import Capacity
 from corolistener.effects.vm.connections import Lines, within
+from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.needs import ON_DISK, on_disk
 from corolistener.effects.vm.needs_of_libvirt import unknown
 from corolistener.effects.vm.settings import VmSettings
@@ -20,8 +21,8 @@ ASK_S, PROBE_S = 15.0, 3.0
 class Room:
     """Measures this node's capacity for VMs."""
 
-    def __init__(self, settings: VmSettings, me: NodeId) -> None:
-        self._settings, self._me = settings, me
+    def __init__(self, settings: VmSettings, me: NodeId, driver: Qemu) -> None:
+        self._settings, self._me, self._driver = settings, me, driver
         self._told: Capacity | None = None
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
         self.needs: frozenset[str] = frozenset()
@@ -40,7 +41,7 @@ class Room:
         def ask() -> tuple[int, int, frozenset[str]]:
             with lines.line() as connection:
                 info = connection.getInfo()
-                return int(info[1]) * 1024, int(info[2]), unknown(connection, needs)
+                return int(info[1]) * 1024 - self._driver.own_kib(connection), int(info[2]), unknown(connection, needs)
 
         memory_kib, cpus, missing = await within(ASK_S, ask)
         local = [each for each in needs if each.startswith(ON_DISK)]

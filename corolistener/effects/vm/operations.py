@@ -18,7 +18,8 @@ from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, Resume
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml
-from corolistener.effects.vm.connections import ALONE, Connection, Domain, Lines, code, words
+from corolistener.effects.vm.connections import Connection, Domain, Lines, code, words
+from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.starting import Text, about_memory, discard, newest, text_of, with_free_ports
@@ -29,13 +30,7 @@ LIVE, CONFIG = libvirt.VIR_DOMAIN_AFFECT_LIVE, libvirt.VIR_DOMAIN_AFFECT_CONFIG
 MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
 ELEMENT = libvirt.VIR_DOMAIN_METADATA_ELEMENT
 SETTLE_S, SETTLES = 0.05, 40
-MIGRATE = (
-    libvirt.VIR_MIGRATE_LIVE
-    | libvirt.VIR_MIGRATE_PEER2PEER
-    | libvirt.VIR_MIGRATE_PERSIST_DEST
-    | libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
-    | libvirt.VIR_MIGRATE_ABORT_ON_ERROR
-)
+MIGRATE = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER
 GOING = (
     libvirt.VIR_DOMAIN_PAUSED_MIGRATION,
     libvirt.VIR_DOMAIN_PAUSED_STARTING_UP,
@@ -83,6 +78,7 @@ class Call:
 
     lines: Lines
     guard: Guard
+    driver: Qemu
     given_up: threading.Event = field(default_factory=threading.Event)
 
     def step(self, action: str) -> None:
@@ -110,18 +106,13 @@ def is_locked(error_code: int, why: str) -> bool:
     return error_code == libvirt.VIR_ERR_RESOURCE_BUSY or LOCKED.search(why) is not None
 
 
-def active(domain: Domain | None) -> bool:
-    """Whether the VM has an instance here."""
-    return domain is not None and bool(domain.isActive())
-
-
 def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Outcome:
     """Start the VM suspended, from its newest definition. The instance's label records the VM's generation.
 
     On the VM's origin, the newest definition is libvirt's. On any other node, it is the ledger's (core/model/origin).
     """
     with call.on(action.vm.name, action.vm.uuid) as (connection, domain):
-        if active(domain):
+        if domain is not None and call.driver.active(domain):
             return Outcome(Result.DONE, facts=(("kept", "yes"),))
         own, facts = origin.is_at(action.vm, me), dict[str, str]()
         found, why = newest(domain, action.vm, text, own)
@@ -184,20 +175,12 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
 
 
 def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
-    """Create a suspended instance, and return it. If a console's port is in use, only the instance gets another port.
-
-    libvirt's test hypervisor cannot start a VM paused, so there the VM is started and then suspended. This is safe, because the
-    test hypervisor runs no guest code.
-    """
-    if call.lines.kind == ALONE:
-        domain.create()
-        domain.suspend()
-        return domain
+    """Create a suspended instance, and return it. If a console's port is in use, only the instance gets another port."""
     adapted, ports = with_free_ports(domain.XMLDesc(DEFINITION))
     if ports:
         facts["adapted"] = f"port {', '.join(ports)} is in use"
         return connection.createXML(adapted, libvirt.VIR_DOMAIN_START_PAUSED)
-    domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
+    call.driver.create(domain)
     return domain
 
 
@@ -219,7 +202,7 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
 def mark(call: Call, action: MarkVm) -> Outcome:
     """Record the generation and the pause reason in the instance's label. If both are unset (0, ''), remove the label."""
     with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not active(domain):
+        if domain is None or not call.driver.active(domain):
             raise EffectError("MarkVm", "the VM has no instance on this node")
         _mark(domain, action.generation, action.suspended)
     return DONE
@@ -228,20 +211,21 @@ def mark(call: Call, action: MarkVm) -> Outcome:
 def resume(call: Call, action: ResumeVm) -> Outcome:
     """Resume the VM. Fails during an incoming migration, because a part of its memory is still missing."""
     with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not active(domain):
+        if domain is None or not (standing := call.driver.standing(domain)).active:
             raise EffectError("ResumeVm", "the VM has no instance on this node")
-        state, reason = domain.state()
+        state, reason = standing.state, standing.reason
         if state != libvirt.VIR_DOMAIN_PAUSED:
             if state == libvirt.VIR_DOMAIN_CRASHED:
                 raise EffectError("ResumeVm", "its system has crashed")
             return Outcome(Result.DONE, facts=(("running", "yes"),))
-        if _incoming(domain, reason):
+        if call.driver.incoming(domain, reason):
             raise EffectError("ResumeVm", "the VM is still arriving from another node")
         if reason in GOING and not _starts(reason) and working(domain):
             # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
         call.step("ResumeVm")
-        domain.resume()
+        while not call.driver.unpause(domain):
+            call.step("ResumeVm")
         _unlabel(domain, "node")
     return DONE
 
@@ -257,30 +241,30 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
         if domain is None or is_other(domain, action.uuid):
             return ABSENT
         if migrating:
-            _abort(domain)
+            call.driver.hold(domain)
         for _ in range(SETTLES):
-            state, reason = domain.state()
+            _, state, reason, _ = call.driver.standing(domain)
             if _stays_still(state, reason, starting):
-                if starting or state != libvirt.VIR_DOMAIN_PAUSED or not _occupied(domain):
+                if starting or state != libvirt.VIR_DOMAIN_PAUSED or not call.driver.occupied(domain):
                     return DONE
                 time.sleep(SETTLE_S)
                 continue
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
-                if _incoming(domain, reason):
+                if call.driver.incoming(domain, reason):
                     # An incoming instance starts to run when its migration completes. The only way to prevent this is to
                     # destroy the instance.
                     domain.destroy()
                     return Outcome(Result.DONE, facts=(("incoming", "destroyed"),))
-                if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and domain.state()[0] == state:
+                if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and call.driver.standing(domain).state == state:
                     return DONE
                 # Abort the job and check again: after a failed migration, libvirt resumes even a VM that was suspended
                 # meanwhile.
-                _abort(domain)
+                call.driver.abort(domain)
                 time.sleep(SETTLE_S)
                 continue
             if state == libvirt.VIR_DOMAIN_PMSUSPENDED:
                 domain.pMWakeup(0)
-            domain.suspend()
+            call.driver.pause(domain)
             _unlabel(domain, "user")
         raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
 
@@ -295,16 +279,6 @@ def _stays_still(state: int, reason: int, starting: bool) -> bool:
     return state in (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_CRASHED)
 
 
-def _occupied(domain: Domain) -> bool:
-    """Whether libvirtd is working on a call for this VM. It may be a resume that a former daemon process has left there."""
-    try:
-        return bool(domain.controlInfo()[0] in (libvirt.VIR_DOMAIN_CONTROL_JOB, libvirt.VIR_DOMAIN_CONTROL_OCCUPIED))
-    except libvirt.libvirtError as error:
-        if code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_OPERATION_INVALID):
-            return False
-        raise
-
-
 def _unlabel(domain: Domain, by: str) -> None:
     """Clear the label's attribute `suspended` if it equals `by`, so that a later pause is not attributed to the wrong cause."""
     with contextlib.suppress(libvirt.libvirtError):
@@ -316,28 +290,12 @@ def _starts(reason: int) -> bool:
     return bool(reason == libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
 
 
-def _incoming(domain: Domain, reason: int) -> bool:
-    """Whether the VM is still migrating to this node. On the target of a migration, jobStats() fails as unsupported."""
-    if reason != libvirt.VIR_DOMAIN_PAUSED_MIGRATION:
-        return False
-    try:
-        domain.jobStats()
-    except libvirt.libvirtError as error:
-        return bool(code(error) == libvirt.VIR_ERR_OPERATION_UNSUPPORTED)
-    return False
-
-
-def _abort(domain: Domain) -> None:
-    with contextlib.suppress(libvirt.libvirtError):  # the job may have ended meanwhile
-        domain.abortJob()
-
-
-def abort(lines: Lines, name: VmName) -> None:
+def abort(call: Call, name: VmName) -> None:
     """Abort libvirt's current job on a VM, if the job can be aborted."""
-    with lines.line() as connection:
+    with call.lines.line() as connection:
         domain = find(connection, name)
         if domain is not None:
-            _abort(domain)
+            call.driver.abort(domain)
 
 
 def stop(call: Call, action: StopVm) -> Outcome:
@@ -350,7 +308,7 @@ def stop(call: Call, action: StopVm) -> Outcome:
         try:
             domain.destroy()
         except libvirt.libvirtError as error:
-            if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN) and active(domain):
+            if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN) and call.driver.active(domain):
                 raise
             outcome = ABSENT
         if action.reason is Reason.MOVED:
@@ -382,7 +340,7 @@ def _undefine(domain: Domain) -> str:
 def shut_down(call: Call, action: ShutDownVm) -> Outcome:
     """Request a shutdown by pressing the VM's virtual power button. The guest can ignore the request."""
     with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not active(domain):
+        if domain is None or not call.driver.active(domain):
             return ABSENT
         call.step("ShutDownVm")
         # Record the request in the label, so that a restarted daemon does not attribute the shutdown to a user.
@@ -395,27 +353,22 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
 def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
     """Migrate the VM live. Returns when the VM is on the other node. The definition moves with the VM."""
     with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not active(domain):
+        if domain is None or not call.driver.active(domain):
             raise EffectError("MigrateVm", "the VM has no instance on this node")
         call.step("MigrateVm")
         # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
         _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
-        call.step("MigrateVm")  # check for cancellation again, because `_mark` can block on libvirt's lock
-        flags = MIGRATE | (libvirt.VIR_MIGRATE_UNSAFE if to.unsafe else 0) | (libvirt.VIR_MIGRATE_TLS if to.tls else 0)
-        flags |= libvirt.VIR_MIGRATE_PAUSED if action.paused else 0
-        if not domain.isPersistent():
-            flags &= ~libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
-        there = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
-        parameters = {libvirt.VIR_MIGRATE_PARAM_URI: to.data, libvirt.VIR_MIGRATE_PARAM_DEST_XML: there}
-        if call.lines.kind == "QEMU":  # Xen does not know this parameter
-            # Without it, libvirt 10 stores the instance's XML as the definition, and loses an edit for the next start.
-            written = domain.XMLDesc(DEFINITION | MIGRATABLE)
-            unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
-            parameters[libvirt.VIR_MIGRATE_PARAM_PERSIST_XML] = domain_xml.optional_media(unlabelled)
+        written = domain.XMLDesc(DEFINITION | MIGRATABLE)
+        unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
+        parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))
+        parameters[libvirt.VIR_MIGRATE_PARAM_DEST_XML] = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
+        flags |= MIGRATE | (libvirt.VIR_MIGRATE_PAUSED if action.paused else 0)
+        flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE if domain.isPersistent() else 0
+        call.step("MigrateVm")  # check for cancellation again, because the calls above can block
         try:
             domain.migrateToURI3(to.uri, parameters, flags)
         except libvirt.libvirtError as error:
-            if not to.tls or not TLS_FAILED.search(words(error)):
+            if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
                 raise
             raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
     return DONE
@@ -440,7 +393,7 @@ def edit(call: Call, action: EditVm) -> Outcome:
             raise EffectError("EditVm", "it is not defined here")
         old = domain_xml.content(domain.XMLDesc(DEFINITION)).policy
         element = domain_xml.vm_element(domain_xml.merged(old, action.policy))
-        where = (CONFIG if domain.isPersistent() else 0) | (LIVE if active(domain) else 0)
+        where = (CONFIG if domain.isPersistent() else 0) | (LIVE if domain.isActive() else 0)
         with contextlib.suppress(libvirt.libvirtError) if element is None else contextlib.nullcontext():
             domain.setMetadata(ELEMENT, element, domain_xml.VM_KEY if element else None, domain_xml.VM, where)
     return DONE

@@ -5,8 +5,57 @@ from enum import Enum
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 UNSAFE = "unsafe"
-MIGRATE_URIS = {"QEMU": "qemu+tls://{address}/system", "Xen": "xen+tls://{address}/"}
-"""The default `migrate_uri` for each hypervisor. Like libvirt's default, it uses TLS with server and client certificates."""
+ENCRYPTED = ("", "tls", "ssh", "libssh", "libssh2")
+"""The transports of a libvirt URI that encrypt."""
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """The facts about a hypervisor that commands need, too. Its behaviour is in a class of `drivers`, which imports libvirt.
+
+    - `hook`: the place of our hook in libvirt's directory of hooks.
+    - `daemon`: the unit of libvirt's modular daemon for it.
+    - `migrate_uri`: the default. Like libvirt's default, it uses TLS with server and client certificates.
+    - `own_files`: True if it has certificates and a user of its own, which qemu.conf configures.
+    - `tunnels`: True if `migrate_tls` sends the memory through the connection of `migrate_uri`.
+    - `locks`: True if it locks the image files of a VM.
+    - `boot_line`: a command that prints the hypervisor's boot options, if they must fix the host's memory.
+    """
+
+    hook: str
+    daemon: str
+    migrate_uri: str
+    own_files: bool = False
+    tunnels: bool = False
+    locks: bool = True
+    boot_line: tuple[str, ...] = ()
+
+    def peer(self, migrate_uri: str) -> str:
+        """Return the URI that the setting `migrate_uri` stands for. Its default is QEMU's."""
+        return self.migrate_uri if migrate_uri in ("", QEMU.migrate_uri) else migrate_uri
+
+    def exposes(self, migrate_uri: str) -> str:
+        """Return why `migrate_tls` cannot encrypt the memory with this `migrate_uri`, or ''."""
+        if not self.tunnels or urlsplit(self.peer(migrate_uri)).scheme.partition("+")[2] in ENCRYPTED:
+            return ""
+        return "memory must be encrypted, and migrate_uri is not: use TLS or SSH, or write migrate_tls = false in [vms]"
+
+
+QEMU = Kind("qemu.d/corolistener", "virtqemud", "qemu+tls://{address}/system", own_files=True)
+XEN = Kind(
+    "libxl.d/corolistener",
+    "virtxend",
+    "xen+tls://{address}/system",
+    tunnels=True,
+    locks=False,
+    boot_line=("xl", "info", "xen_commandline"),
+)
+TEST = Kind(QEMU.hook, QEMU.daemon, "")
+
+
+def kind_of(uri: str | None) -> Kind:
+    """Return the hypervisor that a libvirt URI names; QEMU by default."""
+    return {"xen": XEN, "test": TEST}.get((uri or "").partition(":")[0].partition("+")[0], QEMU)
 
 
 class Manage(Enum):
@@ -26,10 +75,10 @@ class VmSettings:
     - `shared_storage`: the declared shared storages. Each is a directory ("/srv/shared"), "pool:NAME", "rbd:POOL", "rbd" (any
       pool) or "iscsi".
     - `migrate_uri`: the URI of another node's libvirtd, in which `{address}` stands for that node's ring address. If empty,
-      MIGRATE_URIS applies. The URI parameter `unsafe=1` is only for labs: it allows a migration even if libvirt cannot verify
+      the default applies. The URI parameter `unsafe=1` is only for labs: it allows a migration even if libvirt cannot verify
       that the disks are shared or uncached. This parameter is our own, and is removed before libvirt gets the URI.
-    - `migrate_tls`: True if QEMU encrypts the VM's memory in transit. TLS in `migrate_uri` encrypts only the traffic between
-      the libvirt daemons.
+    - `migrate_tls`: True if the VM's memory is encrypted in transit. With QEMU, TLS in `migrate_uri` encrypts only the traffic
+      between the libvirt daemons.
     - `volume_groups`: the shared storages that the storage hook activates and watches (effects/vm/volumes).
     - `locks`: the directory of the lock files that bound the number of hanging tests of a storage; '' for no bound.
     """
@@ -61,18 +110,19 @@ class Target:
     tls: bool = False
 
 
-def target(migrate_uri: str, kind: str, address: str, tls: bool = False) -> Target:
+def target(migrate_uri: str, kind: Kind, address: str, tls: bool = False) -> Target:
     """Return the migration target for the node at `address`.
 
-    `kind` is libvirt's name of the hypervisor. Only QEMU supports `tls`. Raises ValueError if `migrate_uri` is empty and the
-    hypervisor has no default URI.
+    Raises ValueError if `migrate_uri` is empty and the hypervisor has no default URI, or if `tls` is not possible with it.
     """
-    template = migrate_uri or MIGRATE_URIS.get(kind, "")
+    template = kind.peer(migrate_uri)
     if not template:
-        raise ValueError(f"a {kind} hypervisor has no default migration URI: set migrate_uri")
+        raise ValueError("this hypervisor has no default migration URI: set migrate_uri")
+    if tls and (why := kind.exposes(migrate_uri)):
+        raise ValueError(why)
     bracketed = f"[{address}]" if ":" in address else address
     parts = urlsplit(template.replace("{address}", bracketed))
     words = parse_qsl(parts.query, keep_blank_values=True)
     unsafe = any(key == UNSAFE and value not in ("", "0") for key, value in words)
     query = urlencode([pair for pair in words if pair[0] != UNSAFE], safe="/")
-    return Target(urlunsplit(parts._replace(query=query)), f"tcp://{bracketed}", unsafe, tls and kind == "QEMU")
+    return Target(urlunsplit(parts._replace(query=query)), f"tcp://{bracketed}", unsafe, tls)

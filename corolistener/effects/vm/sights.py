@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterable, Mapping
 
+from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.events import Defined, DefinitionSeen, Event, Listed, ObservedInstance
 from corolistener.effects.vm.inspection import Inspection
 from corolistener.ids import VmName
@@ -46,6 +47,15 @@ def _definition_of(name: VmName, inspected: Inspection | None) -> DefinitionSeen
     if inspected is None or not inspected.defined or not inspected.text:
         return DefinitionSeen(name, "")
     return DefinitionSeen(name, inspected.uuid, inspected.saved, inspected.written)
+
+
+def suspended_in(sights: Mapping[VmName, Inspection]) -> dict[VmName, tuple[str, bool]]:
+    """Return each suspended VM's UUID, and whether a job of libvirt has suspended it."""
+    return {
+        name: (each.uuid, each.observed.pause in (Pause.BUSY, Pause.STARTING))
+        for name, each in sights.items()
+        if each.observed is not None and each.observed.state is VmState.SUSPENDED
+    }
 
 
 def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:

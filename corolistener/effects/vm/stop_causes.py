@@ -55,8 +55,12 @@ class Ends:
         """Record libvirt's SHUTDOWN event."""
         self._turned_off[name] = detail
 
-    def stopped(self, name: VmName, detail: int) -> None:
-        """Record libvirt's STOPPED event, and decide whether a user stopped the instance."""
+    def hooked(self, name: VmName) -> bool:
+        """Record that libvirt's hook asks whether the VM may start. Return True if libvirt sends no event for such a start."""
+        return False
+
+    def stopped(self, name: VmName, detail: int, number: int = -1) -> None:
+        """Record libvirt's STOPPED event for the instance with the id `number`, and decide whether a user stopped it."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
         if self._asked.get(name) != math.inf:  # inf means that our stop call is still running and has no deadline yet
             self._asked.pop(name, None)
@@ -67,6 +71,13 @@ class Ends:
     def take(self, name: VmName) -> bool | None:
         """Return whether a user stopped the instance, or None if the instance has not stopped since the last call."""
         return self._ended.pop(name, None)
+
+    def cause(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
+        """Like `take`, after a read of the VM. `now` is the id of the instance that it has found, or None.
+
+        If that is the `same` instance as before, the read may be older than a recorded stop, which is kept for the next read.
+        """
+        return None if same else self.take(name)
 
     def remembered(self, name: VmName, reason: int) -> bool | None:
         """Return whether a user stopped the VM, according to libvirt's shut-off `reason`. None if the reason is unknown.
@@ -81,3 +92,42 @@ class Ends:
         """Forget all recorded stop events after a reconnect, because they may be stale."""
         self._turned_off.clear()
         self._ended.clear()
+
+
+class Restarts(Ends):
+    """For Xen, where libvirt reboots a guest by a destroy and a create, and then sends the same event as for a shutdown.
+
+    If the create has succeeded, there is a new instance. If it has failed, only the question of the hook tells the difference.
+    """
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        super().__init__(clock)
+        self._last: dict[VmName, int] = {}
+        self._rebooting: dict[VmName, int] = {}
+        self._stopped: dict[VmName, int] = {}
+
+    def hooked(self, name: VmName) -> bool:
+        if name in self._last:
+            self._rebooting[name] = self._last[name]
+        return True
+
+    def stopped(self, name: VmName, detail: int, number: int = -1) -> None:
+        if self._rebooting.pop(name, None) == number:
+            detail = libvirt.VIR_DOMAIN_EVENT_STOPPED_FAILED
+        self._stopped[name] = number
+        super().stopped(name, detail, number)
+
+    def remembered(self, name: VmName, reason: int) -> bool | None:
+        failed = name in self._rebooting and self._rebooting[name] == self._last[name]
+        return False if failed else super().remembered(name, reason)
+
+    def cause(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
+        if now is None:
+            return self.take(name)
+        if now >= 0:
+            if runs and self._rebooting.get(name) == now:
+                del self._rebooting[name]  # another program than the hook has asked
+            if self._stopped.get(name) != now:
+                self.take(name)
+            self._last[name] = now
+        return None

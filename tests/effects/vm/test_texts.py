@@ -10,7 +10,7 @@ from corolistener.core.model.needs import needs_of
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm.domain_xml import canonical, content, copy_element, merged, optional_media, policy_of, vm_element
 from corolistener.effects.vm.inspection import Rules, judge
-from corolistener.effects.vm.settings import Manage, VmSettings, target
+from corolistener.effects.vm.settings import QEMU, TEST, XEN, Manage, VmSettings, target
 from corolistener.effects.vm.storages import Disk, storage_of
 from corolistener.ids import NodeId, VmName
 
@@ -184,25 +184,25 @@ def test_whose_a_vm_is() -> None:
 @pytest.mark.parametrize(
     ("uri", "kind", "address", "expected"),
     [
-        ("", "QEMU", "10.0.0.2", ("qemu+tls://10.0.0.2/system", "tcp://10.0.0.2", False)),
-        ("", "Xen", "fd00::2", ("xen+tls://[fd00::2]/", "tcp://[fd00::2]", False)),
-        ("qemu+tcp://{address}/system?unsafe=1", "QEMU", "fd00::2", ("qemu+tcp://[fd00::2]/system", "tcp://[fd00::2]", True)),
+        ("", QEMU, "10.0.0.2", ("qemu+tls://10.0.0.2/system", "tcp://10.0.0.2", False)),
+        ("", XEN, "fd00::2", ("xen+tls://[fd00::2]/system", "tcp://[fd00::2]", False)),
+        ("qemu+tcp://{address}/system?unsafe=1", QEMU, "fd00::2", ("qemu+tcp://[fd00::2]/system", "tcp://[fd00::2]", True)),
         (
             "qemu+ssh://root@{address}/system?keyfile=/etc/key&unsafe=0",
-            "QEMU",
+            QEMU,
             "n2",
             ("qemu+ssh://root@n2/system?keyfile=/etc/key", "tcp://n2", False),
         ),
     ],
 )
-def test_where_a_vm_migrates_to(uri: str, kind: str, address: str, expected: tuple[str, str, bool]) -> None:
+def test_where_a_vm_migrates_to(uri: str, kind, address: str, expected: tuple[str, str, bool]) -> None:
     found = target(uri, kind, address)
     assert (found.uri, found.data, found.unsafe) == expected
 
 
 def test_a_hypervisor_that_does_not_migrate() -> None:
     with pytest.raises(ValueError, match="set migrate_uri"):
-        target("", "TEST", "n2")
+        target("", TEST, "n2")
 
 
 # -- what else a VM needs from its node

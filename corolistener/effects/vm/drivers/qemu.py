@@ -1,0 +1,137 @@
+"""QEMU, and libvirt's test hypervisor. The rest of the package thinks in QEMU's states, so other drivers derive from it."""
+
+import contextlib
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import libvirt
+
+from corolistener.effects.vm import leftovers, settings
+from corolistener.effects.vm.connections import Connection, Domain, code
+from corolistener.effects.vm.settings import Target
+from corolistener.effects.vm.stop_causes import Ends
+from corolistener.ids import VmName
+
+
+class Standing(NamedTuple):
+    """Whether a VM has an instance, and its state and reason in libvirt's terms. `id` is the instance's id, or -1."""
+
+    active: bool
+    state: int
+    reason: int
+    id: int
+
+
+class Qemu:
+    """libvirt knows QEMU's true state, and sends an event for each change."""
+
+    kind = settings.QEMU
+    ends = Ends
+    hosts: frozenset[str] = frozenset()
+    """The domains that are the host itself."""
+    aborts = True
+    """Whether a migration can be aborted. A suspend then waits for its end, because libvirt resumes the VM at that point."""
+
+    def __init__(self) -> None:
+        self._killer = leftovers.Killer()
+
+    # -- the state
+
+    def standing(self, domain: Domain) -> Standing:
+        """Return the true state of a VM."""
+        number, active = max(domain.ID(), -1), self.active(domain)
+        state, reason = domain.state()
+        return Standing(active, state, reason, number if active else -1)
+
+    def active(self, domain: Domain) -> bool:
+        """Whether the VM has an instance here."""
+        return bool(domain.isActive())
+
+    def strayed(self, suspended: Mapping[VmName, tuple[str, bool]]) -> list[VmName]:
+        """Return the suspended VMs that may have changed without an event. `suspended`: see `sights.suspended_in`."""
+        return []
+
+    def occupied(self, domain: Domain) -> bool:
+        """Whether libvirtd is working on a call for this VM. It may be a resume that a former daemon process has left there."""
+        try:
+            return bool(domain.controlInfo()[0] in (libvirt.VIR_DOMAIN_CONTROL_JOB, libvirt.VIR_DOMAIN_CONTROL_OCCUPIED))
+        except libvirt.libvirtError as error:
+            if code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_OPERATION_INVALID):
+                return False
+            raise
+
+    def incoming(self, domain: Domain, reason: int) -> bool:
+        """Whether the VM is still migrating to this node. On the target of a migration, jobStats() fails as unsupported."""
+        if reason != libvirt.VIR_DOMAIN_PAUSED_MIGRATION:
+            return False
+        try:
+            domain.jobStats()
+        except libvirt.libvirtError as error:
+            return bool(code(error) == libvirt.VIR_ERR_OPERATION_UNSUPPORTED)
+        return False
+
+    def snapshots(self, domain: Domain) -> int:
+        """Return the number of the VM's snapshots."""
+        with contextlib.suppress(libvirt.libvirtError):
+            return int(domain.snapshotNum())
+        return 0
+
+    def own_kib(self, connection: Connection) -> int:
+        """Return the part of the machine's memory that no VM can get, apart from the configured reserve."""
+        return 0
+
+    # -- operations
+
+    def create(self, domain: Domain) -> None:
+        """Create a suspended instance."""
+        domain.createWithFlags(libvirt.VIR_DOMAIN_START_PAUSED)
+
+    def pause(self, domain: Domain) -> None:
+        """Suspend an instance that executes, or that is being started."""
+        domain.suspend()
+
+    def unpause(self, domain: Domain) -> bool:
+        """Undo one pause. Return whether it was the last."""
+        domain.resume()
+        return True
+
+    def abort(self, domain: Domain) -> None:
+        """Abort libvirt's job for the VM, if that is possible."""
+        with contextlib.suppress(libvirt.libvirtError):  # the job may have ended meanwhile
+            domain.abortJob()
+
+    def hold(self, domain: Domain) -> None:
+        """Prepare the suspend of a VM that is migrating away."""
+        self.abort(domain)
+
+    def migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
+        """Prepare a migration after which the target has the definition `written`. Return its own parameters and flags."""
+        flags = libvirt.VIR_MIGRATE_PERSIST_DEST | libvirt.VIR_MIGRATE_ABORT_ON_ERROR
+        flags |= (libvirt.VIR_MIGRATE_UNSAFE if to.unsafe else 0) | (libvirt.VIR_MIGRATE_TLS if to.tls else 0)
+        # Without PERSIST_XML, libvirt 10 stores the instance's XML as the definition, and loses an edit for the next start.
+        return {libvirt.VIR_MIGRATE_PARAM_URI: to.data, libvirt.VIR_MIGRATE_PARAM_PERSIST_XML: written}, flags
+
+    # -- instances without libvirt
+
+    def instances(self) -> dict[str, int]:
+        """Return the number of each instance by its UUID, even if libvirt has lost track of it."""
+        return leftovers.processes()
+
+    def end(self, number: int, uuid: str) -> bool:
+        """End one of `instances`. Return False if it was already gone, or stays."""
+        return leftovers.end(number, uuid)
+
+    def kill(self, uuid: str) -> bool:
+        """End the instance of a VM whose storage has failed. Return True if nothing is left that could write."""
+        return self._killer.kill(uuid)
+
+
+class Mock(Qemu):
+    """libvirt's test hypervisor."""
+
+    kind = settings.TEST
+
+    def create(self, domain: Domain) -> None:
+        """It cannot start a VM paused. A start and a suspend are safe, because it runs no guest code."""
+        domain.create()
+        domain.suspend()

@@ -1,0 +1,193 @@
+"""Xen through libvirt's driver libxl (docs/xen.md, safety rule 31).
+
+libvirt only remembers what it has done to a guest. So the state comes from `xl`, and libvirt adds whether it has a *job* for
+the guest: it holds one during every start, reboot and migration, while it calls the guest "shut off" or "running".
+"""
+
+import contextlib
+import re
+import subprocess
+from collections.abc import Mapping
+from typing import NamedTuple
+
+import libvirt
+
+from corolistener.effects.vm import domain_xml, settings
+from corolistener.effects.vm.connections import Connection, Domain, Fault
+from corolistener.effects.vm.drivers.qemu import Qemu, Standing
+from corolistener.effects.vm.settings import Target
+from corolistener.effects.vm.stop_causes import Restarts
+from corolistener.ids import VmName
+
+XL_S, READS_MOST = 14.0, 5
+ROW = re.compile(r" ([0-9]+) +[0-9]+ +[0-9]+ +[r-][b-]([p-])([s-])(\S)([d-]) +[0-9.]+ +([0-9a-f-]{36})\s")
+"""A line of `xl list -v` after the name: id, memory, CPUs, the six letters of the state, time, UUID."""
+ABANDONED = "sw"
+"""The reasons of a shutdown to which libvirt does not react: a suspend whose migration has failed, and the guest's watchdog."""
+OFF = libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_SHUTOFF_UNKNOWN
+RUNS = libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_UNKNOWN
+PAUSED = libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_USER
+STARTS = libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP
+MOVES = libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION
+CRASHED = libvirt.VIR_DOMAIN_CRASHED, libvirt.VIR_DOMAIN_CRASHED_UNKNOWN
+
+
+class Guest(NamedTuple):
+    """A domain as Xen knows it. `down` is the letter for the reason of its shutdown, or ''. A dying domain never runs again."""
+
+    id: int
+    uuid: str
+    paused: bool
+    down: str
+    dying: bool
+
+
+class Memory(NamedTuple):
+    """What libvirt remembers about a guest."""
+
+    active: bool
+    state: tuple[int, int]
+    job: bool
+
+
+def xl(*words: str) -> str:
+    """Run Xen's own tool, and return its output. Raises Fault."""
+    try:
+        done = subprocess.run(["xl", *words], capture_output=True, text=True, errors="replace", timeout=XL_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Fault(f"`xl {words[0]}` does not work: {error}") from None
+    if done.returncode:
+        raise Fault(f"`xl {words[0]}` has failed: {' '.join(done.stderr.split())}")
+    return done.stdout
+
+
+def guests() -> list[Guest]:
+    """Return Xen's domains except Domain-0. Raises Fault unless every line is understood: a missing guest counts as ended."""
+    lines = xl("list", "-v").splitlines()[1:]
+    rows = [row.groups() for line in lines if (row := ROW.search(line))]
+    if not rows or len(rows) != len(lines):
+        raise Fault("the output of `xl list -v` is not understood")
+    return [
+        Guest(int(number), uuid, paused == "p", why if down == "s" else "", dying == "d")
+        for number, paused, down, why, dying, uuid in rows
+        if number != "0"
+    ]
+
+
+def _guest(domain: Domain) -> Guest | None:
+    return next((each for each in guests() if each.uuid == domain.UUIDString() and not each.dying), None)
+
+
+def _memory(domain: Domain) -> Memory:
+    job = domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE
+    state, reason = domain.state()
+    return Memory(bool(domain.isActive()), (state, reason), job)
+
+
+def _read(domain: Domain) -> tuple[Memory, Guest | None]:
+    """Return what libvirt and Xen say about the same moment."""
+    before = _memory(domain)
+    for _ in range(READS_MOST):
+        guest, after = _guest(domain), _memory(domain)
+        if before == after:
+            return after, guest
+        before = after
+    raise Fault(f"{domain.name()} kept changing while its state was being read")
+
+
+def _of_stopped(domain: Domain, memory: Memory, guest: Guest | None) -> tuple[int, int]:
+    """Return the state of a guest that libvirt calls shut off."""
+    if not memory.job:
+        return CRASHED if memory.active and guest is not None else memory.state  # active: libvirt preserves the remains
+    if memory.active or not domain_xml.content(domain.XMLDesc(0)).generation:
+        return STARTS  # also while the old instance is destroyed, because a reboot may follow
+    return memory.state if guest is None else MOVES  # only a guest that arrives has a label before it exists
+
+
+def _of_started(memory: Memory, guest: Guest | None) -> tuple[int, int]:
+    """Return the state of a guest that libvirt calls running or paused."""
+    if guest is None:
+        return OFF
+    if guest.down and not memory.job:
+        return CRASHED if guest.down in ABANDONED else STARTS
+    if guest.paused:  # Xen counts pauses, and a job can undo only libvirt's own
+        return MOVES if memory.job and memory.state == PAUSED else PAUSED
+    return MOVES if guest.down else RUNS
+
+
+class Xen(Qemu):
+    """Translates Xen's states into those of QEMU."""
+
+    kind = settings.XEN
+    ends = Restarts
+    hosts = frozenset({"Domain-0"})
+    aborts = False
+
+    def standing(self, domain: Domain) -> Standing:
+        memory, guest = _read(domain)
+        stopped = memory.state[0] == libvirt.VIR_DOMAIN_SHUTOFF
+        state, reason = _of_stopped(domain, memory, guest) if stopped else _of_started(memory, guest)
+        return Standing(state != libvirt.VIR_DOMAIN_SHUTOFF, state, reason, max(domain.ID(), -1))
+
+    def active(self, domain: Domain) -> bool:
+        return self.standing(domain).active
+
+    def strayed(self, suspended: Mapping[VmName, tuple[str, bool]]) -> list[VmName]:
+        """There is no event for `xl unpause`, nor for the end of a job that fails."""
+        paused = {each.uuid for each in guests() if each.paused} if suspended else set()
+        return [name for name, (uuid, busy) in suspended.items() if busy or uuid not in paused]
+
+    def occupied(self, domain: Domain) -> bool:
+        """A job that could resume the guest already shows in its state."""
+        return False
+
+    def incoming(self, domain: Domain, reason: int) -> bool:
+        return bool(reason == MOVES[1] and not domain.isActive())
+
+    def snapshots(self, domain: Domain) -> int:
+        return 0
+
+    def own_kib(self, connection: Connection) -> int:
+        return int(connection.lookupByID(0).info()[2])
+
+    def pause(self, domain: Domain) -> None:
+        """libvirt would wait for a job, and do nothing if it remembers a pause. But only it can wait for the end of a start."""
+        memory = _memory(domain)
+        if memory.state[0] == libvirt.VIR_DOMAIN_SHUTOFF or (memory.state[0] == libvirt.VIR_DOMAIN_RUNNING and not memory.job):
+            domain.suspend()
+        else:
+            self.hold(domain)
+
+    def unpause(self, domain: Domain) -> bool:
+        if domain.state()[0] == libvirt.VIR_DOMAIN_PAUSED:
+            domain.resume()
+        elif (guest := _guest(domain)) is not None:
+            xl("unpause", str(guest.id))
+        return (guest := _guest(domain)) is None or not guest.paused
+
+    def abort(self, domain: Domain) -> None:
+        """libxl cannot abort a job."""
+
+    def hold(self, domain: Domain) -> None:
+        """Pause the guest behind libvirt's back. It then stays paused, however the migration ends."""
+        if (guest := _guest(domain)) is not None and not guest.paused:
+            xl("pause", str(guest.id))
+
+    def migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
+        """PERSIST_DEST would store the instance's XML with its label, and lose an edit. So the definition goes ahead."""
+        with contextlib.closing(libvirt.open(to.uri)) as there:
+            there.defineXML(written)
+        return ({}, libvirt.VIR_MIGRATE_TUNNELLED) if to.tls else ({libvirt.VIR_MIGRATE_PARAM_URI: to.data}, 0)
+
+    def instances(self) -> dict[str, int]:
+        return {each.uuid: each.id for each in guests() if not each.dying}
+
+    def end(self, number: int, uuid: str) -> bool:
+        return self.instances().get(uuid) == number and self.kill(uuid)
+
+    def kill(self, uuid: str) -> bool:
+        """Xen keeps a destroyed domain as dying while dom0 has a request of it in flight."""
+        if (number := self.instances().get(uuid)) is not None:
+            with contextlib.suppress(Fault):
+                xl("destroy", str(number))
+        return all(each.uuid != uuid for each in guests())
