@@ -75,7 +75,9 @@ IN_GATE = {
     for file, *names in map(str.split, entries)
     for name in names or [""]
 }
-GUESTS = {"test_network_guest.py", "test_shutdown_systemd.py", "test_watchdog_guest.py", "test_watchdog_systemd.py"}
+GUESTS = {
+    f"test_{each}.py" for each in ("network_guest", "shutdown_systemd", "watchdog_guest", "watchdog_systemd", "xen_hosts")
+}
 
 
 def mark(item: pytest.Function) -> None:

@@ -18,7 +18,7 @@ TOKEN_MS = 2000
 BUILD_LIMIT_S = 900  # building the package usually takes a minute
 NEWER = "99.0"
 LONGEST = (
-    "manual", "install_vms", "scripts", "vms", "config", "cli", "database", "watchdog_systemd", "vms_requests",
+    "xen_hosts", "manual", "install_vms", "scripts", "vms", "config", "cli", "database", "watchdog_systemd", "vms_requests",
     "install_by_hand", "history", "shutdown_systemd", "pull", "install", "database_hook", "watchdog_guest", "takeover", "votes",
 )  # fmt: skip
 """These files of tests start first, so that none runs alone at the end. Files that compute alternate with files that wait."""

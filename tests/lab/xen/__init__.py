@@ -1,0 +1,1 @@
+"""Real Xen hosts under QEMU, and what is tested on them."""
