@@ -30,16 +30,19 @@ TIMERS = {
     "storage_timeout_s": 0,
 }
 SLOW = (
-    r"sed -i 's/token: .*/token: 10000/; s/ping_interval: .*/ping_interval: 2000/; s/ping_timeout: .*/ping_timeout: 10000/'"
+    r"sed -i 's/token: .*/token: 10000\n\tseqno_unchanged_const: 3/;"
+    " s/ping_interval: .*/ping_interval: 2000/; s/ping_timeout: .*/ping_timeout: 10000/'"
     " /etc/corosync/corosync.conf; sed -i /etc/corolistener/corolistener.toml "
 ) + " ".join(f"-e 's/^#{key} = .*/{key} = {value}/'" for key, value in TIMERS.items())
+# On so slow a processor, programs with real-time priority would starve libvirtd and each other.
 START = """set -e
 libvirtd --daemon --listen
 virsh list
 corosync
+chrt --all-tasks --other --pid 0 $(pidof corosync)
 mkdir -p /run/corolistener
-corolistener keeper >/dev/console 2>&1 &
-corolistener run >/root/daemon 2>&1 &
+setpriv --bounding-set -sys_nice corolistener keeper >/dev/console 2>&1 &
+setpriv --bounding-set -sys_nice corolistener run >/root/daemon 2>&1 &
 tail -F /var/log/corolistener.log >/dev/console 2>/dev/null &
 """
 WAITS = 3
@@ -74,7 +77,7 @@ class Story:
         assert hosts.counts(self.directory)[::2] == (starts, 0), "no other boot, and never two instances on the disk"
 
     def labelled(self, host):
-        self.until(lambda: "generation=" in host.attempt("cat /run/libvirt/libxl/web.xml; sleep 2")[1], "the label")
+        self.until(lambda: "generation=" in host.attempt("sleep 5; cat /run/libvirt/libxl/web.xml")[1], "the label")
 
     def passed(self, step):
         print(f"{time.monotonic() - self.began:5.0f} s  passed: {step}", flush=True)
@@ -97,7 +100,6 @@ def init_and_join(story):
     assert (status, "libxl.d/corolistener" in said) == (WAITS, True), said
     x2.run(f'sed -i \'s,^#device = "/dev/disk.*,device = "{HEARTBEAT}",\' /etc/corolistener/corolistener.toml\n{START}')
     story.logged(x2, "hypervisor-connected .*vms=0")
-    story.until(lambda: "either half can win" in x1.attempt("sleep 10; corolistener status")[1], "the disk is the arbiter")
 
 
 def adoption(story):
@@ -132,6 +134,7 @@ def live_migration(story):
 def loss_of_quorum(story):
     """Before the cut, libvirt is made to believe that the guest is paused. It would answer a suspend without doing anything."""
     x1, x2 = story.x1, story.x2
+    story.until(lambda: "either half can win" in x1.attempt("corolistener status")[1], "the disk is the arbiter")
     x2.run("virsh suspend web; xl unpause web")
     story.counts(2)
     for host, other in ((x1, x2), (x2, x1)):
