@@ -182,16 +182,24 @@ class Core(Questions):
                 self._asked(event, now)
             case XapiRecalled() | XapiAsked():
                 xapi.heard(s, event, now)
-            case LedgerRecalled():
-                replication.recalled(s, event)
-                view_changes.recalled(s)
-                service_limits.recalled(s)
+            case LedgerRecalled() | DefinitionsListed():
+                self._recalled(event)
             case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
-            case Defined() | DefinitionsListed():
-                s.definitions.defined(event, s.out) if isinstance(event, Defined) else s.definitions.recalled(event)
+            case Defined():
+                s.definitions.defined(event, s.out)
             case _:
                 assert_never(event)
+
+    def _recalled(self, event: LedgerRecalled | DefinitionsListed) -> None:
+        """Handle what the daemon has found on its disk."""
+        s = self.state
+        if isinstance(event, DefinitionsListed):
+            s.definitions.recalled(event)
+            return
+        replication.recalled(s, event)
+        view_changes.recalled(s)
+        service_limits.recalled(s)
 
     def _of_corosync(
         self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant

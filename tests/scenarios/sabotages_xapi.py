@@ -39,10 +39,7 @@ def _suspend_counts(s: Any, node: int, row: Any) -> str:
 UNCHECKED = (invariants, "CHECKS", {name: check for name, check in invariants.CHECKS.items() if name != "fed-lawfully"})
 XAPI: dict[str, list[tuple[Any, str, Any]]] = {
     "xapi: a host without a lease feeds its watchdog": [(watchdog, "_starves", lambda *_: False), UNCHECKED],
-    "xapi: the watchdog of an online host rests": [
-        (watchdog, "_relied_on", lambda s: s.xapi.own.stage is HostStage.STARTING),
-        (guard, "_tell", lambda s, online, tell=guard._tell: tell(s, online) or setattr(s.guard, "mute", False)),
-    ],
+    "xapi: the watchdog of an online host rests": [(watchdog, "_relied_on", lambda s: s.xapi.own.stage is HostStage.STARTING)],
     "xapi: the proof suspend counts": [
         (kinds, "for_xapi", lambda vms, known: kinds.accepted(vms, known.weak)),
         (rows, "proof", _suspend_counts),

@@ -15,12 +15,12 @@ from typing import Any
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.client import ClientError, connect_admin
-from corolistener.core.model.xapi import JOINED, Checkpoint, ExitCode, HostStage, Pool, PoolState, StateFile, XapiCall
+from corolistener.core.model.xapi import JOINED, Checkpoint, ExitCode, HostStage, Pool, PoolState, XapiCall
 from corolistener.effects.state import state_lock
 from corolistener.effects.xapi import snapshot, state_file, xhad_conf
 from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.errors import ConfigError, CorolistenerError, EffectError
-from corolistener.host import files, systemd
+from corolistener.host import files
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.rawdevice import RawDevice
 from corolistener.integrations.xapi.programs import PROGRAMS
@@ -106,8 +106,6 @@ class _Call:
         pool = self.pool()
         limit_s = max(pool.boot_join_s, pool.enable_join_s) + START_S
         print("limit", limit_s + START_S, flush=True)
-        if systemd.systemd():
-            systemd.restart(only_start=True)
         self.request(XapiCall.START, limit_s)
 
     def require_stopped(self) -> None:
@@ -182,37 +180,16 @@ class _Call:
     def set_state(self, state: PoolState) -> None:
         """The daemon is told at once, because xapi stops it next, and that stop must not make this host dead."""
         pool = self.pool()
-
-        async def work(device: RawDevice) -> None:
-            await _ours(device, pool)
-            await state_file.set_state(device, pool, state)
-
-        self.on_device(pool, work)
+        self.on_device(pool, lambda device: state_file.set_state(device, pool, state))
         if state is PoolState.INVALID:
             self.tell(XapiCall.INVALIDATE)
 
     def exclude(self, excluded: bool) -> None:
         pool = self.pool()
-        me = next(node for node, uuid in pool.hosts if uuid == pool.local)
-
-        async def work(device: RawDevice) -> None:
-            found = await _ours(device, pool)
-            if found.state is not PoolState.ACTIVE:
-                raise XapiError(ExitCode.INVALID_POOL_STATE, f"{pool.state_file}: the pool state is not ACTIVE")
-            if self.checkpoint().stage not in JOINED:  # else the daemon writes the slot
-                await state_file.access(device, pool, replace(found.slot(me), excluded=excluded, master=False))
-
-        self.on_device(pool, work)
+        mark = None if self.checkpoint().stage in JOINED else excluded  # a host that has joined writes its slot itself
+        self.on_device(pool, lambda device: state_file.exclude(device, pool, mark))
         if excluded and self.checkpoint().present:
             self.request(XapiCall.EXCLUDE)
         elif excluded:
             with contextlib.suppress(CorolistenerError), connect_admin(self.directory) as daemon:
                 daemon.request("xapi", {"call": XapiCall.EXCLUDE.value})  # only for the log
-
-
-async def _ours(device: RawDevice, pool: Pool) -> StateFile:
-    found = await state_file.access(device, pool)
-    if found.generation != pool.generation:
-        why = f"has the generation {found.generation}" if found.generation else "is damaged, or was not made by this stack"
-        raise XapiError(ExitCode.INVALID_STATE_FILE, f"{pool.state_file} {why}")
-    return found

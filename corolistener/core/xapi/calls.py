@@ -21,14 +21,14 @@ LIMIT_MS, SHOWN_MS = 15_000, 5000
 
 def asked(s: XapiScope, event: XapiAsked, now: Instant) -> None:
     """Begin a call, or refuse it at once."""
-    if (refusal := _begin(s, event, now)) is not None:
+    if (refusal := _begin(s, event, s.xapi.own.stage, f"{s.config.incarnation}/{event.request}", now)) is not None:
         _answer(s, event.request, refusal)
     else:
         s.xapi.calls.append(OpenCall(event.request, event.call, now))
 
 
-def _begin(s: XapiScope, event: XapiAsked, now: Instant) -> Reply | None:
-    stage, token = s.xapi.own.stage, f"{s.config.incarnation}/{event.request}"
+def _begin(s: XapiScope, event: XapiAsked, stage: HostStage, token: str, now: Instant) -> Reply | None:
+    """Change the checkpoint for a call. Return a reply if it is refused. `token` names the call."""
     match event.call:
         case XapiCall.START | XapiCall.REJOIN if s.xapi.own.present:
             return None if event.call is XapiCall.REJOIN else (ExitCode.PRESENT, "the stack is started already")
@@ -117,13 +117,12 @@ def _expelled(s: XapiScope) -> str:
 def answer(s: XapiScope, now: Instant) -> None:
     """Answer the calls that have ended."""
     for each in tuple(s.xapi.calls) if s.xapi.stored == s.xapi.own else ():
-        if (reply := _reply(s, each, now - each.since)) is not None:
+        if (reply := _reply(s, each, s.xapi.own, now - each.since)) is not None:
             s.xapi.calls.remove(each)
             _answer(s, each.request, reply)
 
 
-def _reply(s: XapiScope, each: OpenCall, waited_ms: int) -> Reply | None:
-    own = s.xapi.own
+def _reply(s: XapiScope, each: OpenCall, own: Checkpoint, waited_ms: int) -> Reply | None:
     match each.call:
         case XapiCall.START | XapiCall.REJOIN:
             return OK if own.stage in JOINED else None if own.stage is HostStage.STARTING else s.xapi.failure

@@ -10,7 +10,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Timing
@@ -23,7 +22,7 @@ from corolistener.core.status.node import RolledBack, Status
 from corolistener.daemon.node.async_effect import AsyncEffect, Perform
 from corolistener.daemon.node.shared_settings import relied_on
 from corolistener.daemon.node.vm_effects import VmEffects
-from corolistener.daemon.node.xapi_effects import XapiEffects
+from corolistener.daemon.node.xapi_effects import XapiEffects, optional_service
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
@@ -126,7 +125,7 @@ class Node:
         return {
             "address": self.addresses.perform,
             "lock": self.locks.perform,
-            "service": self.keeper.guarding(self._serve),
+            "service": self.keeper.guarding(optional_service(self.service.perform, lambda: self.config)),
             "config": self.config_file.perform,
             "store": self.vms.storing(self.memory.perform),
             "corosync": self.membership.perform,
@@ -134,12 +133,6 @@ class Node:
             "xapi": self.xapi.perform,
             **self.vms.lanes(),
         }
-
-    async def _serve(self, action: Any) -> events.Outcome:
-        """Carry out an action of the service. In xapi mode, a node need not have one."""
-        if self.config.xapi is not None and self.config.serving.hook is None and not self.config.serving.promotes:
-            return events.Outcome(events.Result.DONE)
-        return await self.service.perform(action)
 
     def _acting(self) -> bool:
         return self.core.status(now()).acting

@@ -9,9 +9,10 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from corolistener.core.model.config import Cluster
-from corolistener.core.model.xapi import HostSlot, Pool, PoolState, StateFile
+from corolistener.core.model.xapi import ExitCode, HostSlot, Pool, PoolState, StateFile
 from corolistener.effects.disk import slots
 from corolistener.effects.disk.layout import MAGIC, Layout, Table, decode, encode
+from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.errors import EffectError
 from corolistener.host.rawdevice import EMPTY, Image, RawDevice
 from corolistener.host.rawworker import CELL
@@ -84,8 +85,27 @@ async def access(device: RawDevice, pool: Pool, slot: HostSlot | None = None) ->
     return _content(await device.exchange([(index, cell)], cells), pool)
 
 
+async def _ours(device: RawDevice, pool: Pool) -> StateFile:
+    found = await access(device, pool)
+    if found.generation != pool.generation:
+        why = f"has the generation {found.generation}" if found.generation else "is damaged, or was not made by this stack"
+        raise XapiError(ExitCode.INVALID_STATE_FILE, f"{pool.state_file} {why}")
+    return found
+
+
+async def exclude(device: RawDevice, pool: Pool, excluded: bool | None) -> None:
+    """Mark this host's slot in an ACTIVE file. With None, only check the file. Raises EffectError, XapiError."""
+    found = await _ours(device, pool)
+    if found.state is not PoolState.ACTIVE:
+        raise XapiError(ExitCode.INVALID_POOL_STATE, f"{pool.state_file}: the pool state is not ACTIVE")
+    if excluded is not None:
+        me = next(node for node, uuid in pool.hosts if uuid == pool.local)
+        await access(device, pool, replace(found.slot(me), excluded=excluded, master=False))
+
+
 async def set_state(device: RawDevice, pool: Pool, state: PoolState) -> None:
-    """Change the pool state. Raises EffectError."""
+    """Change the pool state. Raises EffectError, XapiError."""
+    await _ours(device, pool)
     await device.exchange([_header(pool, state)])
 
 

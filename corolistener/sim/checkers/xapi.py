@@ -17,6 +17,7 @@ class XapiChecker(VmRule):
 
     - `running`: the hosts that run, and since when. `masters`: those of them that were given the lock.
     - `unarmed`: the hosts that were told that they are disarmed or stopped, until their next start or boot.
+      `ordered`: the hosts that were asked to disarm.
     - `stopped`: the hosts that were stopped, until their next start. `lost`: the hosts that went off while armed.
     - `dead`: since when each host shows each other as dead. `owed`: since when it wrongly shows one as live.
     """
@@ -28,6 +29,7 @@ class XapiChecker(VmRule):
         self.unarmed: set[NodeId] = set()
         self.stopped: set[NodeId] = set()
         self.lost: set[NodeId] = set()
+        self.ordered: set[NodeId] = set()
         self.dead: dict[tuple[NodeId, NodeId], int] = {}
         self.owed: dict[tuple[NodeId, NodeId], int] = {}
         self.told = self.called = 0
@@ -42,9 +44,11 @@ class XapiChecker(VmRule):
     def _follow_calls(self, xapi: Xapi) -> None:
         calls, self.called = list(xapi.calls.values())[self.called :], len(xapi.calls)
         for node, call in calls:
-            if call is XapiCall.START:
-                self.unarmed.discard(node)
-                self.stopped.discard(node)
+            if call is XapiCall.START and node not in self.running:
+                for each in (self.unarmed, self.stopped, self.ordered):
+                    each.discard(node)
+            elif call is XapiCall.DISARM:
+                self.ordered.add(node)
             elif call is XapiCall.STOP or (call is XapiCall.EXCLUDE and node in self.unarmed):
                 self.running.pop(node, None)
 
@@ -84,20 +88,33 @@ class XapiChecker(VmRule):
                 del self.running[node]
             elif node in xapi.sick and node not in self.unarmed and self.world.heap.now > xapi.sick[node][0] + OVERDUE_MS:
                 return f"xapi has failed on host {node}, and the host is not fenced"
+            elif self._rests(node, xapi):
+                return f"host {node} is online, and its watchdog is stopped"
         return None
+
+    def _rests(self, node: NodeId, xapi: Xapi) -> bool:
+        """Return whether a host's watchdog is stopped, although neither xapi nor the end of a daemon has disarmed it."""
+        dog, daemon = self.vm_world.nodes[node].watchdog, self.world.daemons.get(node)
+        new = daemon is None or not daemon.pump.core.state.lease.ever_held
+        ended = new or (daemon is not None and bool(daemon.asked)) or xapi.file.state is PoolState.INVALID
+        return bool(dog.timeout_ms) and not dog.armed and node not in self.ordered and not ended
 
     def _livesets(self, xapi: Xapi, able: dict[NodeId, State]) -> str | None:
         now = self.world.heap.now
         shown = {(node, each.node): each.live for node, liveset in xapi.livesets.items() for each in liveset.hosts}
         self.dead = {pair: self.dead.get(pair, now) for pair, live in shown.items() if not live}
         for (node, other), since in self.dead.items():
-            confirmed = dict(xapi.checkpoints[node].rows)[other].proof == "operator" if other in self.running else True
-            member = node in able and other in able[node].group.peers and able[node].lease.ends is not None
-            if not confirmed and (since > self.running[other] or (member and now == self.running[other])):
+            if other in self.running and self._wrongly_dead(xapi, able.get(node), node, other, since):
                 return f"host {node} shows host {other} as dead, which runs"
         if xapi.file.state is PoolState.INVALID and now in self.dead.values():
             return "a host has become dead after HA was disabled"
         return self._overdue([pair for pair, live in shown.items() if live and pair[1] in self.lost], now)
+
+    def _wrongly_dead(self, xapi: Xapi, s: State | None, node: NodeId, other: NodeId, since: int) -> bool:
+        """Judge a snapshot that shows a running host as dead. An operator may be wrong, and a cut-off host outdated."""
+        member = s is not None and other in s.group.peers and s.lease.ends is not None
+        wrong = since > self.running[other] or (member and self.world.heap.now == self.running[other])
+        return wrong and dict(xapi.checkpoints[node].rows)[other].proof != "operator"
 
     def _overdue(self, pairs: list[tuple[NodeId, NodeId]], now: int) -> str | None:
         """Check that a host that was lost while armed becomes dead, if the others work and can have a proof."""
