@@ -149,7 +149,7 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held)
             if not leased and not watchdog.suspended(s) and not watchdog.all_exempt(s, now):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
-            if s.guard.doomed or (s.guard.bound and not leased):
+            if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             if watchdog.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"

@@ -296,7 +296,7 @@ class Core(Questions):
         (core/broken; safety rule 10).
         """
         s = self.state
-        least, disarmed = abandonment.least_ms(s), s.mode is Mode.LEFT or s.watchdog.disarming
+        least, unfed = abandonment.least_ms(s), any((s.mode is Mode.LEFT, s.watchdog.disarming, s.guard.starves(leased=False)))
         stopping_until = service_limits.stopping_until(s)
         s.mode = Mode.BROKEN
         s.role.surrender()
@@ -319,7 +319,7 @@ class Core(Questions):
             quorum=replace(s.quorum),
             hypervisor=s.config.vms.hypervisor or s.me in s.replica.ledger.at,
             known=s.instances.known,
-            watchdog_ms=0 if disarmed or s.guard.bound or s.guard.doomed else s.watchdog.timeout_ms,
+            watchdog_ms=0 if unfed else s.watchdog.timeout_ms,
             heartbeat_ms=timing.heartbeat_ms,
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None and abandonment.exclusive(s) else None,

@@ -230,3 +230,7 @@ class Guard:
     detached: bool = False
     live: frozenset[NodeId] = frozenset()
     fenceable: frozenset[NodeId] = frozenset()
+
+    def starves(self, leased: bool) -> bool:
+        """Return whether the watchdog must not be fed. Only a reset ends the VMs of xapi."""
+        return self.doomed or (self.bound and not leased)

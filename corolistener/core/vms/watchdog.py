@@ -32,8 +32,8 @@ def feed(s: VmsScope, now: Instant) -> None:
 
 
 def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
-    if s.guard.doomed or (s.guard.bound and not leased):
-        return True  # only a reset ends the VMs of xapi
+    if s.guard.starves(leased):
+        return True
     return service_overruns(s, now) or poison.overdue(s, now) or not (leased or suspended(s) or all_exempt(s, now))
 
 

@@ -21,20 +21,33 @@ LIMIT_MS, SHOWN_MS = 15_000, 5000
 
 def asked(s: XapiScope, event: XapiAsked, now: Instant) -> None:
     """Begin a call, or refuse it at once."""
-    if (refusal := _begin(s, event, s.xapi.own.stage, f"{s.config.incarnation}/{event.request}", now)) is not None:
+    if (refusal := _refusal(s, event)) is not None:
         _answer(s, event.request, refusal)
     else:
+        _begin(s, event, s.xapi.own.stage, f"{s.config.incarnation}/{event.request}", now)
         s.xapi.calls.append(OpenCall(event.request, event.call, now))
 
 
-def _begin(s: XapiScope, event: XapiAsked, stage: HostStage, token: str, now: Instant) -> Reply | None:
-    """Change the checkpoint for a call. Return a reply if it is refused. `token` names the call."""
+def _refusal(s: XapiScope, event: XapiAsked) -> Reply | None:
+    own = s.xapi.own
+    if event.call is XapiCall.START and own.present:
+        return ExitCode.PRESENT, "the stack is started already"
+    if event.call in (XapiCall.START, XapiCall.REJOIN) and not own.present:
+        assert event.pool is not None
+        return starting.unfit(s, event.pool)
+    if event.call not in (XapiCall.DISARM, XapiCall.PROPOSE):
+        return None
+    if own.stage in (HostStage.STARTING, HostStage.FENCING):
+        return ExitCode.NOT_ONLINE, f"this host is {own.stage.value}"
+    return None if own.present else GONE
+
+
+def _begin(s: XapiScope, event: XapiAsked, stage: HostStage, token: str, now: Instant) -> None:
+    """Change the checkpoint for a call. `token` names the call."""
     match event.call:
-        case XapiCall.START | XapiCall.REJOIN if s.xapi.own.present:
-            return None if event.call is XapiCall.REJOIN else (ExitCode.PRESENT, "the stack is started already")
         case XapiCall.START | XapiCall.REJOIN:
-            assert event.pool is not None
-            return starting.unfit(s, event.pool) or _start(s, event.pool, token, now)
+            if not s.xapi.own.present:
+                _start(s, event.pool, token, now)
         case XapiCall.STOP | XapiCall.EXCLUDE if stage is HostStage.STARTING:
             _fail(s, (ExitCode.CANNOT_JOIN, "the start was ended by another call"))
         case XapiCall.STOP:
@@ -46,25 +59,19 @@ def _begin(s: XapiScope, event: XapiAsked, stage: HostStage, token: str, now: In
             enter(s, HostStage.EXCLUDED if stage in ENDED else stage)
         case XapiCall.INVALIDATE:
             invalidate(s, tell=True)
-        case XapiCall.DISARM | XapiCall.PROPOSE if not s.xapi.own.present:
-            return GONE
-        case XapiCall.DISARM | XapiCall.PROPOSE if stage in (HostStage.STARTING, HostStage.FENCING):
-            return ExitCode.NOT_ONLINE, f"this host is {stage.value}"
         case XapiCall.DISARM:
             enter(s, HostStage.DISARMED if stage in JOINED else stage)
         case XapiCall.PROPOSE:
             s.xapi.change(claim=s.xapi.own.claim or token)
         case _:
             assert_never(event.call)
-    return None
 
 
-def _start(s: XapiScope, pool: Pool, session: str, now: Instant) -> Reply | None:
+def _start(s: XapiScope, pool: Pool | None, session: str, now: Instant) -> None:
     stack = s.xapi
     stack.own = Checkpoint(s.config.boot, pool, stack.own.stage, session, now, stack.own.bound)
     stack.file, stack.health, stack.joined_at = FileAccess(), XapiHealth(), None
     enter(s, HostStage.STARTING)
-    return None
 
 
 def enter(s: XapiScope, stage: HostStage, why: str = "") -> None:
