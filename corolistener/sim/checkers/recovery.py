@@ -4,18 +4,24 @@ from corolistener.core.ledger import sync
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.progress import TASK_MS
-from corolistener.sim.checkers.rule import VmRule
+from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.conffile import cluster_of
 
 
 class RecoveryChecker(VmRule):
     """Judges by the disks: a named node is *outdated* until it has stored a ledger of the last recovery."""
 
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.begun: dict[int, int] = {}
+        """When each recovery was first stored."""
+
     def look(self, able: dict[NodeId, State]) -> str | None:
         for node, s in able.items() if self.world.named else ():
             last = self.world.machines[node].memory.version.recovery
+            recent = self.world.heap.now < self.begun.setdefault(last, self.world.heap.now) + TASK_MS
             outdated = [each for each in sorted(self.world.named) if self.world.machines[each].memory.version.recovery < last]
-            if why := self._kept_out(node, s, outdated) or self._overdue(node, s, outdated):
+            if why := self._kept_out(node, s, outdated) or (None if recent else self._overdue(node, s, outdated)):
                 return why
         return None
 

@@ -25,6 +25,7 @@ class ClaimChecker(Rule):
     """Checks that only nodes in a majority partition act.
 
     - `most`: for each node, the last time at which it was in an intact ring with more than half of all votes.
+    - `intact`: for each ring, the last time at which it was intact. A quorum device may vote for it after that.
     - `both`: for each pair of nodes that both act as master, the time at which the overlap began.
     - `had`: for each node, its daemon and the ring in which that daemon was last quorate.
     - `stuck`: for each node, the time at which votequorum began to require too many votes. Set only if the node's ring was
@@ -34,6 +35,7 @@ class ClaimChecker(Rule):
     def __init__(self, records: Records) -> None:
         super().__init__(records)
         self.most: dict[NodeId, int] = {}
+        self.intact: dict[Ring, int] = {}
         self.both: dict[tuple[NodeId, NodeId], int] = {}
         self.had: dict[NodeId, tuple[Daemon, Ring]] = {}
         self.stuck: dict[NodeId, int] = {}
@@ -91,9 +93,13 @@ class ClaimChecker(Rule):
         count as proof that the peer has stopped, so a node does not take over merely because the peer is silent.
         """
         now, every, two_node = self.world.heap.now, accounts.voters(self.world), accounts.two_node(self.world)
+        rings = {each.ring for each in self.world.totem.nodes.values()}
+        self.intact = {ring: now if self.world.totem.lives(ring) else self.intact.get(ring, 0) for ring in rings}
         for node, daemon in self.world.daemons.items():
-            if self.world.machines[node].suspended or two_node or accounts.in_most(self.world, node, every):
+            if self.world.machines[node].suspended or two_node:
                 self.most[node] = now
+            elif accounts.has_votes(self.world, node, every):
+                self.most[node] = max(self.most.get(node, 0), self.intact.get(self.world.totem.nodes[node].ring, 0))
             lease_ms = daemon.pump.core.state.lease.duration_ms
             ends = daemon.pump.core.state.lease.ends
             if node in self.world.totem.strangers and daemon.pump.core.state.role.acting and daemon.connected:

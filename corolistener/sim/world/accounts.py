@@ -113,17 +113,23 @@ def most(nodes: tuple[NodeId, ...], device: bool, every: Voters) -> bool:
 
 
 def in_most(world: Nodes, node: NodeId, every: Voters) -> bool:
-    """Return whether this node is in an intact ring that has more than half of all votes.
+    """Return whether this node's ring is intact, and has the votes."""
+    return node in world.totem.nodes and world.totem.lives(world.totem.nodes[node].ring) and has_votes(world, node, every)
+
+
+def has_votes(world: Nodes, node: NodeId, every: Voters) -> bool:
+    """Return whether this node is in a ring that has more than half of all votes.
 
     The total includes the votes of the nodes in `every` and of all nodes that are recorded in this node's ledger.
     """
     corosync = world.totem.nodes.get(node)
-    if corosync is None or not world.totem.lives(corosync.ring):
+    if corosync is None:
         return False
     machine, device = world.machines[node], world.totem.arbiter.votes_for(corosync.ring)
     known = frozenset(machine.memory.ledger.known)
     own = _listed(machine.disk.text, world.options.quorum)
-    return _in_most(corosync.ring.nodes, device, every, own, known) or recovered(world, corosync.ring.nodes, node)
+    nodes = corosync.ring.nodes
+    return _in_most(nodes, device, every, own, known) or any(recovered(world, nodes, each) for each in nodes)
 
 
 def overruled(world: Nodes, nodes: Collection[NodeId]) -> bool:
