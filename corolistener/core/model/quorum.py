@@ -139,10 +139,11 @@ class Quorum:
         """Return the votes that the quorum device casts for these nodes.
 
         The arbiter votes for every majority, and for a half that has won. corosync's report is not used for that, because
-        votequorum keeps a vote for a while after it was withdrawn.
+        votequorum keeps a vote for a while after it was withdrawn. After a recovery, corosync's quorum is not needed, but the
+        device counts only with it: its count may still be that of the former ring.
         """
         if self.left_out is None:
-            return self.device
+            return self.device if self.said or not self.without else 0
         return int(all(whole.backed(nodes, self.left_out) for whole in self.wholes))
 
     def trusts(self, nodes: Iterable[NodeId]) -> bool:
