@@ -5,6 +5,7 @@ import json
 
 from corolistener.cli.common import session, vm_text
 from corolistener.cli.common.parser import Parser, some_nodes
+from corolistener.wire.answers.vms import Layout
 
 ANY_MOST = 64
 
@@ -33,7 +34,7 @@ def _any(args: argparse.Namespace) -> int:
 
     with session.reader(args.config) as daemon:
         session.tell_panic(status := daemon.status())
-        answer = daemon.request("layout", {})
+        answer: Layout = daemon.request("layout", {})
     found = tolerance.judged(answer, args.any)
     print(json.dumps(found, indent=2) if args.json else "\n".join(tolerance.lines(found, vm_text.names_of(status["nodes"]))))
     return 0 if found["possible"] else 1

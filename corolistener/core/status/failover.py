@@ -84,7 +84,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
         return [[each] for each in present]
     replicas = {each.server.node for each in database.replicas} if database is not None else set()
     eligible = {each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, s.elected.database)}
-    sets = (replicas, eligible, quorum.unserved, *quorum.without, *sync.voters(s))
+    sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:

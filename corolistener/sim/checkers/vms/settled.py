@@ -53,7 +53,7 @@ def _unannounced(world: World, vm_world: VmWorld, node: NodeId, s: State) -> str
     known, lease_ms = s.replica.ledger.known.get(node), world.daemons[node].config.timing.lease_ms
     if known is not None and known.lease_ms != lease_ms:
         return f"node {node}: the ledger has a lease of {known.lease_ms} ms, and the settings say {lease_ms} ms"
-    busy = s.role.acting or s.replica.ledger.at.get(node)
+    busy = s.role.acting or bool(s.replica.ledger.at.get(node))
     busy = busy if s.config.xapi is None else s.guard.engaged and s.guard.armed
     if vm_world.options.watchdog_ms and not (s.watchdog.timeout_ms and (vm_world.nodes[node].watchdog.armed or not busy)):
         return f"node {node}: its watchdog is not armed"
