@@ -87,7 +87,7 @@ def shown(ours: str = "", corosync: str = "", after: str = AFTER) -> str:
     """Return the output of `systemctl show` for both units. Lines in `ours` and `corosync` replace the normal ones."""
     units = []
     for name, lines in ((host.UNIT, ours), (host.COROSYNC, corosync)):
-        usual = {"Id": name, "Before": "shutdown.target", "Wants": WANTS, "After": f"basic.target {after}"}
+        usual = {"Id": name, "Before": "shutdown.target xapi.service", "Wants": WANTS, "After": f"basic.target {after}"}
         usual |= {"LoadState": "loaded", "UnitFileState": "enabled", "NeedDaemonReload": "no"}
         usual |= dict(line.split("=", 1) for line in lines.splitlines())
         units.append("\n".join(f"{key}={value}" for key, value in usual.items()))

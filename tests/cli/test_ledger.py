@@ -116,8 +116,9 @@ def test_panic_heads_the_status(typed: Type, panicking: Told) -> None:
 
 
 def test_panic_heads_what_other_verbs_say(typed: Type, panicking: Told) -> None:
-    panicking.answer = answering({"restart_ms": 5000, "losses": []})
+    panicking.answer = answering({"restart_ms": 5000})
     assert typed("prepare-restart").err == f"corolistener: {HEAD}\n"
+    panicking.answer = None
     assert HEAD in typed("check").out
 
 
