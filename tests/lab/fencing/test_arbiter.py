@@ -193,16 +193,23 @@ def test_the_loss_of_the_disk_stops_neither_two_nodes_nor_a_winner():
         disk.set(Manner.WORKS, n1)
 
 
-def test_the_arbiter_follows_the_number_of_nodes(make_cluster):
-    settings = {**FENCING, "disk": QUICK}
-    cluster = make_cluster(nodes=4, daemons=True, settings=settings, **TIMERS)
+def test_one_of_two_halves_of_four_nodes_goes_on(make_cluster):
+    """The halves stay apart: four real-time corosyncs that merge their rings can starve a machine with two processors."""
+    cluster = make_cluster(nodes=4, daemons=True, settings={**FENCING, "disk": QUICK}, **TIMERS)
     n1, n2, n3, n4 = cluster.nodes
     settled(cluster, n1)
     ready(*cluster.nodes)
     cluster.split([n1, n2], [n3, n4])
     wait_for(lambda: state(n3) == state(n4) == "refused", "the master's half wins")
     wait_for(lambda: [node.quorate() for node in cluster.nodes] == [True, True, False, False], "only it has a quorum")
-    cluster.heal()
+    wait_for(lambda: noted(n1, "ledger-alone") and everything(n1), "it goes on alone")
+
+
+def test_the_arbiter_follows_the_number_of_nodes(make_cluster):
+    settings = {**FENCING, "disk": QUICK}
+    cluster = make_cluster(nodes=4, daemons=True, settings=settings, **TIMERS)
+    n1, n2, n3, n4 = cluster.nodes
+    settled(cluster, n1)
     ready(*cluster.nodes)
     for gone, rest in ((n4, (n1, n2, n3)), (n3, (n1, n2)), (n2, (n1,))):
         gone.stop_daemon()
