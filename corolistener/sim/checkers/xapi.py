@@ -1,6 +1,6 @@
 """Checks xapi mode by what xapi sees: the answers to its calls, and the snapshots (safety rules 32 to 34)."""
 
-from corolistener.core.model.xapi import PoolState, XapiCall
+from corolistener.core.model.xapi import Checkpoint, PoolState, XapiCall
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.state import State
 from corolistener.ids import NodeId
@@ -83,7 +83,8 @@ class XapiChecker(VmRule):
     def _hosts(self, xapi: Xapi) -> str | None:
         for node in sorted(self.running):
             if node not in xapi.livesets:
-                if xapi.file.state is not PoolState.INVALID and xapi.checkpoints[node].pool == xapi.pool_of(node):
+                same = xapi.checkpoints[node].pool in (xapi.pool_of(node), Checkpoint().pool)  # or it has forgotten the pool
+                if xapi.file.state is not PoolState.INVALID and same:
                     return f"the query on host {node} says that no daemon is present"
                 del self.running[node]
             elif node in xapi.sick and node not in self.unarmed and self.world.heap.now > xapi.sick[node][0] + OVERDUE_MS:
