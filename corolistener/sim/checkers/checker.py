@@ -125,6 +125,9 @@ class Checker:
     def said(self, node: NodeId, message: Message) -> None:
         self._found(rule.said(node, message) for rule in self.rules)
 
+    def loses_power(self, node: NodeId, how: str) -> None:
+        self._found(rule.loses_power(node, how) for rule in self.rules)
+
     def owes(self) -> bool:
         """Return whether the working majority has a task that it can do and has not done."""
         return bool(self.records.owed)

@@ -69,6 +69,10 @@ class Rule:
         """Check a message that corosync has accepted."""
         return None
 
+    def loses_power(self, node: NodeId, how: str) -> str | None:
+        """Check a machine immediately before its watchdog, a fence agent or its own shutdown takes its power."""
+        return None
+
 
 class VmRule(Rule):
     """A checker of a cluster with VMs."""

@@ -18,6 +18,7 @@ class Arbiter:
 
     - `holder`: the ring that has the vote, or None.
     - `works`: True if the arbiter is reachable.
+    - `isolated`: the nodes whose switch port is blocked. They reach neither the arbiter nor another node.
     - `tell`: a callback that notifies a node when the votes of its ring have changed.
 
     A ring is notified that it has lost the vote before another ring gets the vote. A broken ring needs no notification, because
@@ -35,6 +36,7 @@ class Arbiter:
         self.nodes, self.lives, self.heap, self.chance, self.tell = nodes, lives, heap, chance, tell
         self.holder: Ring | None = None
         self.works = True
+        self.isolated: set[NodeId] = set()
         self._free_at = 0
 
     def formed(self, ring: Ring, former: list[Ring]) -> None:
@@ -56,7 +58,7 @@ class Arbiter:
         if not self.works or self.heap.now < self._free_at:
             return
         rings = {id(each.ring): each.ring for each in self.nodes.values() if self.lives(each.ring)}
-        better = [ring for ring in rings.values() if self._quorate_with(ring)]
+        better = [ring for ring in rings.values() if self._reached_by(ring) and self._quorate_with(ring)]
         holder = self._holder()
         if not better or (holder is not None and self._quorate_with(holder)):
             return
@@ -94,6 +96,19 @@ class Arbiter:
         self.works = works
         self.look() if works else self.take()
 
+    def isolate(self, node: NodeId, isolated: bool) -> None:
+        """Block or unblock a node's port. A node that is alone in its ring loses the vote with its connection."""
+        if isolated:
+            self.isolated.add(node)
+        else:
+            self.isolated.discard(node)
+        if self.holder is not None and not self._reached_by(self.holder):
+            self.take()
+        self.heap.after(LOOK_MS[0], self.look)
+
+    def _reached_by(self, ring: Ring) -> bool:
+        return not self.isolated.issuperset(ring.nodes)
+
     def votes_for(self, ring: Ring) -> bool:
         """Return whether this device votes for the ring, or the heartbeat disk does (sim/corosync/disk_votes)."""
         return self.holder is ring or any(each.casts and each.file.arbiter for each in ring.votes.values())
@@ -101,6 +116,8 @@ class Arbiter:
     def _grant(self, ring: Ring) -> None:
         if any(each.file.arbiter for each in ring.votes.values()):
             return  # sim/corosync/disk_votes
+        if not self._reached_by(ring):
+            return
         self.holder = ring
         for each in ring.votes.values():
             each.casts = each.file.device > 0

@@ -147,6 +147,8 @@ class Totem:
     def hears(self, node: NodeId, other: NodeId) -> bool:
         if (node in self.strangers) is not (other in self.strangers):
             return False
+        if node != other and not self.arbiter.isolated.isdisjoint((node, other)):
+            return False
         return self.parts.get(node, 0) == self.parts.get(other, 0) and frozenset((node, other)) not in self.deaf
 
     def reconsider(self) -> None:

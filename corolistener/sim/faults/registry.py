@@ -11,7 +11,6 @@ from functools import partial
 from corolistener.ids import NodeId
 from corolistener.sim.faults.basic import BASIC_FAULTS
 from corolistener.sim.faults.clocks import TIME_FAULTS
-from corolistener.sim.faults.cold_start import START_FAULTS
 from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting
 from corolistener.sim.faults.daemon import CARE_FAULTS
 from corolistener.sim.faults.database import DATABASE_FAULTS
@@ -27,6 +26,7 @@ from corolistener.sim.faults.pauses import PAUSE_FAULTS
 from corolistener.sim.faults.processes import PROCESS_FAULTS
 from corolistener.sim.faults.recovery import RECOVERY_FAULTS
 from corolistener.sim.faults.service import KEEPER_FAULTS, SERVICE_FAULTS
+from corolistener.sim.faults.site import SITE_FAULTS, START_FAULTS
 from corolistener.sim.faults.user import USER_FAULTS
 from corolistener.sim.faults.vm_conditions import ARMING_CONDITIONS, VM_CONDITIONS
 from corolistener.sim.faults.vms import ARMING_FAULTS, PLACEMENT_FAULTS, STORAGE_FAULTS, TRANSFER_FAULTS, VM_FAULTS
@@ -42,7 +42,7 @@ EXTRA_FAULTS = USER_FAULTS | ERROR_FAULTS
 """Further faults of runs with VMs. Each has its own random generator, so that a new one leaves the rest of a plan alone."""
 ALL_FAULTS = FAULTS_WITH_VMS | EXTRA_FAULTS | VOTES_FAULTS | IDENTITY_FAULTS | PROCESS_FAULTS | LIST_FAULTS | DUTY_FAULTS
 ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS
-ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS | ARMING_FAULTS | TRANSFER_FAULTS | PLACEMENT_FAULTS
+ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS | ARMING_FAULTS | TRANSFER_FAULTS | PLACEMENT_FAULTS | SITE_FAULTS
 """Every fault by its name in stories."""
 CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS
 """The conditions from which a random run with VMs draws. A change of this table changes the plan of every seed."""

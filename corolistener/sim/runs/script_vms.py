@@ -40,9 +40,9 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.faults.cold_start import cold_start
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
+from corolistener.sim.faults.site import cold_start
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.runs import cluster
 from corolistener.sim.world.options import STORAGE, read_options, read_policy, read_vm, span_ms

@@ -328,6 +328,8 @@ def heal(world: World, absent: Sequence[NodeId] = ()) -> None:
     for node in sorted(world.totem.strangers):
         world.totem.strangers.discard(node)
         world.stop_corosync(node)
+    for node in sorted(world.totem.arbiter.isolated):
+        world.totem.arbiter.isolate(node, False)
     world.totem.cut([])
     corosync_lane.hush(world, [])
     world.totem.mend()

@@ -141,6 +141,7 @@ class VmWorld:
         machine = self.world.machines[node]
         if machine.powered:
             self.world.tell(node, why)
+            self.world.checker.loses_power(node, why)
             self.world.power_off(node)
         wait, boot = self.options.boots_after_ms, machine.boot
         if wait is not None:

@@ -1,0 +1,143 @@
+"""The ordinary events of a machine room: the power fails, a switch port is down or forwards late, a host shuts down."""
+
+from collections.abc import Sequence
+from functools import partial
+from random import Random
+
+from corolistener.ids import NodeId
+from corolistener.sim.faults.disk import DISK_FAULTS
+from corolistener.sim.faults.duties import DUTY_FAULTS
+from corolistener.sim.faults.fault import Fault, Undo
+from corolistener.sim.faults.vms import STORAGE_FAULTS
+from corolistener.sim.world.world import World
+
+BOOTS_MS = (0, 0, 300, 1500, 3000, 8000, 15_000, 30_000)
+DAEMON_LATER_MS = (0, 0, 0, 1000, 5000, 12_000)
+STOP_MS = 330_000
+"""TimeoutStopSec of conf/corolistener.service."""
+OFF_MS, REBOOT_MS = 500, 5000
+"""The time from the daemon's exit to the end of the host's shutdown, and the shortest time from there to its next start."""
+
+
+def boot(world: World, node: NodeId, boots_ms: int, later_ms: int = 0) -> None:
+    """Power the machine on. corosync starts after `boots_ms`, and the daemon starts `later_ms` after corosync."""
+    if world.machines[node].powered:
+        return
+    world.power_on(node, corosync=False, daemon=False)
+    machine = world.machines[node]
+    machine.booting = True
+
+    def start(what: str, boot_number: int) -> None:
+        if machine.boot != boot_number or not machine.powered:
+            return
+        if what == "corosync":
+            world.start_corosync(node)
+        else:
+            machine.booting = False
+            world.start_daemon(node)
+
+    world.heap.after(boots_ms, partial(start, "corosync", machine.boot))
+    world.heap.after(boots_ms + later_ms, partial(start, "daemon", machine.boot))
+
+
+def cold_start(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Power-cycle all nodes. Each argument gives a machine's boot time in ms: `n3+8000`, or `n3+8000+2000` if the daemon starts
+    2 s after corosync."""
+    for other in world.machines:
+        world.power_off(other)
+
+    def back() -> None:
+        for word in words:
+            other, boots, later = (word.removeprefix("n") + "+0+0").split("+")[:3]
+            boot(world, NodeId(int(other)), int(boots), int(later))
+
+    return back
+
+
+def _cold_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
+    """Choose random boot times: similar for most machines, and much longer for one or two."""
+    slow = set(dice.sample(nodes, dice.choice((1, 1, 2)) if len(nodes) > 2 else 1))
+    return tuple(
+        f"n{node}+{dice.choice(BOOTS_MS[3:] if node in slow else BOOTS_MS[:4])}+{dice.choice(DAEMON_LATER_MS)}"
+        for node in nodes
+    )
+
+
+def _isolate(world: World, node: NodeId, isolated: bool) -> None:
+    world.totem.arbiter.isolate(node, isolated)
+    world.totem.reconsider()
+
+
+def _port_down(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Take the node's only cable: it reaches no other node and no quorum device. Its fence agents have their own network.
+
+    The words are `[carrier] [late=MS] [storage] [writing]`.
+
+    - `carrier`: the link stays up, and only the forwarding stops.
+    - `late`: how long the port has a carrier again before it forwards, as with spanning tree.
+    - `storage`: the storage and the heartbeat disk are reached through this port. `writing`: as for `storage-hangs`.
+    """
+    late_ms = next((int(word.removeprefix("late=")) for word in words if word.startswith("late=")), 0)
+    link_up = None if "carrier" in words else DUTY_FAULTS["uplink-lost"].strike(world, node, ())
+    _isolate(world, node, True)
+    ends: list[Undo | None] = [partial(_isolate, world, node, False)]
+    if "storage" in words:
+        ends.append(STORAGE_FAULTS["storage-hangs"].strike(world, node, words))
+        ends.append(DISK_FAULTS["disk-hangs"].strike(world, node, ()))
+
+    def forward() -> None:
+        for end in filter(None, ends):
+            end()
+        world.changed()
+
+    def back() -> None:
+        if link_up is not None:
+            link_up()
+        if late_ms:
+            world.heap.after(late_ms, forward)
+        else:
+            forward()
+
+    return back
+
+
+def _shuts_down(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Shut the host down as systemd does: the daemon leaves, corosync stops, and the power goes off.
+
+    The host boots when the fault ends, but not before it is off.
+    """
+    machine = world.machines[node]
+    boot, daemon, again = machine.boot, world.daemons.get(node), False
+    if not machine.powered:
+        return None
+
+    def running() -> bool:
+        return machine.powered and machine.boot == boot
+
+    def off() -> None:
+        if running():
+            world.checker.loses_power(node, "is shut down")
+            world.stop_corosync(node)
+            world.power_off(node)
+            if again:
+                world.heap.after(REBOOT_MS, partial(world.power_on, node))
+
+    def back() -> None:
+        nonlocal again
+        again = True
+        if not running():
+            world.power_on(node)
+
+    def left(_: NodeId) -> None:
+        world.heap.after(OFF_MS, off)
+
+    world.ask_to_leave(node, host_stops=True)
+    world.wait(lambda _: None if daemon is not None and daemon.alive else node, left)
+    world.heap.after(STOP_MS, lambda: off() if daemon is not None and daemon.alive else None)
+    return back
+
+
+START_FAULTS: dict[str, Fault] = {"cold-start": Fault(cold_start, 2, (100, 3000, 10_000), _cold_words)}
+"""Maps the fault names in stories and random runs to their definitions."""
+SITE_FAULTS = {"port-down": Fault(_port_down), "host-shuts-down": Fault(_shuts_down)}
+"""Only stories and `--aim site` use these faults."""
