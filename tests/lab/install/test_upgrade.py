@@ -144,6 +144,7 @@ def test_upgrade_of_a_cluster_that_is_off(previous: Path) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("previous", [FIRST, SECOND], indirect=True)
 def test_the_old_protocol_ends_with_the_last_old_node(previous: Path) -> None:
     def pulled(node: Node, source: Node, release: Path, *more: str) -> int:
         words = ["env", f"PYTHONPATH={release}", sys.executable, "-P", "-m", "corolistener", "config", "pull"]
