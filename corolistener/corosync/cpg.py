@@ -116,7 +116,8 @@ class Cpg(Handle):
         self._joined("cpg_mcast_joined")  # if no group is joined, corosync would only log an error and drop the message
         base = ffi.from_buffer(message)
         iovec = ffi.new("struct iovec *", {"iov_base": base, "iov_len": len(message)})
-        self._call(lib.cpg_mcast_joined, lib.CPG_TYPE_AGREED, iovec, 1)
+        with self._calling:  # no await_turn: libcpg sees corosync's flow control for this call, and sends nothing
+            check("cpg_mcast_joined", lib.cpg_mcast_joined(self._handle, lib.CPG_TYPE_AGREED, iovec, 1))
 
     def membership(self, group: str | bytes) -> tuple[Process, ...]:
         """Return the processes in `group`, even if this handle has not joined that group. Empty if there is no such group."""

@@ -20,6 +20,10 @@ MOST_AT_ONCE = 64
 """The maximum number of callbacks in one dispatch(), so that a burst of messages cannot block the caller's other work."""
 
 
+def _at_once() -> None:
+    """Let a request go without waiting."""
+
+
 class Inbox:
     """Buffers the events that the callbacks of one handle have received, until dispatch() returns them."""
 
@@ -68,9 +72,19 @@ class Handle:
     thread, or from a thread with a stack that is large enough.
     """
 
+    turns: Callable[[], Callable[[], None]] | None = None
+    """Optional, for the whole process: is called for each new connection, and returns a function that runs before each request.
+
+    While corosync synchronises a ring, it leaves the requests of older connections unread, and its loop spins. That function
+    can wait for the end. It does not run for votequorum, which corosync keeps serving, nor for `Cpg.mcast`, which raises
+    TryAgain.
+    """
+
     def __init__(self, library: Library, handle: int) -> None:
         """Take over a `handle` that the C library has just opened."""
         self._library, self._handle = library, handle
+        turns = type(self).turns
+        self.await_turn = _at_once if turns is None else turns()
         self._calling = allocate_lock()
         self._inbox = library.inboxes[handle] = Inbox()
         fd = library.ffi.new("int *")
@@ -108,6 +122,7 @@ class Handle:
 
     def _alone(self, function: Callable[[*Arguments], int], *arguments: *Arguments) -> int:
         """Call the C `function` while no other thread makes a request on this connection. Returns its status."""
+        self.await_turn()
         with self._calling:
             return function(*arguments)
 

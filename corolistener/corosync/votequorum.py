@@ -104,6 +104,8 @@ _library = Library(
 class VoteQuorum(Handle):
     """A connection to votequorum. After trackstart(), dispatch() returns the types in Value."""
 
+    turns = None
+
     def __init__(self) -> None:
         """Connect to corosync. Raises LibraryUnavailable (not running), Access (permission denied) or TryAgain (busy)."""
         callbacks = ffi.new("votequorum_callbacks_t *")

@@ -25,6 +25,7 @@ from corolistener.corosync.values import RingId as CorosyncRing
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.ring import reloading
 from corolistener.daemon.ring.sender import Sender
+from corolistener.daemon.ring.synchronisation import Synchronisation
 from corolistener.daemon.ring.voter import Voter
 from corolistener.engine.transport import Heard, heard
 from corolistener.errors import CorolistenerError, EffectError
@@ -68,6 +69,7 @@ class _Handles:
 
     def __init__(self, failed: Callable[[Exception], None]) -> None:
         self._open: list[Handle] = []
+        self._listed: set[int] = set()
         self.sender: Sender | None = None
         try:
             self.map = self._own(cmap.Cmap())
@@ -113,23 +115,28 @@ class _Handles:
             return Timers(token, consensus, 30_000)  # votequorum's default
 
     def running(self) -> events.CorosyncConfigVersion:
-        """Return the config version, cluster name, node id and addresses that corosync uses on this node."""
+        """Return the config version, cluster name, node id and addresses that corosync uses on this node.
+
+        Also remember the nodelist, so that `counted` asks only votequorum: it runs right when the next ring may begin.
+        """
         me = self._me
         try:
             cluster = str(self.map.get("totem.cluster_name"))
         except NotExist:
             cluster = ""
-        keys = [key for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid") and int(self.map.get(key)) == me]
+        ids = {key: int(self.map.get(key)) for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid")}
+        self._listed = set(ids.values())
+        keys = [key for key in ids if ids[key] == me]
         own = keys[0].removesuffix("nodeid") if keys else "nodelist.node.none."
         addresses = tuple(str(self.map.get(key)) for key in sorted(self.map.keys(own)) if key.endswith("_addr"))
         return events.CorosyncConfigVersion(int(self.map.get(self._running)), cluster, NodeId(me), addresses)
 
     def counted(self, nodes: Iterable[int]) -> events.VotesCounted:
         """Return the vote counts of the nodes in the nodelist and in `nodes`. Nodes without a votequorum record are skipped."""
-        listed = {int(self.map.get(key)) for key in self.map.keys("nodelist.node.") if key.endswith(".nodeid")}
+        self.map.await_turn()  # during a synchronisation, the votes are partly those of the previous ring
         each: dict[NodeId, int] = {}
         info, unserved = None, []
-        for node in sorted(listed | set(nodes)):
+        for node in sorted(self._listed | set(nodes)):
             try:
                 info = self.votes.getinfo(node)
             except NotExist:
@@ -175,12 +182,14 @@ class Membership:
         self._retired = False
         self._connections = 0
         self._voter: Voter | None = None
+        self._synchronisation = Synchronisation()
 
     async def keep_connected(self) -> None:
         """Keep the connection to corosync open until cancelled.
 
         After retire() has been called, this method only polls and reports the members of the CPG group.
         """
+        Handle.turns = self._synchronisation.turn
         failures, told = 0, ""
         while not self._retired:
             try:
@@ -229,7 +238,7 @@ class Membership:
         inquiring.add_done_callback(self._inquired)
         self._watch(handles.group, self._from_cpg)
         self._watch(handles.quorum, self._from_quorum)
-        self._watch(handles.votes, lambda _: self._count.set())
+        self._watch(handles.votes, self._from_votequorum)
         self._watch(handles.map, self._from_cmap)
         self._time.set()
         self._count.set()
@@ -238,6 +247,7 @@ class Membership:
         finally:
             self._handles = None
             self._unwatch()
+            self._synchronisation.forget()
             inquiring.cancel()
         self._post([events.CorosyncLost()])
         await asyncio.gather(inquiring, return_exceptions=True)
@@ -291,6 +301,7 @@ class Membership:
                     nodes = _sorted({p.node for p in members}), _sorted({p.node for p in joined})
                     found.append(events.GroupChanged(*nodes, gone, there))
                 case cpg.RingChanged(ring, nodes):
+                    self._synchronisation.begun(ring.seq)
                     found.append(events.RingChanged(_ring(ring), _sorted(nodes), int(time.time())))
                 case _:
                     pass
@@ -303,10 +314,17 @@ class Membership:
             for delay in RECOUNTS_S:
                 asyncio.get_running_loop().call_later(delay, self._count.set)
 
+    def _from_votequorum(self, values: list[Any]) -> None:
+        for value in values:
+            if isinstance(value, votequorum.NodelistChanged):
+                self._synchronisation.begun(value.ring.seq)
+        self._count.set()
+
     def _from_quorum(self, values: list[Any]) -> None:
         found: list[Heard] = []
         for value in values:
             if isinstance(value, quorum.QuorumChanged):
+                self._synchronisation.finished(value.ring.seq)
                 self._nodes.update(value.nodes)
                 self._quorate = value.quorate
                 found.append(events.QuorumChanged(_ring(value.ring), value.quorate))

@@ -1,7 +1,7 @@
 """Serves votequorum's device interface for the arbiter on the heartbeat disk (core/disk/arbiter).
 
-corosync delays every new ring until the device has polled with that ring's id. So a thread of its own polls. It waits neither
-for the disk nor for the core: the core's last action says for which rings the device votes.
+corosync delays every new ring until the device has polled with that ring's id. So a thread of its own polls, at the daemon's
+priority. It waits neither for the disk nor for the core: the core's last action says for which rings the device votes.
 """
 
 import contextlib
@@ -15,6 +15,7 @@ from corolistener.core.protocol.actions import CastVote
 from corolistener.coroconf.facts import ARBITER
 from corolistener.corosync.errors import CsError, LibraryUnavailable, MessageError, NotExist, TryAgain
 from corolistener.corosync.votequorum import NodelistChanged, VoteQuorum
+from corolistener.host import realtime
 from corolistener.ids import NodeId
 
 POLL_S, AGAIN_S, RECONNECT_S = 1.0, 0.02, 0.2
@@ -37,6 +38,8 @@ class Voter:
         os.eventfd_write(self._wake, 1)
 
     def _run(self) -> None:
+        with contextlib.suppress(OSError):  # the main thread already logs a failure to get real-time priority
+            realtime.enter()
         while True:
             try:
                 with VoteQuorum() as handle:

@@ -78,8 +78,8 @@ async def signs_of_life(answers: Callable[[], Iterable[Answered]]) -> tuple[Node
 class RecentLinks:
     """A callable that returns this node's links for the surveys of other nodes, even while corosync is busy. Thread-safe.
 
-    corosync answers no client while it forms a ring, and it forms rings all the time if a link is missing. If this node then
-    reported no links, or answered too late, the node that must leave the ring would conclude that the others need it.
+    A query that meets a new ring waits for its end, and corosync forms rings all the time if a link is missing. If this node
+    then reported no links, or answered too late, the node that must leave the ring would conclude that the others need it.
     """
 
     def __init__(self) -> None:

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 
 import pytest
 
@@ -60,6 +61,16 @@ def goes_on(made, node):
     for name in BOTH:
         made.runs_on(name, node)
     master_is(made.cluster, node, [node])
+
+
+def real_time_threads(node):
+    threads = map(int, os.listdir(f"/proc/{node.pid('daemon')}/task"))
+    found = []
+    for thread in threads:
+        with contextlib.suppress(ProcessLookupError):  # a worker has ended
+            if os.sched_getparam(thread).sched_priority:
+                found.append(thread)
+    return found
 
 
 def is_refused(made, node, seconds=10):
@@ -193,8 +204,7 @@ def test_the_loss_of_the_disk_stops_neither_two_nodes_nor_a_winner():
         disk.set(Manner.WORKS, n1)
 
 
-def test_one_of_two_halves_of_four_nodes_goes_on(make_cluster):
-    """The halves stay apart: four real-time corosyncs that merge their rings can starve a machine with two processors."""
+def test_the_arbiter_decides_between_halves_of_four_nodes_and_follows_their_number(make_cluster):
     cluster = make_cluster(nodes=4, daemons=True, settings={**FENCING, "disk": QUICK}, **TIMERS)
     n1, n2, n3, n4 = cluster.nodes
     settled(cluster, n1)
@@ -203,13 +213,8 @@ def test_one_of_two_halves_of_four_nodes_goes_on(make_cluster):
     wait_for(lambda: state(n3) == state(n4) == "refused", "the master's half wins")
     wait_for(lambda: [node.quorate() for node in cluster.nodes] == [True, True, False, False], "only it has a quorum")
     wait_for(lambda: noted(n1, "ledger-alone") and everything(n1), "it goes on alone")
-
-
-def test_the_arbiter_follows_the_number_of_nodes(make_cluster):
-    settings = {**FENCING, "disk": QUICK}
-    cluster = make_cluster(nodes=4, daemons=True, settings=settings, **TIMERS)
-    n1, n2, n3, n4 = cluster.nodes
-    settled(cluster, n1)
+    assert len(real_time_threads(n1)) >= 3, "the loop, the sender and the voter"
+    cluster.heal()
     ready(*cluster.nodes)
     for gone, rest in ((n4, (n1, n2, n3)), (n3, (n1, n2)), (n2, (n1,))):
         gone.stop_daemon()

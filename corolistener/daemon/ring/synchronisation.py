@@ -1,0 +1,44 @@
+"""Holds back this process's requests while corosync synchronises a new ring (design.md#synchronisation)."""
+
+import threading
+from collections.abc import Callable
+from functools import partial
+
+
+class Synchronisation:
+    """Tracks whether corosync synchronises a ring. A ring is given by its sequence number, which only grows.
+
+    The event loop's thread makes this object and reports the rings. The reports come through several connections, so they may
+    arrive in any order. That thread is never held back, because it must report the end.
+    """
+
+    def __init__(self) -> None:
+        self._changed = threading.Condition()
+        self._reporter = threading.get_ident()
+        self._newest = self._finished = 0
+
+    def begun(self, ring: int) -> None:
+        """Record that a service of corosync has announced this ring."""
+        with self._changed:
+            self._newest = max(self._newest, ring)
+
+    def finished(self, ring: int) -> None:
+        """Record the quorum notification of this ring, which ends its synchronisation."""
+        with self._changed:
+            self._finished = max(self._finished, ring)
+            self._changed.notify_all()
+
+    def forget(self) -> None:
+        """Release all waiting threads after the loss of corosync. The next corosync may begin with a lower ring."""
+        with self._changed:
+            self._newest = self._finished = 0
+            self._changed.notify_all()
+
+    def turn(self) -> Callable[[], None]:
+        """Return a function for a connection that is opened now. It blocks while corosync would leave a request unread."""
+        return partial(self._wait, self._newest)
+
+    def _wait(self, opened_in: int) -> None:
+        if threading.get_ident() != self._reporter:
+            with self._changed:
+                self._changed.wait_for(lambda: self._newest <= self._finished or self._newest == opened_in)
