@@ -137,6 +137,14 @@ groups:
           summary: "Nodes of {{ $labels.cluster }} on which a shared storage has failed: {{ $value }}"
           runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#a-storage-has-failed
 
+      - alert: CorolistenerStateDiskFailed
+        expr: count by (cluster) (max by (cluster, node) (corolistener_node_state_disk_failed) > 0)
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Nodes of {{ $labels.cluster }} whose state disk is full or read-only: {{ $value }}"
+          runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#a-state-disk-is-full-or-read-only
+
       - alert: CorolistenerUplinkDown
         expr: count by (cluster) (max by (cluster, node) (corolistener_node_uplinks_down) > 0)
         for: 1m

@@ -10,7 +10,7 @@ from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads, shared_settings
 from corolistener.core.disk import beats
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
 from corolistener.core.model.config import Config
@@ -273,6 +273,7 @@ class Core(Questions):
                 keeper.found(s, event)
             case Probed():
                 ability.probed(s, event, now)
+                state_disk.probed(s, event)
             case CorosyncConfigVersion():
                 s.recount.started(event)
                 s.local_file.loaded(

@@ -457,6 +457,12 @@ CATALOGUE: dict[str, Entry] = {
         "Compare `corolistener vm list` with the VMs that you expect. Then repair, replace or remove the nodes.",
         fields=("nodes", "by"),
     ),
+    "state-disk-failed": Entry(
+        ERROR,
+        "The disk of a member's state directory is full or read-only. That node gets no VMs, and a failover may need its disk.",
+        "Free up space on that node, or repair its file system.",
+        fields=("node", "why"),
+    ),
     "ledger-not-stored": Entry(
         ERROR,
         "The ledger cannot be written to the disk of this node.",

@@ -52,6 +52,7 @@ GAUGES = {
     "node_ring_links_down": ("node", "Ring links to other members that are down."),
     "node_uplinks_down": ("node", "Bridges and devices of VMs that do not reach the network."),
     "node_storages_failed": ("node", "Shared storages that have failed on the node."),
+    "node_state_disk_failed": ("node", "Whether the node's state directory is full or read-only."),
     "node_disk_heartbeat": ("node", "Whether the node's heartbeat on the shared disk moves."),
     "node_memory_bytes": ("node", "Memory of the node."),
     "node_memory_free_bytes": ("node", "Memory that is free for more VMs. Negative if the node is overcommitted."),
@@ -249,6 +250,7 @@ def _nodes(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
         "node_ring_links_down": Counter(node for each in health["links"] for node in (each["node"], each["other"])),
         "node_uplinks_down": Counter(each["node"] for each in health["uplinks"]),
         "node_storages_failed": Counter(each["node"] for each in health["storages"]),
+        "node_state_disk_failed": Counter(each["node"] for each in health["state_disks"]),
     }
     for node in status["nodes"]:
         label = [names[node["id"]]]

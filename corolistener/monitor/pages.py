@@ -82,6 +82,7 @@ class View:
         row, health = self._node(self.given("id")), self.status["health"].copy()
         health["storages"] = [each for each in health["storages"] if each["node"] == row.id]
         health["uplinks"] = [each for each in health["uplinks"] if each["node"] == row.id]
+        health["state_disks"] = [each for each in health["state_disks"] if each["node"] == row.id]
         health["links"] = [each for each in health["links"] if row.id in (each["node"], each["other"])]
         if not row.master:
             health["duties"], health["paused_by"] = [], None

@@ -150,6 +150,8 @@ GAPS = {
     "corosync-qdevice there, and check that it reaches corosync-qnetd",
     "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote: `corolistener status` says why",
     "no-ledger": "the nodes that are left could not change the ledger, so no VM would start: start or add more nodes",
+    "state-disk": "no VM might start, because NODES cannot write to the state directory: free up space there, or repair the "
+    "file system",
     "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
     "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",
     "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: give the other "
@@ -165,6 +167,7 @@ CLOSED = {
     "maintenance": "in maintenance",
     "disallowed": "it was cut off while the cluster continued",
     "disk-lost": "it has lost the heartbeat disk, which other nodes reach",
+    "state-disk": "it cannot write to its state directory",
     "hypervisor-silent": "its hypervisor does not answer",
     "settings": "excluded by its settings",
 }

@@ -133,7 +133,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
             found |= asked(typed, ("-l", "status", "vm list", "vm show web", "node list", "config log"))
     with simulated(str(root / "run"), "nodes 3 database postgresql commits=1", "boot", "advance 12s"):
         found |= asked(typed, ("status", "database status"))
-    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", "fault storage-hangs n3 notice=1", "advance 1s"):
+    failures = "fault storage-hangs n3 notice=1", "memory n2 reserve", "advance 3s"
+    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", *failures):
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *COUNTDOWN, "disarm n1 cables", "advance 3s"):
         found |= asked(typed, ("status", "arm"))

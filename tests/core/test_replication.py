@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from test_invariants import NOW, ROW, VERSION, A, acting
 
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, writing
 from corolistener.core.model.rows import Rows
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.messages import Definition
@@ -22,16 +22,16 @@ def test_a_row_is_written_after_the_text_that_it_names() -> None:
     row = replace(ROW, vm=replace(A, definition=TEXT.definition))
     s.replica.take(Rows(placed=(row,)))
     s.definitions.unwritten[A.name, TEXT.definition] = TEXT
-    replication._write(s, NOW)
+    writing.proceed(s, NOW)
     assert s.out.take() == []
     assert s.replica.behind
     s.definitions.unwritten.clear()
-    replication._write(s, NOW)
+    writing.proceed(s, NOW)
     (record,) = s.out.take()
     assert isinstance(record, Record)
     assert record.rows.placed == (row,)
     assert not s.replica.behind
-    replication._write(s, NOW)
+    writing.proceed(s, NOW)
     assert s.out.take() == [], "only one write runs at a time"
 
 

@@ -21,8 +21,10 @@ from corolistener.core.model.rows import Known, Ledger, Panic, Placed, Proven, R
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled, Result
+from corolistener.effects.ledger import reserve
 from corolistener.effects.ledger.sqlite import NAME, LedgerFile
 from corolistener.effects.ledger.store import Memory
+from corolistener.effects.service import probes
 from corolistener.errors import ConfigError, EffectError
 from corolistener.ids import NodeId, Ticket, VmName
 
@@ -71,7 +73,7 @@ def test_nothing_is_remembered_at_first_and_everything_afterwards(tmp_path: Path
     assert recalled(state) == NOTHING
     assert written(state) == recalled(state) == LedgerRecalled(at(1), FULL)
     assert state.stat().st_mode & 0o777 == 0o700
-    assert {path.name: path.stat().st_mode & 0o777 for path in state.iterdir()} == {NAME: 0o600}
+    assert {path.name: path.stat().st_mode & 0o777 for path in state.iterdir()} == {NAME: 0o600, reserve.NAME: 0o600}
 
 
 def test_a_change_replaces_rows_of_the_same_name_and_takes_out_what_is_forgotten(tmp_path: Path) -> None:
@@ -224,6 +226,29 @@ def test_a_full_disk_is_told_in_the_systems_words_and_leaves_what_was_there(tmp_
         file.write(record(at(3), generation(3), whole=True))
         file.close()
         assert recalled(tmp_path) == LedgerRecalled(at(3), generation(3))
+
+    in_mounts_of_its_own(story)
+
+
+@root
+def test_the_ledger_lives_on_its_reserve_while_a_log_takes_every_free_block(tmp_path: Path) -> None:
+    def story() -> None:
+        tiny_disk(tmp_path, "16m")
+        written(tmp_path)
+        assert probes.state_disk(str(tmp_path)) == ""
+        for process in range(3):
+            file = LedgerFile(tmp_path)
+            file.recall()
+            for index in range(100 * process + 2, 100 * process + 102):
+                fill(tmp_path / f"log-{index}")
+                file.write(record(at(index), generation(index)))
+                assert probes.state_disk(str(tmp_path)) == f"{tmp_path}: No space left on device"
+            file.close()
+        assert recalled(tmp_path).version == at(301)
+        assert reserve.SIZE // 2 <= (tmp_path / reserve.NAME).stat().st_size < reserve.SIZE
+        (tmp_path / "log-2").unlink()
+        written(tmp_path, index=302)
+        assert (tmp_path / reserve.NAME).stat().st_size == reserve.SIZE
 
     in_mounts_of_its_own(story)
 

@@ -231,6 +231,7 @@ tests:
       - {values: 1x9, series: 'corolistener_node_storages_failed{job="corolistener", instance="b", cluster="c", node="n1"}'}
       - {values: 1x9, series: 'corolistener_node_storages_failed{job="corolistener", instance="a", cluster="c", node="n2"}'}
       - {values: 1x9, series: 'corolistener_node_storages_failed{job="corolistener", instance="b", cluster="c", node="n2"}'}
+      - {values: 1x9, series: 'corolistener_node_state_disk_failed{job="corolistener", instance="b", cluster="c", node="n2"}'}
       - {values: 1x9, series: 'corolistener_node_uplinks_down{job="corolistener", instance="a", cluster="c", node="n1"}'}
       - {values: 1x9, series: 'corolistener_node_uplinks_down{job="corolistener", instance="b", cluster="c", node="n1"}'}
       - {values: 1x9, series: 'corolistener_node_uplinks_down{job="corolistener", instance="a", cluster="c", node="n2"}'}
@@ -244,6 +245,7 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="CorolistenerStorageFailed", alertstate="firing", severity="critical", cluster="c"}'}
+          - {value: 1, labels: 'ALERTS{alertname="CorolistenerStateDiskFailed", alertstate="firing", severity="critical", cluster="c"}'}
           - {value: 1, labels: 'ALERTS{alertname="CorolistenerUplinkDown", alertstate="firing", severity="critical", cluster="c"}'}
           - {value: 1, labels: 'ALERTS{alertname="CorolistenerRingLinkDown", alertstate="firing", severity="warning", cluster="c"}'}
 

@@ -15,7 +15,7 @@ from typing import Any
 
 from corolistener.core.fencing import agents, evidence, proofs
 from corolistener.core.fencing.evidence import Fencing
-from corolistener.core.ledger import member_reports, replication
+from corolistener.core.ledger import member_reports, replication, writing
 from corolistener.core.machine import Core
 from corolistener.core.mastership import mastership
 from corolistener.core.membership import admission
@@ -67,7 +67,7 @@ NODES, VMS = (2, 5), 8
 
 _stable, _write, _deadline_ms, _aim, _toward = (
     replication.committed,
-    replication._write,
+    writing.proceed,
     evidence.deadline_ms,
     targets.target_of,
     Instance._toward,
@@ -221,7 +221,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "no proof is needed": [(evidence, "proof", lambda node, known, *_: Proven(node, known.boot, ProofKind.WATCHDOG))],
     "deadlines are short": [(evidence, "deadline_ms", _short)],
     "delivered is stable": [(replication, "committed", lambda s: s.replica.version.index if s.replica.open else -1)],
-    "acknowledged before it is stored": [(replication, "_write", _stored_at_once)],
+    "acknowledged before it is stored": [(writing, "proceed", _stored_at_once)],
     "nothing is suspended": [(targets, "target_of", _never_suspended)],
     "the watchdog is always fed": [(watchdog, "suspended", lambda s: True)],
     "stale copies are kept": [(Instance, "_toward", _never_destroyed)],

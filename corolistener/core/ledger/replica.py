@@ -70,12 +70,18 @@ class Replica:
     whole: bool = False
     writing: tuple[Ticket, Version] | None = None
     failures: int = 0
+    error: str = ""
+    """Why the last write has failed."""
+    probed: str = ""
+    """The problem that the probe of the state directory has found, or ''."""
+    retest: bool = False
+    """True if the ledger must be written although it has not changed (core/ledger/state_disk)."""
     retry_at: Instant = Instant(0)
 
     @property
     def behind(self) -> bool:
-        """True if the disk does not have the current version and no write is in progress."""
-        return self.writing is None and self.version != self.stored
+        """True if a write is needed, and none is in progress."""
+        return self.writing is None and (self.version != self.stored or self.retest)
 
     def close(self) -> None:
         """Close the replica, because the view has changed. It accepts no changes before the next term opens."""

@@ -10,23 +10,19 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import recovered, sync, witnesses
+from corolistener.core.ledger import recovered, sync, witnesses, writing
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import OWNER_SINCE
 from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version, same_term
-from corolistener.core.protocol.actions import Multicast, Record
-from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
+from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.events import LedgerRecalled
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Append, Term
-from corolistener.core.protocol.outbox import Owner
-from corolistener.ids import Instant, NodeId, Ticket, VmName
+from corolistener.ids import Instant, NodeId, VmName
 
 NOTHING = Version()
-TEXTS_MS = 3000
-"""How long a ledger write waits for missing new definitions (ms). A request for definitions normally takes milliseconds and is
-retried after 2 s, so this timeout allows one retry."""
 
 
 def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
@@ -263,7 +259,7 @@ def _track_changed(s: LedgerScope, rows: Rows) -> None:
     replica.concerned += any(s.me in each.holders for each in rows.placed)
 
 
-# -- sending and writing
+# -- sending
 
 
 def propose(s: LedgerScope, rows: Rows) -> None:
@@ -292,7 +288,7 @@ def keep(s: LedgerScope, now: Instant) -> None:
     sync.watch(s, now)
     _open(s, now)
     _exchange_definitions(s, now)
-    _write(s, now)
+    writing.proceed(s, now)
 
 
 def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
@@ -340,58 +336,6 @@ def _differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:
     peers = s.group.peers
     owners = {peers[node].owner for node in versions if versions[node] != NOTHING and peers[node].protocol >= OWNER_SINCE}
     return len(set(versions.values())) > 1 or len(owners) > 1
-
-
-def _write(s: LedgerScope, now: Instant) -> None:
-    replica = s.replica
-    if not replica.behind or now < replica.retry_at:
-        return
-    replica.texts_first = not replica.naming.isdisjoint(s.definitions.unwritten) or _texts_come(s, now)
-    if replica.texts_first:
-        return
-    ticket = s.out.ticket(Owner.REPLICA)
-    replica.writing = ticket, replica.version
-    rows, heard = Rows.together(replica.unwritten), tuple(replica.heard.items())
-    s.out.do(Record(ticket, replica.version, rows, replica.whole, heard))
-    replica.nothing_unwritten()
-    replica.whole = False
-
-
-def _texts_come(s: LedgerScope, now: Instant) -> bool:
-    """Return whether the ledger write must wait for VM definitions that rows refer to for the first time.
-
-    A member that has just joined has not received these definitions. If the member acknowledged such a row at once, the row
-    could be committed while only the VM's own node has the definition. If that node was then lost, no node could start the VM.
-    """
-    replica = s.replica
-    replica.new_texts = s.definitions.absent(replica.new_texts)
-    if not replica.new_texts:
-        replica.texts_until = None
-    elif replica.texts_until is None:
-        replica.texts_until = Instant(now + TEXTS_MS)
-    elif now >= replica.texts_until:
-        replica.new_texts.clear()
-        replica.texts_until = None
-    return replica.texts_until is not None
-
-
-def written(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Handle the end of a ledger write; return False for other tickets. After a failure, everything is written again."""
-    replica = s.replica
-    if replica.writing is None or replica.writing[0] != ticket:
-        return False
-    (_, version), replica.writing = replica.writing, None
-    if outcome.result is Result.DONE:
-        replica.stored, replica.failures = version, 0
-        s.lease.beat_now(now)  # the other members wait for the heartbeat that acknowledges this write
-        return True
-    replica.failures += 1
-    replica.nothing_unwritten()
-    replica.to_write(replica.ledger.rows())
-    replica.whole = True
-    replica.retry_at = Instant(now + s.config.timing.pause_ms(replica.failures))
-    s.out.note(NoteCode.NOT_RECORDED, why=outcome.why or outcome.result.value, tries=replica.failures)
-    return True
 
 
 def deadline(s: LedgerScope) -> list[Instant | None]:

@@ -6,6 +6,7 @@ much longer time than it took to become unable, so an unstable disk or cable cau
 
 from corolistener.core.configuration import shared_settings
 from corolistener.core.fencing import agents
+from corolistener.core.ledger import state_disk
 from corolistener.core.mastership.role import Problem
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.backoff import Backoff
@@ -120,7 +121,9 @@ def health(s: MastershipScope) -> Health:
     repairing = {duty.name.value for duty in s.duties.all() if duty.watch.failure}
     failed = [(it.duty, it.why) for it in s.duties.report if it.condition is Condition.FAILED and it.duty in repairing]
     links = s.connectivity.ring_links.down
-    return Health(gave_up, ability.uplinks, links, tuple(failed), s.storages.failed, bool(ability.fencing))
+    return Health(
+        gave_up, ability.uplinks, links, tuple(failed), s.storages.failed, bool(ability.fencing), state_disk.problem(s)
+    )
 
 
 def say(s: MastershipScope) -> None:
@@ -137,6 +140,9 @@ def say(s: MastershipScope) -> None:
 
 def delivered(s: MastershipScope, sender: NodeId, message: Able) -> None:
     """Record whether a member can take the duties of a master, its health, and the errors of its fence agents."""
+    peer, why = s.group.peers.get(sender), message.health.state_disk
+    if peer is not None and why and not peer.health.state_disk:
+        s.out.note(NoteCode.STATE_DISK_FAILED, node=sender, why=why)
     if s.group.able(sender, message) and message.why:
         s.out.note(NoteCode.UNABLE, node=sender, why=message.why)
 

@@ -255,6 +255,7 @@ class Group:
             return False
         before = self.peers[sender]
         self.news += before.health.storages != message.health.storages
+        self.news += before.health.state_disk != message.health.state_disk
         self.peers[sender] = replace(before, unable=message.why, unfenced=message.unfenced, health=message.health)
         return before.unable != message.why
 

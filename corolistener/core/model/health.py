@@ -50,6 +50,7 @@ class Health:
     - `failed`: the duties that this master is repairing, each with the reason.
     - `storages`: the shared storages that have failed on the member.
     - `fencing`: True if the member is about to have itself fenced (core/vms/self_fencing).
+    - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
     """
 
     gave_up: bool = False
@@ -58,6 +59,7 @@ class Health:
     failed: tuple[tuple[str, str], ...] = ()
     storages: tuple[StorageFailure, ...] = ()
     fencing: bool = False
+    state_disk: str = ""
 
     @property
     def cut_off(self) -> dict[str, str]:

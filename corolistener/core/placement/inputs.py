@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from corolistener.core.disk import paths
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import member_reports, state_disk
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
@@ -23,19 +23,15 @@ NONE: frozenset[str] = frozenset()
 
 
 def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False) -> list[Capacity]:
-    """Return the members that may get VMs now, except those in `without`. Members in maintenance are included only if
-    `maintained` is True."""
+    """Return the members that may get VMs now, except those in `without`. Members in maintenance, or with a failed state
+    disk, are included only if `maintained` is True."""
     found, cut_off = [], _cut_off(s)
+    closed = set() if maintained else {*s.replica.ledger.maintenance, *_unwritable(s)}
     for node in s.group.present:
         peer = s.group.peers[node]
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
         able = able and not paths.lost_alone(s, node, s.pace.last_step)
-        if (
-            able
-            and peer.capacity is not None
-            and (maintained or node not in s.replica.ledger.maintenance)
-            and node not in without
-        ):
+        if able and peer.capacity is not None and node not in closed and node not in without:
             taken, used = _taken(s, peer.inventory) | cut_off[node], peer.inventory.unmanaged_kib
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
@@ -44,6 +40,13 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
                 )
             found.append(capacity)
     return found
+
+
+def _unwritable(s: LedgerScope) -> Collection[NodeId]:
+    """Return the members whose state disk has failed, unless all hypervisors have that problem: a start may still succeed."""
+    failed = state_disk.unwritable(s)
+    others = (node for node in s.group.present if node not in failed and s.group.peers[node].capacity is not None)
+    return failed if failed and any(others) else ()
 
 
 def _cut_off(s: LedgerScope) -> dict[NodeId, frozenset[str]]:

@@ -191,6 +191,8 @@ class Probed:
     """Reports any problems that prevent this node from acting as master. Sent at startup and then every few seconds."""
 
     problems: tuple[str, ...] = ()
+    state_disk: str = ""
+    """Why data cannot be stored in the state directory, or ''."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -123,6 +123,7 @@ class NoteCode(Enum):
     IN_SYNC = "node-in-sync"
     WITHOUT = "recovered-without"
     LEDGER_FORCED = "ledger-forced-open"
+    STATE_DISK_FAILED = "state-disk-failed"
     NOT_RECORDED = "ledger-not-stored"
     VM_STARTED = "vm-started"
     VM_RESUMED = "vm-resumed"

@@ -10,7 +10,7 @@ from enum import Enum
 
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import evidence, proofs
-from corolistener.core.ledger import replication, sync
+from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import election, mastership
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
@@ -31,6 +31,7 @@ class Lack(Enum):
     DEVICE = "no-device"
     ARBITER = "no-arbiter"
     LEDGER = "no-ledger"
+    STATE_DISK = "state-disk"
     LEVEL = "old-release"
     SYNC = "not-in-sync"
     AGENT = "no-agent"
@@ -87,6 +88,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     replicas = {each.server.node for each in database.replicas} if database is not None else set()
     eligible = {each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, s.elected.database)}
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
+    sets += (frozenset(state_disk.unwritable(s)),)
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
@@ -137,6 +139,9 @@ def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> tup
     if not keeps_quorum(s, lost):
         return (_without_quorum(s, rest),)
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
+    unwritable = rest.intersection(state_disk.unwritable(s))
+    if awaited and unwritable and not replication.enough(s, rest - unwritable):
+        return (Gap(Lack.STATE_DISK, tuple(sorted(unwritable))),)
     if awaited and not replication.enough(s, rest):
         if gap := _against_half(s, rest):
             return (gap,)

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from corolistener.core.ledger import state_disk
 from corolistener.core.mastership import health
 from corolistener.core.model import needs
 from corolistener.core.model.health import DutyHealth
@@ -24,7 +25,7 @@ class LostUplink:
 class HealthStatus:
     """The master's duties, the operator who has paused their repair, the lost uplinks, and the ring links that are down.
 
-    `links` has (node, other node, link number), each link once.
+    `links` has (node, other node, link number), each link once. `state_disks` has (node, problem).
     """
 
     duties: tuple[DutyHealth, ...] = ()
@@ -32,6 +33,7 @@ class HealthStatus:
     uplinks: tuple[LostUplink, ...] = ()
     links: tuple[tuple[NodeId, NodeId, int], ...] = ()
     storages: tuple[FailedStorage, ...] = ()
+    state_disks: tuple[tuple[NodeId, str], ...] = ()
 
 
 def health_of(s: StatusScope) -> HealthStatus:
@@ -42,7 +44,8 @@ def health_of(s: StatusScope) -> HealthStatus:
         (min(n, other), max(n, other), link) for n, each in members.items() for other, link in each.links if other in members
     }
     uplinks = tuple(lost for node in members for lost in _lost_uplinks(s, node))
-    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s))
+    state_disks = tuple(state_disk.unwritable(s).items())
+    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s), state_disks)
 
 
 def _lost_uplinks(s: StatusScope, node: NodeId) -> list[LostUplink]:

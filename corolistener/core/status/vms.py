@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 
 from corolistener.core.disk import paths
 from corolistener.core.fencing import agents, vm_witness
+from corolistener.core.ledger import state_disk
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
 from corolistener.core.model.needs import LAST_DISKS, SAVED, lacking, needs_of, own
@@ -92,7 +93,7 @@ class CarrierStatus:
     """The status of a node that can run VMs.
 
     - `why`: why the node gets no new VMs, or ''. The values are left, no-quorum (the reporting node has no quorum),
-      maintenance, disallowed, disk-lost, hypervisor-silent and settings.
+      maintenance, disallowed, disk-lost, state-disk, hypervisor-silent and settings.
     - `capacity`: the node's capacity; None if unknown.
     - `free_kib`, `vms`: the free memory and the number of VMs. Both include VMs that will start on or move to the node.
     - `blocked`: the VMs that cannot start on the node, because a different VM with the same name is defined there.
@@ -207,7 +208,7 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
         *(row, state, tuple(reports), tuple(troubles), why, refusals, local, shown, unmanaged, others, unkept, said),
         lacks=lacks,
         bound=_bound(row, members, lacks),
-        advice=_advice(s, row, why) or _blocked(s, row, state),
+        advice=_advice(s, row, why) or _blocked(s, row, state) or _disks(s, why, state),
         volumes=activation.active_on(s, row),
         witness=vm_witness.finding(s, row.node),
         storage_problem=storages.problem_of(s, row),
@@ -223,6 +224,11 @@ def _advice(s: StatusScope, row: Placed, why: str) -> str:
 def _blocked(s: StatusScope, row: Placed, state: str) -> str:
     """Return which other node keeps a VM from starting by an active volume, or ''."""
     return next((f"it waits: {each.why}" for each in activation.blockers(s, row)), "") if state == "starting" else ""
+
+
+def _disks(s: StatusScope, why: str, state: str) -> str:
+    """Return the failed state disks, if the VM waits for a commit or for a node that takes it."""
+    return state_disk.described(s) if why in ("no-room", "soon", "manager") or state == "starting" else ""
 
 
 def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:
@@ -399,6 +405,8 @@ def _closed(s: StatusScope, node: NodeId) -> str:
         return "disallowed"
     if paths.lost_alone(s, node, s.pace.last_step):
         return "disk-lost"
+    if peer.health.state_disk:
+        return "state-disk"
     return "settings" if peer.capacity is None else "hypervisor-silent"
 
 

@@ -202,6 +202,7 @@ class Node:
             settings.address.device if settings.address is not None else "",
             settings.hooks(),
             settings.service.unit or "",
+            settings.paths.state,
         )
 
     def _claim(self) -> None:

@@ -27,6 +27,7 @@ from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import Record
 from corolistener.core.protocol.events import LedgerRecalled
 from corolistener.effects.ledger import rollback
+from corolistener.effects.ledger.reserve import Reserve
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files
 from corolistener.ids import NodeId
@@ -40,6 +41,8 @@ APPLICATION = 0x434C4C44
 SCHEMA = 1
 """The schema version, stored as SQLite's `user_version`. Newer programs write higher values."""
 WAL = "PRAGMA journal_mode = WAL"
+WAL_PAGES = 1000
+"""SQLite's default for the length of the WAL. On a full disk, each write reuses the blocks of the one before instead."""
 TABLE = """CREATE TABLE ledger (kind TEXT, key TEXT, row TEXT, sum INTEGER, PRIMARY KEY (kind, key)) WITHOUT ROWID"""
 BESIDE = "CREATE TABLE IF NOT EXISTS beside (name TEXT PRIMARY KEY, row TEXT, sum INTEGER) WITHOUT ROWID"
 """A table for metadata: the file's identity (`marks`), and the ledger versions that other nodes have reported (`heard`). Older
@@ -70,6 +73,7 @@ class LedgerFile:
         self.directory, self.path = directory, directory / NAME
         self._marked = place or self.path
         self._counter = rollback.Counter(self._marked.parent.with_name(f"{self._marked.parent.name}.mark"))
+        self._reserve = Reserve(self.path)
         self._serial = ""
         self._marks = rollback.Marks()
         self.aside: list[tuple[Path, str]] = []
@@ -139,15 +143,24 @@ class LedgerFile:
     def write(self, action: Record) -> None:
         """Write a change, or the whole ledger, to the disk. If this raises EffectError, the file is unchanged.
 
-        An incremental change is rejected unless the file contains the preceding ledger version.
+        An incremental change is rejected unless the file contains the preceding ledger version. On a full disk, the write
+        is repeated with room from the reserve.
         """
-        try:
-            self._guarded("Record", lambda: self._write(action))
-        except ConfigError as error:
-            raise EffectError("Record", str(error)) from None
+        while True:
+            try:
+                self._guarded("Record", lambda: self._write(action))
+            except ConfigError as error:
+                raise EffectError("Record", str(error)) from None
+            except EffectError as error:
+                if not (_is_full(error.__cause__) and self._reserve.give_back()):
+                    raise
+            else:
+                self._reserve.fill()
+                return
 
     def _write(self, action: Record) -> None:
         db = self._opened()
+        db.execute(f"PRAGMA wal_autocheckpoint = {1 if self._reserve.in_use else WAL_PAGES}").fetchall()
         self._keep_foreign(db, action)
         db.execute("BEGIN IMMEDIATE")
         found = _version(db)
@@ -380,6 +393,12 @@ def _version(db: sqlite3.Connection) -> Version:
 
 def _is_damage(error: sqlite3.DatabaseError) -> bool:
     return getattr(error, "sqlite_errorcode", 0) & 0xFF in DAMAGES
+
+
+def _is_full(error: BaseException | None) -> bool:
+    if isinstance(error, OSError):
+        return error.errno in (errno.ENOSPC, errno.EDQUOT)
+    return getattr(error, "sqlite_errorcode", 0) == sqlite3.SQLITE_FULL
 
 
 def _sum(kind: str, key: str, text: str) -> int:

@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from corolistener.core.protocol.events import Event, Probed
 from corolistener.host.ticks import tick
@@ -21,6 +21,8 @@ EVERY_S = 5.0
 ASKING_S = 2.0
 HANGS_S = 5.0
 """A check that takes longer than this is reported as a problem."""
+FREE_LEAST = 1 << 20
+"""A state disk with fewer free bytes is full. That is more than the ledger frees from its reserve (effects/ledger/reserve)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +35,8 @@ class Needs:
     programs: tuple[str, ...] = ()
     unit: str = ""
     """The systemd unit of the service, or '' if the service is not a unit."""
+    state: str = ""
+    """The state directory, which must also have room."""
 
 
 def directories(locks: str, state: str) -> tuple[tuple[str, str], ...]:
@@ -54,27 +58,45 @@ class Probes:
 
     async def first(self) -> Event:
         """Run the first check at startup and return its result."""
-        return Probed(await self._look())
+        return await self._look()
 
     async def run(self) -> None:
         """Repeat the check periodically until cancelled."""
         told = None
         while True:
             await tick(EVERY_S)
-            if (found := Probed(await self._look() + self._known())) != told:
+            found = await self._look()
+            found = replace(found, problems=found.problems + self._known())
+            if found != told:
                 self._observe(told := found)
 
     def close(self) -> None:
         """Stop the thread without waiting for a check that hangs."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
-    async def _look(self) -> tuple[str, ...]:
-        looking = asyncio.get_running_loop().run_in_executor(self._thread, problems, self.needs)
+    async def _look(self) -> Probed:
+        looking = asyncio.get_running_loop().run_in_executor(self._thread, _probed, self.needs)
         try:
             return await asyncio.wait_for(asyncio.shield(looking), HANGS_S)
         except TimeoutError:
             looking.add_done_callback(lambda done: done.cancelled() or done.exception())
-            return (f"the directory check did not finish within {HANGS_S:.0f} s",)
+            return Probed((f"the directory check did not finish within {HANGS_S:.0f} s",))
+
+
+def _probed(needs: Needs) -> Probed:
+    return Probed(problems(needs), state_disk(needs.state) if needs.state else "")
+
+
+def state_disk(path: str) -> str:
+    """Return why data cannot be stored in the directory, or ''. The write finds what the count of free blocks does not show."""
+    try:
+        with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-probe-", buffering=0) as file:
+            file.write(b"\n")
+        disk = os.statvfs(path)
+    except OSError as error:
+        return f"{path}: {error.strerror}"
+    full = disk.f_blocks and disk.f_bfree * disk.f_frsize < FREE_LEAST
+    return f"{path}: {os.strerror(errno.ENOSPC)}" if full else ""
 
 
 def problems(needs: Needs) -> tuple[str, ...]:
@@ -108,7 +130,7 @@ def _no_unit(unit: str) -> str:
 def _unwritable(what: str, path: str) -> str:
     """Try to create a file in the directory. Returns the error message, or '' on success.
 
-    A full disk is not reported, because an empty lock file can still be created there.
+    A full disk is no reason to replace the master, because an empty lock file can still be created there.
     """
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-probe-"):

@@ -21,6 +21,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.machine.vm_jobs import MIB, Guest
+from corolistener.sim.world import serving
 from corolistener.sim.world.options import STORAGE, read_policy, read_vm
 from corolistener.sim.world.storage import NOTICE_MS
 from corolistener.sim.world.world import World
@@ -98,9 +99,12 @@ def _hypervisor(world: World, node: NodeId, words: Sequence[str]) -> Undo | None
 
 
 def _memory(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    memory = world.machines[node].memory
-    memory.full = True
-    return partial(setattr, memory, "full", False)
+    def switch(full: bool) -> None:
+        world.machines[node].memory.full = full
+        serving.probe_later(world, node)
+
+    switch(True)
+    return partial(switch, False)
 
 
 def _storage(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:

@@ -26,6 +26,7 @@ class Memory:
     """The simulated ledger file of one node, including the most recently written version.
 
     - `full`: True if writes fail.
+    - `on_reserve`: True if the disk is full, but the ledger still has its reserve.
     - `heard`: the newest version that each other node had announced at the time of the last write.
     - `doubt`: why the file is not trusted, or ''. Set if the daemon can detect that the file was replaced (see
       effects/ledger/sqlite).
@@ -36,6 +37,7 @@ class Memory:
     version: Version = Version()
     ledger: Ledger = field(default_factory=Ledger)
     full: bool = False
+    on_reserve: bool = False
     definitions: dict[tuple[VmName, str], bytes] = field(default_factory=dict)
     heard: dict[NodeId, Version] = field(default_factory=dict)
     doubt: str = ""

@@ -134,6 +134,13 @@ class Machine:
         self.ailments.died.clear()
         self.frozen, self.deadline = False, None
 
+    @property
+    def state_disk(self) -> str:
+        """Why no file can be written in the state directory, or ''."""
+        if self.read_only:
+            return "read-only file system"
+        return "no space left on device" if self.memory.full or self.memory.on_reserve else ""
+
     def problems(self, addressed: bool) -> tuple[str, ...]:
         """Return the reasons why this machine cannot act as master."""
         device, hook = self.device or not addressed, self.hook
@@ -244,8 +251,8 @@ def _store(machine: Machine, action: Record | KeepDefinitions | ReadDefinition) 
     if isinstance(action, ReadDefinition):
         found = memory.definitions.get((action.name, action.definition))
         return Outcome(Result.DONE, text=found) if found is not None else Outcome(Result.FAILED, "no such definition")
-    if memory.full or machine.read_only:
-        return Outcome(Result.FAILED, "no space left on device")
+    if memory.full or machine.read_only or (memory.on_reserve and not isinstance(action, Record)):
+        return Outcome(Result.FAILED, machine.state_disk)
     if isinstance(action, Record):
         memory.write(action)
     else:

@@ -45,6 +45,7 @@ from corolistener.sim.faults.ledger import goes_back
 from corolistener.sim.faults.site import cold_start
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.runs import cluster
+from corolistener.sim.world import serving
 from corolistener.sim.world.options import STORAGE, read_options, read_policy, read_vm, span_ms
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
@@ -208,9 +209,11 @@ class VmVerbs:
         self.vm_world.measure(_node(name))
 
     def do_memory(self, name: str, state: str) -> None:
-        """Fill or free the disk that stores the ledger: `memory n1 full|room`."""
+        """Fill or free the disk that stores the ledger: `memory n1 full|reserve|room`. `reserve`: only the ledger fits."""
         assert self.world is not None
-        self.world.machines[_node(name)].memory.full = state == "full"
+        memory = self.world.machines[_node(name)].memory
+        memory.full, memory.on_reserve = state == "full", state == "reserve"
+        serving.probe_later(self.world, _node(name))
 
     def do_fence(self, *words: str) -> None:
         """Confirm as an operator that a node is off. `fence --confirm n3 at n1` sends the confirmation about n3 to n1."""

@@ -54,7 +54,7 @@ def probe_later(world: Nodes, node: NodeId) -> None:
 
     def look() -> None:
         if daemon is not None and world.daemons.get(node) is daemon:
-            daemon.take(Probed(machine.problems(world.options.cloud is not None)))
+            daemon.take(Probed(machine.problems(world.options.cloud is not None), machine.state_disk))
 
     if not machine.problems(world.options.cloud is not None):
         machine.able_since = world.heap.now

@@ -188,6 +188,13 @@ class FailedStorage(TypedDict):
     reached_by: Annotated[list[int], "The members that reach the storage."]
 
 
+class StateDisk(TypedDict):
+    """A member that cannot write to its state directory."""
+
+    node: Annotated[int, "Id of the member."]
+    why: Annotated[str, "The error of the system."]
+
+
 class RingLink(TypedDict):
     """A ring link that is down."""
 
@@ -204,6 +211,7 @@ class Health(TypedDict):
     uplinks: Annotated[list[LostUplink], "Bridges and devices of VMs that do not reach the network."]
     links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
     storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
+    state_disks: Annotated[list[StateDisk], "Members whose state directory is full or read-only."]
 
 
 class Replica(TypedDict):
