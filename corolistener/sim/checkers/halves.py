@@ -25,7 +25,7 @@ class Half(Health):
     def _majority(self, there: dict[NodeId, Daemon]) -> bool:
         every = accounts.voters(self.world)
         half = 2 * every.votes(there) == every.votes(every.nodes) and self.current.issuperset(there.values())
-        return half and self._undisturbed(there) and not accounts.durable(self.world, there, next(iter(there)))
+        return half and self._undisturbed(there) and not accounts.can_commit(self.world, there)
 
     def can_commit(self) -> bool:
         return True

@@ -158,7 +158,7 @@ class Health:
 
     def _majority(self, there: dict[NodeId, Daemon]) -> bool:
         """Return whether these daemons of one ring are a working majority."""
-        return self._undisturbed(there) and accounts.durable(self.world, there, next(iter(there)))
+        return self._undisturbed(there) and accounts.can_commit(self.world, there)
 
     def _undisturbed(self, there: dict[NodeId, Daemon]) -> bool:
         """Return whether these daemons of one ring have a quorum, and no fault hinders one of them."""

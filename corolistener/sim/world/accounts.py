@@ -106,6 +106,20 @@ def durable(world: Nodes, disks: Collection[NodeId], asked: NodeId) -> bool:
     return any(file.majority(disks, known) and file.majority(disks, known | file.nodes) for file in files)
 
 
+def can_commit(world: Nodes, disks: Collection[NodeId]) -> bool:
+    """Return whether these nodes can commit a change without a proof about another node (safety rule 25).
+
+    This is more than `durable`. A node that is out of sync does not count, and a returning node that is absent may have
+    stored that it is in sync again.
+    """
+    if not disks or not durable(world, disks, next(iter(disks))):
+        return False
+    ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
+    out, behind = sync.marked(ledger, sync.OUT), sync.marked(ledger, sync.OUT, sync.RETURNING)
+    needed = (set(ledger.known) - behind, set(ledger.known) - out) if behind else ()
+    return all(nodes <= set(disks) or kept(world, nodes & set(disks)) for nodes in needed)
+
+
 @lru_cache(maxsize=512)
 def most(nodes: tuple[NodeId, ...], device: bool, every: Voters) -> bool:
     """Return whether `nodes` have a majority of all votes. `device` is True if the quorum device votes for `nodes`."""
