@@ -45,9 +45,7 @@ def test_all_faults_and_conditions_are_drawn() -> None:
         "disk-blank",
         "disk-foreign",
         "failures-cleared",
-        "host-shuts-down",
         "keeper-missing",
-        "port-down",
         "loss-accepted",
         "watching-paused",
     }

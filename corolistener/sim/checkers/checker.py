@@ -34,6 +34,7 @@ from corolistener.sim.checkers.vms import settled
 from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.checkers.vms.cold_start import StartChecker
 from corolistener.sim.checkers.vms.disarmed import DisarmChecker
+from corolistener.sim.checkers.vms.harm import HarmChecker
 from corolistener.sim.checkers.vms.pauses import Pauses
 from corolistener.sim.checkers.vms.promises import Promises
 from corolistener.sim.checkers.vms.storage import StorageChecker
@@ -82,6 +83,7 @@ RULES: tuple[type[Rule], ...] = (
     HalfChecker,
     RecoveryChecker,
     XapiChecker,
+    HarmChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 

@@ -376,7 +376,7 @@ class Hypervisor(EventSource):
             self.changed(name)
 
     def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:
-        instance.running = True
+        instance.running = instance.ran = True
         if self.full or self.cut(instance.vm) == "fails":
             self.heap.after(self.chance.vary(*times.STUMBLES_MS), lambda: self.stumble(instance, resumed=True))
         self.executions.begin(image_of(instance.vm), self.node, self.heap.now, rogue, by_hand)

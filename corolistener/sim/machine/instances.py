@@ -31,6 +31,7 @@ class Instance:
     - `labelled`: True if the instance is marked as suspended by its user.
     - `noted`: True if the instance is marked as suspended by its node.
     - `let_go`: True if the user has made the VM unmanaged.
+    - `ran`: True once the VM has executed in this instance.
     - `adopted_at`: when a call wrote the first generation on the instance.
     """
 
@@ -46,6 +47,7 @@ class Instance:
     since: int = 0
     ending: bool = False
     adopted_at: int = 0
+    ran: bool = False
 
     def mark(self, generation: int, suspended: str, now: int) -> None:
         """Write the label."""

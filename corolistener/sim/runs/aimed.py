@@ -7,6 +7,7 @@ one mechanism into its critical phase, and adds only faults that concern this me
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from random import Random
+from typing import NamedTuple
 
 from corolistener.core.model.config import DiskConfig, Serving
 from corolistener.ids import NodeId
@@ -14,7 +15,7 @@ from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults.disk import DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
-from corolistener.sim.runs import aimed_disarm, aimed_halves, aimed_placement
+from corolistener.sim.runs import aimed_disarm, aimed_halves, aimed_placement, aimed_site
 from corolistener.sim.runs.seeds import Plan
 from corolistener.sim.world.options import Options, read_options
 from corolistener.sim.world.storage import NOTICE_MS
@@ -32,10 +33,28 @@ GUESTS = (
 )
 """Guests for the fault `guest-works`: idle; large; converging with the throttle, with a longer downtime, or never."""
 FENCING = (("watchdog=10s",), ("watchdog=10s",), ("watchdog=10s", "agents"), ("watchdog=off", "agents"))
-HALVES = ((2, 0), (2, 0), (2, 1), (2, 1), (4, 1))
-"""The clusters in which a half can go on: their nodes, and the votes of their quorum device."""
-CLUSTERS = {"halves": HALVES, "arbiter": HALVES, "recovery": (*HALVES[1:], (3, 0), (3, 0), (3, 0), (4, 0), (5, 0))}
-CLUSTERS["disarm"] = (*HALVES[1:], *[(3, 0)] * 8, (5, 0))
+
+
+class Kind(NamedTuple):
+    """A kind of cluster. `votes`: what decides between two halves: "two_node", "device", "arbiter" (the disk), or ''."""
+
+    nodes: int
+    votes: str = ""
+    disk: bool = False
+
+
+PAIRS = (Kind(2, "two_node"), Kind(2, "device"), Kind(2, "arbiter", disk=True))
+HALVES = (*PAIRS, *PAIRS, Kind(2, "two_node", disk=True), Kind(4, "device"), Kind(4, "arbiter", disk=True))
+"""The clusters in which a half can go on."""
+MAJORITIES = (*[Kind(3)] * 5, *[Kind(3, disk=True)] * 2, Kind(4), Kind(5))
+KINDS = (*MAJORITIES, *HALVES)
+"""Each aim draws from these, unless its mechanism exists only in the clusters that CLUSTERS has for it."""
+CLUSTERS = {
+    "halves": tuple(kind for kind in HALVES if kind.votes != "arbiter"),
+    "arbiter": tuple(kind for kind in HALVES if kind.votes == "arbiter"),
+    "disk": tuple(kind._replace(disk=True) for kind in KINDS),
+}
+WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site")
 ARBITER_FAULTS = ("disk-cut", "disk-hangs", "disk-slow", "disk-tears", "disk-late")
 LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
 LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
@@ -328,42 +347,52 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "disarm": _disarm,
     "convergence": _convergence,
     "placement": lambda aim: aimed_placement.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
+    "site": lambda aim: aimed_site.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
-
-
-def _has_disk(name: str, seed: int) -> bool:
-    return name == "disk" or (name == "disarm" and seed % 4 == 3)
 
 
 def _settings(name: str, dice: Random) -> tuple[str, ...]:
     """Return the words of the story command `vms` that only this generator uses."""
     if name == "placement":
         return aimed_placement.settings(dice)
+    if name == "site":
+        return aimed_site.settings(dice)
     return ("storage-timeout=30s", "two-storages") if name == "storage" else ("progress",) * (name == "convergence")
+
+
+def _options(name: str, dice: Random, kind: Kind, words: Sequence[str]) -> Options:
+    """Return the options of a cluster of this kind. `words` are those of the story command `vms`."""
+    database = name in WITH_DATABASE and dice.random() < 0.4
+    commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
+    database = database or commits is not None
+    options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
+    options.two_node = kind.votes == "two_node"
+    options.quorum = QuorumOptions(device=int(kind.votes in ("device", "arbiter")), arbiter=kind.votes == "arbiter")
+    if kind.votes == "arbiter":
+        options.disk = DiskConfig(arbiter=True, prefer=dice.choice(("master", "lowest", "2")))
+        options.timing = replace(options.timing, lease_ms=dice.choice((5130, 7130)))
+    elif kind.disk:
+        options.disk = DiskConfig()
+    return options
 
 
 def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
-    count, device = dice.choice(CLUSTERS[name]) if name in CLUSTERS else (dice.choice((3, 3, 3, 3, 3, 4, 5)), 0)
-    nodes = [NodeId(number) for number in range(1, count + 1)]
+    kind = dice.choice(CLUSTERS.get(name, KINDS))
+    nodes = [NodeId(number) for number in range(1, kind.nodes + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
     words += _settings(name, dice)
-    database = name in ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm") and dice.random() < 0.4
-    commits = dice.choice((0, 1, 1, 1)) if name == "database" else None
-    database = database or commits is not None
-    options = Options(database=database, vms=read_options(words), serving=Serving(promotes=database), commits=commits)
-    options.two_node, options.quorum = count == 2 and not device, QuorumOptions(device=device)
-    options.disk = DiskConfig() if _has_disk(name, seed) else None
-    if name == "arbiter":
-        options.two_node, options.quorum = False, QuorumOptions(device=1, arbiter=True)
-        options.disk = DiskConfig(arbiter=True, prefer=dice.choice(("master", "lowest", "2")))
-        options.timing = replace(options.timing, lease_ms=dice.choice((5130, 7130)))
-    entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](Aim(dice, nodes, victim, bool(device)))]
-    ends = BEGIN_MS + dice.choice(FAULTS_MS) + LONGER_MS.get(name, 0)
+    options = _options(name, dice, kind, words)
+    aim = Aim(dice, nodes, victim, kind.votes == "device")
+    entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](aim)]
+    if name == "site":
+        ends = aimed_site.end_of(entries) + min(FAULTS_MS)
+    else:
+        ends = BEGIN_MS + dice.choice(FAULTS_MS) + LONGER_MS.get(name, 0)
     return Plan(
         seed=seed,
         options=options,

@@ -123,6 +123,7 @@ class Daemon:
         self.crash_after: int | None = None
         self.crashed = False
         self.asked: list[int] = []  # the times at which the daemon was asked to leave
+        self.left = False  # True once the daemon has ended by itself
         self.poisoned = False  # True once a fault has crashed the daemon's core
 
     @property
@@ -216,6 +217,7 @@ class Daemon:
         self.world.set_deadline(self.machine.id, at)
 
     def leave(self) -> None:
+        self.left = True
         self.world.tell(self.machine.id, "leaves")
         self.world.heap.after(0, lambda: self.world.daemon_ends(self.machine.id, Departure.LEAVE, self))
 

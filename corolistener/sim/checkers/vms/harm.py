@@ -1,0 +1,222 @@
+"""Checks that the cluster destroys no VM, and takes no node's power, unless that lets something run (fencing.md).
+
+It judges by the simulated machines alone. Such a loss is a violation, unless one of these holds:
+- Another side had a quorum, a network and the storage. sim/checkers/progress then demands that this side runs the VM.
+- An operator, the VM's user, or a failure of the VM or its node caused it.
+- A timeout is a proof about the node, and the outage was longer than the time that `check` states.
+
+testing.md lists what counts as each of them.
+"""
+
+from corolistener.core.model.config import OnShutdown, ProofKind
+from corolistener.core.model.reports import Pause
+from corolistener.core.protocol.actions import Fence, MigrateVm, StopVm, TicketedAction
+from corolistener.core.state import State
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.checkers.vms.sides import SLACK_MS, Sides
+from corolistener.sim.machine.instances import Instance, image_of
+from corolistener.sim.machine.machines import Machine
+from corolistener.sim.world import accounts
+from corolistener.sim.world.options import STORAGE
+
+EVERYWHERE = False
+LOOK_MS = 100
+WITH_AGENT_MS = 600_000
+NO_HEIR = "although no other side has a quorum, a network and the storage"
+
+
+class HarmChecker(VmRule):
+    """Judges each destruction of an instance, and each loss of power that the cluster causes.
+
+    - `replaceable`: for each node, the last time at which another side could have run its VMs.
+    - `failed`: for each node, the last time at which its hypervisor, or the core of its daemon, had a fault.
+    - `stalled`: the same for a fault of its daemon, its corosync or its service.
+    - `fenced`: the nodes whose last fence was justified when its agent was started.
+    - `forfeit`: the instances whose destruction was justified when it was first tried.
+    - `moving`: the VMs whose migration has begun, until they run undisturbed again.
+    - `served`: the node that last ran the service.
+    """
+
+    def __init__(self, records: Records) -> None:
+        super().__init__(records)
+        self.sides, self.next_at = Sides(self.world), 0
+        self.replaceable: dict[NodeId, int] = {}
+        self.failed: dict[NodeId, int] = {}
+        self.stalled: dict[NodeId, int] = {}
+        self.fenced: set[NodeId] = set()
+        self.forfeit: set[Instance] = set()
+        self.moving: set[VmName] = set()
+        self.served: NodeId | None = None
+        self.daemons = dict(self.world.daemons)
+
+    def look(self, able: dict[NodeId, State]) -> str | None:
+        if self.world.heap.now >= self.next_at:
+            self._record()
+        return None
+
+    def _on(self) -> bool:
+        site = any(what.startswith(("port-down", "host-shuts-down")) for _, what in self.world.struck)
+        return self.world.xapi is None and (site or EVERYWHERE)
+
+    def _record(self) -> None:
+        world, now = self.world, self.world.heap.now
+        self.next_at = now + LOOK_MS
+        self.sides.look()
+        self.daemons |= world.daemons
+        self.moving = {name for name in self.moving if not self._arrived(name)}
+        for node, machine in world.machines.items():
+            if machine.service:
+                self.served = node
+            if self._replaceable(node):
+                self.replaceable[node] = now
+            if machine.powered and self._fails(machine):
+                self.failed[node] = now
+            if machine.powered and self._stalls(machine):
+                self.stalled[node] = now
+
+    def _arrived(self, name: VmName) -> bool:
+        hypervisors = [at.hypervisor for at in self.vm_world.nodes.values()]
+        running = [each.instances[name].running for each in hypervisors if name in each.instances]
+        return running == [True] and not any(each.jobs.get(name) for each in hypervisors)
+
+    def _replaceable(self, node: NodeId) -> bool:
+        """Return whether the node has lost its quorum or its storage, and other nodes have both."""
+        nodes = self.vm_world.nodes
+        if not nodes[node].path.state and len(self.sides.now) == 1 and self.sides.includes(node):
+            return False
+        return any(not nodes[other].path.state for other in self.sides.heirs(node))
+
+    def _fails(self, machine: Machine) -> bool:
+        hypervisor, daemon = self.vm_world.nodes[machine.id].hypervisor, self.world.daemons.get(machine.id)
+        unseen = not hypervisor.answers or machine.id in self.vm_world.blind
+        return unseen or hypervisor.full or bool(machine.hung) or (daemon is not None and daemon.poisoned)
+
+    def _stalls(self, machine: Machine) -> bool:
+        daemon = self.daemons.get(machine.id)
+        if machine.frozen or machine.stop_ms or machine.unkillable_ms or machine.failing_kills:
+            return True
+        if daemon is None or machine.booting:
+            return False
+        return daemon.paused or not (daemon.alive or daemon.left)
+
+    # Instances
+
+    def before(self, machine: Machine, action: TicketedAction) -> str | None:
+        if isinstance(action, MigrateVm):
+            self.moving.add(action.name)
+        elif isinstance(action, Fence):
+            self._record()
+            self.fenced.discard(action.node)
+            if self._power_may_go(action.node):
+                self.fenced.add(action.node)
+        elif isinstance(action, StopVm) and self._on():
+            return self._destroys(machine.id, action.name)
+        return None
+
+    def _destroys(self, node: NodeId, name: VmName) -> str | None:
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
+        if instance is None:
+            return None
+        self._record()
+        if not self._memory_may_go(node, instance):
+            return f"node {node} destroys {name}, {NO_HEIR}"
+        self.forfeit.add(instance)
+        return None
+
+    def _memory_may_go(self, node: NodeId, instance: Instance) -> bool:
+        if instance in self.forfeit or not self._has_memory(node, instance) or self._own_cause(node, instance):
+            return True
+        return self._taken_over(node, instance) or self._timer_ended(node, instance)
+
+    def _has_memory(self, node: NodeId, instance: Instance) -> bool:
+        """Return whether the VM has run in this instance, and has run in no other since."""
+        executions, image = self.vm_world.executions, image_of(instance.vm)
+        if running := executions.now.get(image):
+            return instance.running and len(running) == 1
+        last = next((each for each in reversed(executions.past) if each.vm == image), None)
+        return last is not None and last.node == node and instance.ran
+
+    def _own_cause(self, node: NodeId, instance: Instance) -> bool:
+        """Return whether a user, an operator or a failure of the guest or the node is the cause."""
+        users, name = self.vm_world.users, instance.vm.name
+        if not users.wanted.get(name) or name in users.shut_down | users.doubled or name in self.moving:
+            return True
+        if instance.pause is Pause.PANICKED or (instance.ending and node not in self.sides.deserted):
+            return True
+        return self.failed.get(node, -1) >= self._stopped_at(instance) - SLACK_MS or self._made_to_leave(node)
+
+    def _stopped_at(self, instance: Instance) -> int:
+        return self.world.heap.now if instance.running else instance.since
+
+    def _made_to_leave(self, node: NodeId) -> bool:
+        """Return whether an operator has stopped the daemon in a way that leaves no time, or no quorum, for its guests."""
+        daemon = self.daemons.get(node)
+        if daemon is None or not daemon.asked:
+            return False
+        if len(daemon.asked) > 1 or daemon.config.vms.on_shutdown is OnShutdown.REFUSE:
+            return True
+        return node not in self.sides.deserted and self.sides.lacked.get(node, -1) >= daemon.asked[0] - SLACK_MS
+
+    def _taken_over(self, node: NodeId, instance: Instance) -> bool:
+        """Return whether another side can run the VM, or has begun to take it over when it could."""
+        replaceable_at = self.replaceable.get(node, -1)
+        if replaceable_at == self.world.heap.now:
+            return True
+        ledger, timing = self.vm_world.newest(), self.world.options.timing
+        row = ledger.row_of(instance.vm)
+        moved = row is not None and (row.node != node or row.to or row.generation != instance.generation)
+        begun = moved or accounts.proof(ledger, node) is not None or self._poisoned(node)
+        return bool(begun) and replaceable_at >= self._stopped_at(instance) - timing.lease_ms
+
+    def _poisoned(self, node: NodeId) -> bool:
+        lane = self.world.shared_disk
+        return lane is not None and node in lane.content.mail
+
+    def _timer_ended(self, node: NodeId, instance: Instance) -> bool:
+        """Return whether the node frees an image lock for which other nodes may be waiting, and cannot tell it so."""
+        options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
+        if not options.locks or not self._timeout_proves() or hypervisor.cut(instance.vm):
+            return False
+        return self.sides.outage_ms(node) > (WITH_AGENT_MS if options.agents else options.watchdog_ms)
+
+    def _timeout_proves(self) -> bool:
+        options = self.vm_world.options
+        if self.world.options.two_node:
+            return False
+        return ProofKind.SUSPEND in options.proofs or self._watchdog_proves()
+
+    def _watchdog_proves(self) -> bool:
+        options = self.vm_world.options
+        trusted = ProofKind.WATCHDOG in options.proofs and (options.weak_watchdogs or not options.weak)
+        return trusted and bool(options.watchdog_ms) and not self.world.options.two_node
+
+    # Machines
+
+    def loses_power(self, node: NodeId, how: str) -> str | None:
+        if not self._on():
+            return None
+        self._record()
+        if "shut down" in how:
+            instances = self.vm_world.nodes[node].hypervisor.instances
+            lost = [name for name, each in sorted(instances.items()) if not self._memory_may_go(node, each)]
+            return f"node {node} is shut down, and its guest {lost[0]} is not" if lost else None
+        if self._power_may_go(node) or (node in self.fenced if "agent" in how else self._must_bite(node)):
+            return None
+        return f"node {node} loses its power ({how}), {NO_HEIR}"
+
+    def _power_may_go(self, node: NodeId) -> bool:
+        if node in self.vm_world.to_fence or self.replaceable.get(node) == self.world.heap.now:
+            return True
+        return node == self.served and not self.sides.includes(node) and bool(self.sides.heirs(node))
+
+    def _must_bite(self, node: NodeId) -> bool:
+        """Return whether a fault of the node has starved its watchdog, or a write that would land over another instance's."""
+        options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
+        starved_at = self.world.heap.now - options.watchdog_ms - SLACK_MS
+        if max(self.failed.get(node, -1), self.stalled.get(node, -1)) >= max(0, starved_at) or self._made_to_leave(node):
+            return True
+        if any(self._taken_over(node, each) for each in hypervisor.instances.values()):
+            return True
+        writes = bool(hypervisor.writing) or STORAGE not in hypervisor.storages
+        return writes and self._watchdog_proves() and self.sides.outage_ms(node) > options.watchdog_ms

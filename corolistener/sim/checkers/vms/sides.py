@@ -1,0 +1,112 @@
+"""Tracks the sides of a cluster: which daemons have a quorum together, and from when they may take over from the others.
+
+The answers come from the simulated machines and their disks. They do not depend on what a core believes.
+"""
+
+from corolistener.ids import NodeId
+from corolistener.sim.checkers.health import MET_MS
+from corolistener.sim.corosync.totem import LOSS_MS
+from corolistener.sim.world import accounts
+from corolistener.sim.world.nodes import Daemon
+from corolistener.sim.world.world import World
+
+Side = dict[NodeId, Daemon]
+SLACK_MS = 500
+"""Tolerance for the drift of clocks, and for the interval between two looks."""
+
+
+class Sides:
+    """A side is the set of running daemons in an intact ring with a quorum. With two_node, there may be two.
+
+    - `now`: the current sides. `since`: when they last changed.
+    - `quorate_at`: the last time at which a side existed.
+    - `served`, `lacked`: for each node, the last time at which it was in a side, and at which it was in none.
+    - `awaited`: the nodes that have been absent since a quorum returned, each with the end of its grace.
+    - `unplugged`: for each node, the last time at which its public link was dead.
+    - `deserted`: the nodes that have lost their quorum only because other daemons were asked to leave.
+    """
+
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.now: list[Side] = []
+        self.since = 0
+        self.quorate_at = 0
+        self.served: dict[NodeId, int] = {}
+        self.lacked: dict[NodeId, int] = {}
+        self.awaited: dict[NodeId, int] = {}
+        self.unplugged: dict[NodeId, int] = {}
+        self.deserted: set[NodeId] = set()
+
+    def look(self) -> None:
+        """Update all records."""
+        world, now = self.world, self.world.heap.now
+        self.unplugged |= {node: now for node, machine in world.machines.items() if machine.ailments.unplugged}
+        found = self._find()
+        if found != self.now:
+            self._changed(found)
+        self.lacked |= {node: now for node in world.machines if not self.includes(node)}
+        if found:
+            self.quorate_at = now
+        if now >= self.since + MET_MS:
+            self.served |= {node: now for side in found for node in side}
+
+    def _find(self) -> list[Side]:
+        world = self.world
+        rings = filter(world.totem.lives, dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()))
+        groups = ({node: world.daemons[node] for node in ring.nodes if self._runs(node)} for ring in rings)
+        return [group for group in groups if self._quorate(group)]
+
+    def _runs(self, node: NodeId) -> bool:
+        daemon = self.world.daemons.get(node)
+        return daemon is not None and daemon.responsive and daemon.connected and node not in self.world.totem.strangers
+
+    def _quorate(self, group: Side) -> bool:
+        """Return whether these daemons have the votes, or are all the nodes in sync."""
+        world, first = self.world, next(iter(group), None)
+        if first is None:
+            return False
+        if accounts.durable(world, group, first):
+            return True
+        voted = accounts.most(
+            tuple(group), world.totem.arbiter.votes_for(world.totem.nodes[first].ring), accounts.voters(world)
+        )
+        return world.totem.quorate(first) and (voted or accounts.two_node(world))
+
+    def _changed(self, found: list[Side]) -> None:
+        world, now, timing = self.world, self.world.heap.now, self.world.options.timing
+        members = {node for side in found for node in side}
+        if found and not self.now and now > self.quorate_at + timing.lease_ms + LOSS_MS[2] + MET_MS:
+            self.awaited = dict.fromkeys(world.machines, now + timing.start_grace_ms - SLACK_MS)
+        self.awaited = {node: until for node, until in self.awaited.items() if node not in members}
+        for side in self.now:
+            self.deserted |= self._left_behind(side)
+        self.deserted -= members
+        self.now, self.since = found, now
+
+    def _left_behind(self, side: Side) -> set[NodeId]:
+        """Return the rest of a side if its only change is that daemons have left on request; otherwise no node."""
+        left = {node for node, daemon in side.items() if daemon.asked and daemon.left}
+        rest = side.keys() - left
+        intact = all(self._runs(node) and self.world.totem.hears(node, min(rest)) for node in rest)
+        return rest if left and intact else set()
+
+    def includes(self, node: NodeId) -> bool:
+        return any(node in side for side in self.now)
+
+    def outage_ms(self, node: NodeId) -> int:
+        """Return how long the node has been without a quorum. A side that has lasted only a moment does not end the outage."""
+        return self.world.heap.now - self.served.get(node, 0)
+
+    def heirs(self, node: NodeId) -> list[NodeId]:
+        """Return the other nodes that have a quorum and a network, and need not wait for this node any longer."""
+        if self.world.heap.now < self.awaited.get(node, 0):
+            return []
+        return [other for side in self.now if self._has_network(side) for other in side if other != node]
+
+    def _has_network(self, side: Side) -> bool:
+        """Return False for a half whose public links are all dead, or have come back within `start_grace_ms`."""
+        world = self.world
+        if accounts.durable(world, side, next(iter(side))):
+            return True
+        settled_at = world.heap.now - world.options.timing.start_grace_ms + SLACK_MS
+        return any(self.unplugged.get(node, settled_at - 1) < min(settled_at, world.heap.now) for node in side)
