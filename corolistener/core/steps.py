@@ -14,6 +14,7 @@ from corolistener.core.ledger import lone_start, recovered, replication, sync
 from corolistener.core.mastership import (
     ability,
     database,
+    database_hosts,
     delegation,
     health,
     keeper,
@@ -177,7 +178,8 @@ def _recovery(s: State, now: Instant) -> Deadlines:
     def asked() -> Rows:
         judge = partial(tolerance.objection, s)
         rows = sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge)
-        return rows or database.next_rows(s) or xapi_rows.next_rows(s) or shared_settings.next_rows(s)
+        rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
+        return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s)
 
     relocation.decide(s, now, asked, partial(tolerance.kept, s))
     return (*migration.due(s), *voluntary.due(s)) if s.role.acting else ()

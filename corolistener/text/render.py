@@ -158,6 +158,8 @@ GAPS = {
     "node a [[fencing.agent]] for NODES, or add a quorum device (`corolistener config qdevice`)",
     "no-proof": "VMs and the database would wait for an operator, because nothing could prove that a lost node is off: add a "
     "hardware watchdog, or on all other nodes a [[fencing.agent]], for NODES",
+    "no-replica": "the service would stay down, because no other node has the database: run "
+    "`corolistener database setup` on another node",
     "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
 }
 """The text for each obstacle to a failover, and what to add (core/status/failover). NODES stands for the nodes' names."""

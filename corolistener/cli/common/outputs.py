@@ -65,7 +65,7 @@ class ListedNode(Carrier):
 
     address: Annotated[str | None, "Ring address. This key and the next two are null if the node is not in corosync.conf."]
     priority: Annotated[int | None, "prio in corosync.conf. The eligible member with the highest value is master."]
-    replication: Annotated[bool | None, "Whether the node has a database replica. Null if not configured."]
+    replication: Annotated[bool | None, "Whether the node should have a database replica. Null, not configured, means true."]
 
 
 class Journal(TypedDict):

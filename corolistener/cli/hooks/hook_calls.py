@@ -190,7 +190,7 @@ def _copy_facts(settings: Settings, me: NodeEntry | None, master: NodeEntry | No
 def _replicas(nodes: Iterable[NodeEntry], me: NodeEntry | None, status: Status | None) -> str:
     """Return the addresses of the other members that replicate the database, separated by spaces."""
     members = {each["id"] for each in status["nodes"] if each["status"] == "joined"} if status else set()
-    return " ".join(each.address for each in nodes if each.id in members and each != me and each.replication is not False)
+    return " ".join(each.address for each in nodes if each.id in members and each != me and each.replicated)
 
 
 def _vms(args: argparse.Namespace, status: Status | None, lost: bool) -> dict[str, Any]:

@@ -7,6 +7,7 @@ much longer time than it took to become unable, so an unstable disk or cable cau
 from corolistener.core.configuration import shared_settings
 from corolistener.core.fencing import agents
 from corolistener.core.ledger import state_disk
+from corolistener.core.mastership import database_hosts
 from corolistener.core.mastership.role import Problem
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.backoff import Backoff
@@ -120,9 +121,16 @@ def health(s: MastershipScope) -> Health:
     gave_up = bool(ability.gave_up) and not ability.machine.why and not ability.uplink.why and not ability.fencing
     repairing = {duty.name.value for duty in s.duties.all() if duty.watch.failure}
     failed = [(it.duty, it.why) for it in s.duties.report if it.condition is Condition.FAILED and it.duty in repairing]
-    links = s.connectivity.ring_links.down
     return Health(
-        gave_up, ability.uplinks, links, tuple(failed), s.storages.failed, bool(ability.fencing), state_disk.problem(s)
+        gave_up=gave_up,
+        uplinks=ability.uplinks,
+        links=s.connectivity.ring_links.down,
+        failed=tuple(failed),
+        storages=s.storages.failed,
+        fencing=bool(ability.fencing),
+        state_disk=state_disk.problem(s),
+        database=bool(database_hosts.recorded(s)),
+        server=s.config.serving.promotes,
     )
 
 

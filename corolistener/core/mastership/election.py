@@ -2,8 +2,8 @@
 
 The highest priority wins, then the lower node id. A member is eligible if its daemon
 is in the group, its corosync.conf is the agreed one (or newer), it is not quarantined (`disallowed`), and it can take the
-duties of a master. With a database, a node with `replication: off` is eligible only if no node with replication is available. A
-node is available if it is a member, or if its daemon is restarting.
+duties of a master. With a database, a node without a replica is eligible only if no node with a replica is available. A node is
+available if it is a member, or if its daemon is restarting.
 """
 
 from collections.abc import Iterable
@@ -31,6 +31,8 @@ class Candidate:
     """A member in the election. `entry` is None if the agreed nodelist does not contain the member.
 
     `gave_up`: True if the member is unable only because a duty kept failing. `incumbent`: True for the current master.
+    `serverless`: True if the cluster has a database, and the member's settings name no server for it.
+    `uncounted`: True if the member's replica keeps no other node from being master (`mastership.uncounted`).
     """
 
     id: NodeId
@@ -40,6 +42,13 @@ class Candidate:
     unable: bool = False
     gave_up: bool = False
     incumbent: bool = False
+    serverless: bool = False
+    uncounted: bool = False
+
+    @property
+    def replica(self) -> bool:
+        """True if the member has a replica of the database, should the cluster have a database."""
+        return self.entry is not None and self.entry.replicated and not self.serverless
 
 
 def obstacles(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple[Ineligible, ...]:
@@ -53,7 +62,7 @@ def obstacles(candidate: Candidate, agreed: ConfigId, replicated: bool) -> tuple
         found.append(Ineligible.CONFIG)
     if candidate.disallowed:
         found.append(Ineligible.DISALLOWED)
-    if replicated and candidate.entry is not None and candidate.entry.replication is False:
+    if replicated and candidate.entry is not None and not candidate.replica:
         found.append(Ineligible.REPLICATION)
     if candidate.unable:
         found.append(Ineligible.UNABLE)
@@ -68,8 +77,8 @@ def has_replica(
     A node with a replica counts even if it currently cannot take the master's duties, or if its daemon is restarting
     (`returning`). Otherwise a node without the data would become master.
     """
-    replicas = [each for each in candidates if database and each.entry is not None and each.entry.replication]
-    awaited = database and any(entry is not None and entry.replication for entry in returning)
+    replicas = [each for each in candidates if database and each.replica and not each.uncounted]
+    awaited = database and any(entry is not None and entry.replicated for entry in returning)
     return awaited or any(set(obstacles(each, agreed, False)) <= {Ineligible.UNABLE} for each in replicas)
 
 

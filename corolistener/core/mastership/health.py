@@ -10,7 +10,7 @@ reported that its duty works. A check that hangs or fails proves nothing, and is
 
 from collections.abc import Iterator
 
-from corolistener.core.mastership import ability
+from corolistener.core.mastership import ability, standby
 from corolistener.core.mastership.duties import Duty, DutyName, Watch
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.health import WHY_MOST, Condition, DutyHealth
@@ -30,6 +30,7 @@ REPAIR_MS = 1000
 """The delay of the second repair. The first repair is immediate, and each later one waits twice as long."""
 START_MS = 10_000
 """The least time that a custom hook gets between a successful start and the report that its duty works."""
+NO_REPLICA = "this node has no replica, so the service waits for a node that has one"
 PAUSE = ("watching", "paused")
 """The kind and key of the ledger row that pauses the watching. Its text names the operator."""
 
@@ -207,6 +208,8 @@ def _condition(s: MastershipScope, duty: Duty, now: Instant) -> Condition:
 def report(s: MastershipScope, now: Instant) -> None:
     """Update the state of the watched duties, which the heartbeats of the acting master carry."""
     s.duties.report = tuple(_reported(s, duty, now) for duty in watched(s)) if s.role.acting else ()
+    if s.role.acting and not s.config.serving.promotes and standby.stale(s):
+        s.duties.report += (DutyHealth(DutyName.DATABASE.value, Condition.FAILED, NO_REPLICA),)
 
 
 def _reported(s: MastershipScope, duty: Duty, now: Instant) -> DutyHealth:

@@ -5,6 +5,7 @@ from corolistener.core.ledger import adopted, replication, sync
 from corolistener.core.mastership import (
     address,
     database,
+    database_hosts,
     delegation,
     differences,
     duties,
@@ -23,7 +24,7 @@ from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership.facts import CorosyncGone, Facts, MasterChanged, MessagesLost, ViewFormed
 from corolistener.core.model import arming
 from corolistener.core.model.config import CloudAddress, NodeEntry
-from corolistener.core.model.levels import DISARM_SINCE, UNABLE_SINCE, WATCHING_SINCE
+from corolistener.core.model.levels import DISARM_SINCE, REPLICAS_SINCE, UNABLE_SINCE, WATCHING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import KillService, Leave, Multicast, Until
 from corolistener.core.protocol.events import Outcome
@@ -45,13 +46,25 @@ def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
     itself will give the edited file a new version.
     """
     found, agreed = [], s.group.level >= UNABLE_SINCE
+    needs_server = database_hosts.decide_election(s)
     for node in s.group.present:
         peer = s.group.peers[node]
         edited = node == s.elected.master and peer.file.version == s.in_force.file.version
         file = s.in_force.file if edited else peer.file
         fallback = (peer.health.gave_up, node == s.elected.master) if s.group.level >= WATCHING_SINCE else (False, False)
-        found.append(Candidate(node, s.entry(node), file, peer.disallowed, agreed and bool(peer.unable), *fallback))
+        entry, unable, serverless = s.entry(node), agreed and bool(peer.unable), needs_server and not peer.health.server
+        found.append(Candidate(node, entry, file, peer.disallowed, unable, *fallback, serverless, uncounted(s, entry)))
     return tuple(found)
+
+
+def uncounted(s: MastershipScope, entry: NodeEntry | None) -> bool:
+    """Return whether the election overlooks this node's replica, as an earlier release does without `replication: on`."""
+    return entry is not None and entry.replication is None and s.group.level < REPLICAS_SINCE
+
+
+def with_database(s: MastershipScope) -> bool:
+    """Return whether the election must prefer the nodes with a replica of the database."""
+    return s.elected.database or database_hosts.decide_election(s)
 
 
 def view_formed(s: MastershipScope, fact: ViewFormed, now: Instant) -> None:
@@ -82,7 +95,7 @@ def choose(s: MastershipScope) -> Facts:
     # change of master can change the result again. The repetition cannot wait for a later step, because all members must reach
     # the result at the same position in the message order.
     for _ in range(len(standing) + 1):
-        master = election.elect(standing, s.in_force.file, s.elected.database, returning(s))
+        master = election.elect(standing, s.in_force.file, with_database(s), returning(s))
         if master == s.elected.master:
             break
         s.elected.master = master
@@ -103,7 +116,8 @@ def choose(s: MastershipScope) -> Facts:
 
 def returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     """Return the nodelist entries of the nodes whose daemon is restarting."""
-    return tuple(s.entry(node) for node in s.group.pending) if s.group.level >= UNABLE_SINCE else ()
+    entries = (s.entry(node) for node in s.group.pending)
+    return tuple(entry for entry in entries if not uncounted(s, entry)) if s.group.level >= UNABLE_SINCE else ()
 
 
 def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
@@ -114,16 +128,15 @@ def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
         s.tell("master", NoteCode.NO_MASTER, ring=view.ring)
     else:
         s.tell("master", NoteCode.MASTER, node=s.elected.master)
-    replicated = election.has_replica(standing, s.in_force.file, s.elected.database, returning(s))
+    replicated = election.has_replica(standing, s.in_force.file, with_database(s), returning(s))
     for candidate in standing:
         whys = [why.value for why in election.obstacles(candidate, s.in_force.file, replicated)]
         if whys:
             s.tell(f"eligible-{candidate.id}", NoteCode.INELIGIBLE, node=candidate.id, why=" ".join(whys))
         elif f"eligible-{candidate.id}" in s.out.told:
             s.tell(f"eligible-{candidate.id}", NoteCode.ELIGIBLE, node=candidate.id)
-    entry = s.entry(s.elected.master) if s.elected.master is not None else None
-    if s.elected.database and entry is not None and entry.replication is False:
-        s.tell("replica", NoteCode.REPLICATION_OFF, node=entry.id)
+    if with_database(s) and any(each.id == s.elected.master and not each.replica for each in standing):
+        s.tell("replica", NoteCode.REPLICATION_OFF, node=s.elected.master)
     else:
         s.out.told.pop("replica", None)
 

@@ -8,7 +8,7 @@ nodes, and a release without a keeper.
 
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import replication
-from corolistener.core.mastership import service_limits
+from corolistener.core.mastership import database_hosts, service_limits
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, PrimaryViewJoined, ServiceReleased, ViewFormed
@@ -78,7 +78,7 @@ def track(s: MastershipScope, now: Instant) -> None:
     if holders.leased_since is None and s.lease.valid(now):
         holders.leased_since = now
     outside = {node for node in holders.possible if node != s.me and not group.includes(node)}
-    if s.config.serving.promotes:
+    if s.config.serving.promotes or (outside and database_hosts.known(s)):
         holders.unattended = outside
         return
     older = outside & holders.keeperless

@@ -33,7 +33,7 @@ def servers(s: MastershipScope) -> list[Server]:
     """Return the server of each listed node with a replica, as last reported."""
     found = []
     for entry in s.in_force.nodes:
-        if entry.replication is not False:
+        if entry.replicated:
             report = s.databases.reports.get(entry.id) or Server(state=_unreported(s, entry.id))
             found.append(report._replace(node=entry.id, name=entry.name or str(entry.id), address=s.address_of(entry.id)))
     return found

@@ -4,6 +4,7 @@ The action `FollowDatabase` is repeated periodically, because only a comparison 
 diverged. After a change of master, the action fails until the new master's server accepts writes.
 """
 
+from corolistener.core.mastership import database_hosts
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import FollowDatabase
@@ -21,13 +22,15 @@ def replicas(s: MastershipScope) -> tuple[str, ...]:
     if not s.config.serving.promotes:
         return ()
     entries = (s.entry(node) for node in s.group.present if node != s.me)
-    return tuple(s.address_of(entry.id) for entry in entries if entry is not None and entry.replication is not False)
+    return tuple(s.address_of(entry.id) for entry in entries if entry is not None and entry.replicated)
 
 
 def stale(s: MastershipScope) -> bool:
-    """Return whether database replication is off for this node, so that its copy of the data may be arbitrarily old."""
+    """Return whether the service needs a database of which this node has no replica. Any data here may be arbitrarily old."""
+    if not s.config.serving.promotes:
+        return database_hosts.known(s)
     me = s.entry(s.me)
-    return s.config.serving.promotes and me is not None and me.replication is False
+    return me is not None and not me.replicated
 
 
 def proceed(s: MastershipScope, now: Instant) -> None:
@@ -36,7 +39,7 @@ def proceed(s: MastershipScope, now: Instant) -> None:
     if s.role.acting:
         s.out.told.pop("standby", None)  # a former primary must log that it follows again, even the same node as before
     primary = s.entry(master) if master not in (None, s.me) else None
-    if not s.config.serving.promotes or me is None or me.replication is False or primary is None:
+    if not s.config.serving.promotes or me is None or not me.replicated or primary is None:
         return
     if s.mode is not Mode.RUNNING or not s.quorate or not s.duties.nothing_held or s.duties.database.ticket is not None:
         return

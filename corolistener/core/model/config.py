@@ -52,6 +52,11 @@ class NodeEntry:
     replication: bool | None = None
     votes: int = 1
 
+    @property
+    def replicated(self) -> bool:
+        """True if the node should have a replica of the database. Only `replication: off` excludes a node."""
+        return self.replication is not False
+
 
 @dataclass(frozen=True, slots=True)
 class Cluster:

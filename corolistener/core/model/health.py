@@ -51,6 +51,8 @@ class Health:
     - `storages`: the shared storages that have failed on the member.
     - `fencing`: True if the member is about to have itself fenced (core/vms/self_fencing).
     - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
+    - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).
+    - `server`: True if the member's settings name a PostgreSQL server.
     """
 
     gave_up: bool = False
@@ -60,6 +62,8 @@ class Health:
     storages: tuple[StorageFailure, ...] = ()
     fencing: bool = False
     state_disk: str = ""
+    database: bool = False
+    server: bool = False
 
     @property
     def cut_off(self) -> dict[str, str]:

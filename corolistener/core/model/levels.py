@@ -6,7 +6,7 @@ constant `..._SINCE` here, and writes the new data only if the level of the view
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
-PROTOCOL = 4
+PROTOCOL = 5
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/transport)."""
@@ -50,3 +50,5 @@ VOLUNTARY_SINCE = 4
 """The first level that knows preferences, homes and `BalanceRequest` (core/recovery/voluntary)."""
 CHANGES_SINCE = 4
 """The first level that knows `InventoryChange` (core/vms/inventory) and `Definitions` (core/ledger/definitions)."""
+REPLICAS_SINCE = 5
+"""The first level whose election knows which members have a database server (core/mastership/database_hosts)."""

@@ -102,7 +102,7 @@ class TakeDatabase:
     """Make this node's PostgreSQL server the primary, and run the `moved` hook, if they are configured. Lane `service`.
 
     `former`: the node that last ran the service; None if that was this node, or if it is unknown. `replicas`: the addresses of
-    the other members that have a database replica, possibly with newer data. `stale`: this node has `replication: off`.
+    the other members that have a database replica, possibly with newer data. `stale`: this node has no replica.
     `repair`: this master has had the database already, so the `moved` hook does not run.
     `succession`: what the rule for a promotion must know (core/model/databases).
     """

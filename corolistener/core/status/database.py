@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 
-from corolistener.core.mastership import database, health, replicas
+from corolistener.core.mastership import database, database_hosts, health, replicas
 from corolistener.core.mastership.replicas import Replica
 from corolistener.core.model import databases
 from corolistener.core.status.scope import StatusScope
@@ -24,8 +24,8 @@ class DatabaseStatus:
 
 
 def database_of(s: StatusScope) -> DatabaseStatus | None:
-    """Return the status of the database; None if no member is known to control one."""
-    if not s.config.serving.promotes and not s.databases.reports:
+    """Return the status of the database; None if no node is known to control one."""
+    if not s.config.serving.promotes and not s.databases.reports and not database_hosts.known(s):
         return None
     found, source, lineage = replicas.replicas(s), replicas.primary(s), replicas.lineage(s)
     sync = source.sync if source is not None else max(lineage.sync, *(each.server.sync for each in found), 0)

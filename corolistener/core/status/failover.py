@@ -11,7 +11,7 @@ from enum import Enum
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import evidence, proofs
 from corolistener.core.ledger import replication, state_disk, sync
-from corolistener.core.mastership import election, mastership
+from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import ALONE_SINCE
@@ -36,6 +36,7 @@ class Lack(Enum):
     SYNC = "not-in-sync"
     AGENT = "no-agent"
     PROOF = "no-proof"
+    REPLICA = "no-replica"
     STANDBY = "no-standby"
 
 
@@ -86,9 +87,11 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     if sure is None:
         return [[each] for each in present]
     replicas = {each.server.node for each in database.replicas} if database is not None else set()
-    eligible = {each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, s.elected.database)}
+    eligible = {
+        each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, mastership.with_database(s))
+    }
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
-    sets += (frozenset(state_disk.unwritable(s)),)
+    sets += frozenset(state_disk.unwritable(s)), _with_replica(s)
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
@@ -168,7 +171,7 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
     peer = s.group.peers.get(node)
     hosts = any(row.on for row in s.replica.ledger.on(node)) or (any_time and peer is not None and peer.capacity is not None)
     serves = any_time or node in s.holders.possible
-    return hosts or (serves and (s.config.serving.promotes or not s.quorum.exclusive))
+    return hosts or (serves and (s.config.serving.promotes or database_hosts.known(s) or not s.quorum.exclusive))
 
 
 def _against_half(s: StatusScope, rest: frozenset[NodeId]) -> Gap | None:
@@ -184,7 +187,9 @@ def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
     """Return the member that would be master, and so run the fence agents."""
     if s.elected.master in rest:
         return s.elected.master
-    return election.elect((each for each in mastership.candidates(s) if each.id in rest), s.in_force.file, s.elected.database)
+    return election.elect(
+        (each for each in mastership.candidates(s) if each.id in rest), s.in_force.file, mastership.with_database(s)
+    )
 
 
 def _provable(s: StatusScope, node: NodeId, heir: NodeId | None) -> bool:
@@ -203,7 +208,15 @@ def fences(s: StatusScope, member: NodeId) -> Sequence[NodeId]:
     return s.config.vms.agents if told is None else told
 
 
+def _with_replica(s: StatusScope) -> frozenset[NodeId]:
+    """Return the members that could run the cluster's database."""
+    entries = ((node, s.entry(node)) for node in s.group.present if database_hosts.has_server(s, node))
+    return frozenset(node for node, entry in entries if entry is not None and entry.replicated)
+
+
 def _standbys(s: StatusScope, rest: frozenset[NodeId]) -> list[Gap]:
+    if database_hosts.known(s) and rest.isdisjoint(_with_replica(s)):
+        return [Gap(Lack.REPLICA)]
     database = database_of(s)
     if database is None or not database.sync:
         return []

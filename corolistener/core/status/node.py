@@ -209,7 +209,7 @@ def _nodes(s: StatusScope, now: Instant) -> tuple[NodeStatus, ...]:
     """Return the status of each node of the nodelist, sorted by id."""
     group = s.group
     standing = {candidate.id: candidate for candidate in mastership.candidates(s)}
-    replicated = election.has_replica(standing.values(), s.in_force.file, s.elected.database, mastership.returning(s))
+    replicated = election.has_replica(standing.values(), s.in_force.file, mastership.with_database(s), mastership.returning(s))
     return tuple(
         NodeStatus(
             id=entry.id,

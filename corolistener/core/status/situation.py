@@ -3,8 +3,9 @@
 from dataclasses import dataclass, field
 from enum import Enum
 
-from corolistener.core.mastership import health
-from corolistener.core.model.health import Condition
+from corolistener.core.mastership import database_hosts, health
+from corolistener.core.mastership.duties import DutyName
+from corolistener.core.model.health import Condition, DutyHealth
 from corolistener.core.model.levels import WATCHING_SINCE
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
@@ -12,6 +13,8 @@ from corolistener.core.model.view import Epoch
 from corolistener.core.status.health import health_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId, VmName
+
+DATABASE = DutyName.DATABASE.value
 
 
 class Failing(Enum):
@@ -66,6 +69,7 @@ class Situation:
 def situation_of(s: StatusScope, now: Instant) -> Situation:
     """Return the current situation."""
     peers, leased, watched = s.group.peers, s.quorum.quorate and s.lease.valid(now), health.watched(s)
+    duties = _duties(s)
     unchecked = any(each.condition is Condition.UNWATCHED for each in s.duties.report)
     return Situation(
         epoch=s.standing.epoch,
@@ -75,12 +79,18 @@ def situation_of(s: StatusScope, now: Instant) -> Situation:
         members=tuple(peers),
         complete=s.group.settled and not s.group.pending,
         master=s.elected.master,
-        duties=tuple(duty.name.value for duty in watched),
-        serves=_serves(s, bool(watched)) if leased or s.role.acting else False,
+        duties=duties,
+        serves=_serves(s, bool(duties)) if leased or s.role.acting else False,
         unchecked_since=max((duty.watch.since for duty in watched), default=None) if unchecked else None,
         failures=tuple(each for node in peers for each in _failures(s, node)),
         unable=tuple((node, peer.unable) for node, peer in peers.items() if peer.unable),
     )
+
+
+def _duties(s: StatusScope) -> tuple[str, ...]:
+    """Return what a master must provide. That includes the cluster's database, even if this node has no replica."""
+    own = tuple(duty.name.value for duty in health.watched(s))
+    return (*own, DATABASE) if database_hosts.known(s) and DATABASE not in own else own
 
 
 def _serves(s: StatusScope, has_duties: bool) -> bool | None:
@@ -92,6 +102,12 @@ def _serves(s: StatusScope, has_duties: bool) -> bool | None:
         return None
     if master != s.me and has_duties and (sender != master or not report or s.group.peers[master].health.failed):
         return False
+    return _all_work(s, report)
+
+
+def _all_work(s: StatusScope, report: tuple[DutyHealth, ...]) -> bool:
+    if database_hosts.known(s) and all(each.duty != DATABASE for each in report):
+        return False  # a master of an earlier release does not know that it lacks the database
     return all(each.condition in (Condition.OK, Condition.UNWATCHED) for each in report)
 
 

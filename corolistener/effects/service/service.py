@@ -40,8 +40,8 @@ OUTPUT_MOST = 1000
 UNFIT_S = 600.0
 """How long a failed `follow` is reported as a problem of this node, if no other call follows."""
 NO_REPLICA = (
-    "this node has `replication: off`, so the service waits for a node with a replica;"
-    " to use old data that is here, run `corolistener node edit NODE --replication on`"
+    "this node has `replication: off` or no [database] directory, so the service waits for a node with a replica;"
+    " to use old data that is here, run `corolistener node edit NODE --replication on` and `corolistener database setup`"
 )
 
 Fact = str | int | tuple[int, ...] | list[dict[str, str | int]] | None

@@ -228,6 +228,8 @@ def _reload(machine: Machine, action: ReloadConfig, reload: Callable[[], None]) 
 
 def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartService | StopService | KillService) -> Outcome:
     match action:
+        case TakeDatabase(stale=True):
+            return Outcome(Result.FAILED, "this node has no replica")
         case TakeDatabase():
             machine.primary = machine.postgresql
             machine.ailments.died.pop("database", None)

@@ -1,6 +1,9 @@
-"""Story commands about the shared settings."""
+"""Story commands about the settings."""
+
+from dataclasses import replace
 
 from corolistener.ids import NodeId
+from corolistener.sim.world import serving
 from corolistener.sim.world.world import World
 
 
@@ -30,6 +33,12 @@ class SettingsVerbs:
     def do_shared(self) -> None:
         """Show the version that each node has installed."""
         self.extra.append("shared " + " ".join(f"n{node}={each.installed}" for node, each in self.w.shared.files.items()))
+
+    def do_database_server(self, name: str, state: str) -> None:
+        """Put [database] into the settings of a node, or take it out: `database-server n2 on|off`."""
+        node, has = _node(name), state == "on"
+        self.w.machines[node].postgresql = has
+        serving.serve(self.w, node, replace(self.w.options.serving, promotes=has))
 
 
 def _node(name: str) -> NodeId:

@@ -88,7 +88,7 @@ class Databases:
         return self.servers[node].report(now, databases.PRIMARY)._replace(sync=self.sync, streams=found)
 
     def report(self, node: NodeId) -> None:
-        if (daemon := self.world.daemons.get(node)) is not None:
+        if (daemon := self.world.daemons.get(node)) is not None and self.world.machines[node].postgresql:
             daemon.take(DatabaseSeen(databases.dumps(self._server(node))))
 
     def _report_all(self) -> None:

@@ -34,7 +34,7 @@ class Node(TypedDict):
     status: Annotated[str, "joined: the node is in the corosync ring. left: it is not."]
     role: Annotated[str, "M: master. S: another member. -: not a member, or there is no quorum."]
     priority: Annotated[int, "prio in corosync.conf. The eligible member with the highest value is master."]
-    replication: Annotated[bool | None, "Whether the node has a database replica. Null if not configured."]
+    replication: Annotated[bool | None, "Whether the node should have a database replica. Null, not configured, means true."]
     config_version: Annotated[int | None, "config_version of the node's own file. Null if unknown."]
     member: Annotated[bool, "Whether the node's daemon is in the group."]
     eligible: Annotated[bool, "Whether the node can be master."]
