@@ -3,6 +3,7 @@
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import NodesLost
+from corolistener.core.model import needs
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import storage
@@ -56,8 +57,22 @@ def obstacle(s: RecoveryScope) -> str:
             return f"a storage has failed on {presence.called(s, node)}"
     if ledger.moving:
         return f"{min(ledger.moving)} is moving"
-    down = min((name for name, row in ledger.placements.items() if row.on and not _exists(s, row)), default=None)
+    down = min((name for name, row in ledger.placements.items() if row.on and _awaited(s, row)), default=None)
     return f"{down} should run, and does not" if down is not None else ""
+
+
+def _awaited(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether the VM is down, and its start may still need the room. A VM that is down for good delays no move.
+
+    The master relocates before it looks for voluntary moves. So a VM that stays on a node with a proof fits nowhere.
+    """
+    if row.frozen or _exists(s, row):
+        return False
+    if row.node not in s.group.present:
+        return s.replica.ledger.proven(row.node) is None
+    troubles = s.group.peers[row.node].inventory.troubles
+    given_up = any(each.name == row.vm.name and each.given_up == row.generation for each in troubles)
+    return not given_up and not needs.own(row.vm, needs.LAST_DISKS)
 
 
 def _exists(s: RecoveryScope, row: Placed) -> bool:

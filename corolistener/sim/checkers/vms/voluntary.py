@@ -8,6 +8,8 @@ from corolistener.core.recovery import agenda
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.checkers.vms import capacity
+from corolistener.sim.world import accounts
 
 ATTEMPTS_MOST = 3
 Arrangement = frozenset[tuple[VmName, NodeId]]
@@ -53,10 +55,24 @@ class VoluntaryChecker(VmRule):
 
     def _voluntary(self, s: State, begun: list[Placed]) -> str | None:
         ledger = s.replica.ledger
-        why = _untimely(s) or _restarted(begun) or _against_groups(ledger, begun)
+        why = self._untimely(s) or _restarted(begun) or _against_groups(ledger, begun)
         if why is None and not agenda.agenda_of(ledger).by:
             why = self._early(s.me) or self._swings(ledger, begun)
         return why and f"{begun[0].vm.name} is moved to node {begun[0].to} voluntarily, {why}"
+
+    def _untimely(self, s: State) -> str | None:
+        ledger, members = s.replica.ledger, s.group.present
+        if ledger.panic is not None or ledger.moving:
+            return "during a panic or another move"
+        lost = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and row.node not in members]
+        owed = [row for row in lost if accounts.proof(ledger, row.node) is None or self._fits(s, row)]
+        return f"while {owed[0].vm.name} is on a node that is not a member" if owed else None
+
+    def _fits(self, s: State, row: Placed) -> bool:
+        """Return whether the master can place this lost VM. A manager that relocates VMs chooses by itself."""
+        if self.world.options.serving.relocates:
+            return False
+        return bool(capacity.taker(self.vm_world, s.group.present, s.replica.ledger, row))
 
     def _early(self, node: NodeId) -> str | None:
         calm_ms = self.world.heap.now - self.views[node][1]
@@ -80,14 +96,6 @@ class VoluntaryChecker(VmRule):
 def _forbidden(row: Placed) -> str | None:
     allowed = row.vm.nodes is None or row.to in row.vm.nodes
     return None if allowed else f"{row.vm.name} is moved to node {row.to}, where it may not run"
-
-
-def _untimely(s: State) -> str | None:
-    ledger = s.replica.ledger
-    if ledger.panic is not None or ledger.moving:
-        return "during a panic or another move"
-    lost = [name for name, row in ledger.placements.items() if row.on and row.node not in s.group.present]
-    return f"while {min(lost)} is on a node that is not a member" if lost else None
 
 
 def _restarted(begun: list[Placed]) -> str | None:
