@@ -9,6 +9,12 @@ from corolistener.core.model.disk import Claim
 from corolistener.core.model.quorum import Quorum
 
 
+def _undoubting(s: Any, side: Any, now: Any, contend: Any = arbiter._contend) -> None:
+    doubt, s.replica.doubt = s.replica.doubt, ""
+    contend(s, side, now)
+    s.replica.doubt = doubt
+
+
 def _unwritten(s: Any) -> dict[int, Claim]:
     return {node: s.arbiter.claim if node == s.me else cell.claim for node, cell in s.disk.cells.items() if cell.claim}
 
@@ -16,6 +22,7 @@ def _unwritten(s: Any) -> dict[int, Claim]:
 ARBITER: dict[str, list[tuple[Any, str, Any]]] = {
     "no half bids": [(arbiter, "_advance", lambda s, claims, now: None)],
     "a mark refuses no half": [(arbiter, "marked_against", lambda s, claims, side: "")],
+    "a half with a doubted ledger bids": [(arbiter, "_contend", _undoubting)],
     "a higher ballot stops no bid": [(arbiter, "outbid", lambda s, claims: False)],
     "a claim need not be read back": [(arbiter, "read_back", lambda s: bool(s.disk.life)), (arbiter, "_claims", _unwritten)],
     "a missing claim is no mark": [(arbiter, "unknown", lambda s, claims: "" if s.me in claims else "no claim")],

@@ -13,6 +13,11 @@ def _killed(s: Any) -> dict[Any, Any]:
     return {name: each.killed_at + self_fencing.STUCK_MS for name, each in s.instances.vms.items() if each.killed}
 
 
+def _despite_suspend(s: Any, node: Any, obstacle: Any = self_fencing.obstacle) -> str:
+    why: str = obstacle(s, node)
+    return "" if "`suspend`" in why else why
+
+
 def _goes(s: Any, since: Any, now: Any) -> None:
     s.standing.step_aside(True)
     if s.me in s.group.peers and s.storages.declared.changed(s.group.ring):
@@ -32,6 +37,7 @@ STORAGE: dict[str, list[tuple[Any, str, Any]]] = {
         (self_fencing, "obstacle", lambda s, node: ""),
         (self_fencing, "_stay_aside", _goes),
     ],
+    "a node steps aside although `suspend` is a proof": [(self_fencing, "obstacle", _despite_suspend)],
     "a killed process is gone when the hypervisor says so": [
         (Instance, "there", property(lambda it: it.state is not None or it.doubt or it.risky or it.ended_at is not None))
     ],

@@ -1,5 +1,6 @@
 """Checks what the cluster does when storage fails (safety rule 31), against the true state of the paths."""
 
+from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.actions import ResumeVm, StartVm, TicketedAction
 from corolistener.core.protocol.messages import Absent, Append, Message
@@ -67,6 +68,8 @@ class StorageChecker(VmRule):
             return None
         if not self._reached(node, 0):
             return f"node {node} has itself fenced, although no other node reaches the storage"
+        if ProofKind.SUSPEND in self.vm_world.options.proofs:
+            return f"node {node} has itself fenced, although the proof `suspend` does not wait for its reset"
         s, hypervisor = self.world.daemons[node].pump.core.state, self.vm_world.nodes[node].hypervisor
         others = [each for each in s.group.present if each != node and not self._aside(each)]
         if not s.quorum.holds(others):
