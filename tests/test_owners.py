@@ -15,7 +15,7 @@ from corolistener.core.state import State
 
 CORE = Path(__file__).resolve().parent.parent / "corolistener" / "core"
 OWNERS = {
-    "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "bad"},
+    "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "uplink", "bad"},
     "disk": {"disk", "arbiter"},
     "ledger": {"replica", "definitions"},
     "fencing": {"fencing", "hearings"},

@@ -58,7 +58,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         capacity=s.config.vms.capacity,
         inventory=told,
         view=tuple(sorted(s.group.peers)),
-        met=tuple(sorted(s.fencing.met)),
+        met=() if s.fencing.outage else tuple(sorted(s.fencing.met)),
         doubted=bool(s.replica.doubt),
         heard=witnesses.heard(s),
         relied_on=s.config.relied_on,

@@ -12,7 +12,7 @@ from corolistener.core.configuration import change_requests, coordinator, reload
 from corolistener.core.disk import beats
 from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
-from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, view_changes
+from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, uplink, view_changes
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
@@ -295,6 +295,7 @@ class Core(Questions):
                 outages.changed(s, event)
             case UplinksChanged():
                 ability.uplinks_changed(s, event, now)
+                uplink.changed(s, event, now)
             case RingLinksChanged():
                 connectivity.ring_links_changed(s, event)
             case _:

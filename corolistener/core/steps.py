@@ -9,7 +9,7 @@ from functools import partial
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
-from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, vm_witness
+from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, start_grace, vm_witness
 from corolistener.core.ledger import lone_start, recovered, replication, sync
 from corolistener.core.mastership import (
     ability,
@@ -23,7 +23,7 @@ from corolistener.core.mastership import (
     service_limits,
     standby,
 )
-from corolistener.core.membership import connectivity, recount, view_changes
+from corolistener.core.membership import connectivity, recount, uplink, view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Rows
 from corolistener.core.operators import ledger_requests, results, vm_requests
@@ -72,6 +72,11 @@ def _arming(s: State, now: Instant) -> Deadlines:
     return ()
 
 
+def _outage(s: State, now: Instant) -> Deadlines:
+    """Notice an outage of the quorum. This step runs before membership, whose Hello reports it."""
+    return (start_grace.watch(s, now),)
+
+
 def _membership(s: State, now: Instant) -> Deadlines:
     """Maintain the view and the lease. This step runs before all steps that need the lease. As a result, the heartbeat is also
     sent before any long message of those steps (safety rule 5)."""
@@ -81,7 +86,7 @@ def _membership(s: State, now: Instant) -> Deadlines:
         reactions.take(s, view_changes.keep_up(s, now), now)
         coordinator.report(s)
         view_changes.declare_absent(s, now)
-    return view_changes.deadline(s, now)
+    return *view_changes.deadline(s, now), *uplink.proceed(s, now)
 
 
 def _mastership(s: State, now: Instant) -> Deadlines:
@@ -207,6 +212,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _storage,
     _xapi,
     _arming,
+    _outage,
     _membership,
     _mastership,
     _configuration,

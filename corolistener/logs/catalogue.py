@@ -534,7 +534,9 @@ CATALOGUE: dict[str, Entry] = {
     "node-armed": Entry(INFO, "This node runs VMs only under its lease again, and uses its watchdog if it has one."),
     "node-disarmed": Entry(INFO, "This node has stood down: it suspends no VM without a lease, and stops its watchdog."),
     "node-awaited": Entry(
-        INFO, "No member has seen this node since the cluster started, so fencing it is delayed.", fields=("node", "wait_ms")
+        INFO,
+        "The node gets time to appear, because the cluster has just started, or its quorum or network was away.",
+        fields=("node", "wait_ms"),
     ),
     "node-dismissed": Entry(
         INFO, "A node that was removed from corosync.conf no longer counts toward the total votes.", fields=("node",)

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from corolistener.core.disk import beats
 from corolistener.core.disk.scope import DiskScope
-from corolistener.core.membership import presence
+from corolistener.core.membership import presence, uplink
 from corolistener.core.model.disk import Claim
 from corolistener.core.model.quorum import Whole
 from corolistener.core.protocol.actions import CastVote
@@ -151,7 +151,7 @@ def _advance(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
         lower = sum(node < s.me for node in claims)
         arbiter.bid_at = Instant(now + lower * s.config.timing.pause_ms(arbiter.tries, RETRY_MS))
     if not arbiter.bid:
-        if now >= arbiter.bid_at:
+        if now >= arbiter.bid_at and not holds_back(s, now):
             arbiter.bid = arbiter.absent
             _write(s, replace(mine, ballot=1 + max(claim.ballot for claim in claims.values())), now)
     elif mine.marked != mine.ballot:
@@ -159,6 +159,14 @@ def _advance(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
     else:
         arbiter.won = arbiter.bid
         s.out.note(NoteCode.ARBITER_WON, without=",".join(map(str, mine.mark)))
+
+
+def holds_back(s: DiskScope, now: Instant) -> bool:
+    """Return whether this node may be without a network, while a node of the other half may be alive (safety rule 41)."""
+    if s.config.disk is None or not uplink.doubted_ms(s, now):
+        return False
+    watched = now >= s.group.ring_since + s.config.disk.stale_ms
+    return not watched or any(beats.moves(s, node, now) for node in s.arbiter.absent)
 
 
 def outbid(s: DiskScope, claims: dict[NodeId, Claim]) -> bool:

@@ -4,7 +4,7 @@ The half has a quorum by two_node or a quorum device, but cannot commit. Its mas
 nodes, and opens a term that holds them. It does so only if it knows that the other half has not done the same.
 """
 
-from corolistener.core.fencing import kinds, proofs
+from corolistener.core.fencing import kinds, proofs, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
@@ -47,7 +47,8 @@ def proceed(s: FencingScope, now: Instant) -> None:
 def _go_on(s: FencingScope, now: Instant) -> None:
     found = {node: _proof(s, node, now) for node in sync.missing(s)}
     for node in [node for node, proof in found.items() if proof is None and node in s.fencing.gone]:
-        proofs.remind(s, node, now)
+        if start_grace.over(s, node, now):
+            proofs.remind(s, node, now)
     proven = tuple(proof for proof in found.values() if proof is not None)
     idle = s.replica.opening != s.group.epoch and not s.replica.proposing
     if len(proven) == len(found) and idle and witnesses.has_newest(s):
@@ -85,6 +86,10 @@ def _awaited(s: FencingScope, nodes: list[NodeId]) -> str:
     name = presence.called(s, node)
     if _newcomers(s):
         return f"{name} has not joined yet; run `corolistener join` there, or `corolistener node remove {node}` here"
+    if s.uplink.dead:
+        return (
+            f"this node's public link is dead, so it spares {name}; repair the link, or run `corolistener fence {node}`"
+        )
     return f"no proof yet that {name} runs nothing; if it is certainly off, run `corolistener fence --confirm {node}`"
 
 

@@ -54,7 +54,7 @@ class Fencing:
     - `evidence`: observations that may become a proof, by node and kind. Each kind is stored separately, because the settings
       may reject a newer observation's kind, or that kind may become valid only later.
     - `attempts`: this node's fencing attempts, by lost node.
-    - `met`: the nodes that a member has seen since the cluster started.
+    - `met`: the nodes that a member has seen since the cluster started, or since the last outage of its quorum.
     - `awaited`: the nodes that no member has seen yet (core/fencing/start_grace).
     - `linked`: the nodes to which a knet link is connected.
     """
@@ -67,6 +67,9 @@ class Fencing:
     met: frozenset[NodeId] = frozenset()
     awaited: dict[NodeId, Awaited] = field(default_factory=dict)
     linked: frozenset[NodeId] = frozenset()
+    inquorate_since: Instant | None = None
+    outage: bool = False
+    """True if this node has had no quorum for more than a moment, and no lease since. Its Hello then omits `met`."""
     requested: set[NodeId] = field(default_factory=set)
     """The lost nodes that an operator has asked to fence."""
     cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)

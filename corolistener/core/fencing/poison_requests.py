@@ -5,7 +5,7 @@ late it lands.
 """
 
 from corolistener.core.disk import beats
-from corolistener.core.fencing import alone, proofs
+from corolistener.core.fencing import alone, proofs, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
@@ -45,7 +45,7 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
     lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
     new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
     due = [node for node in new if now >= max(fencing.grace_until.get(node, now), fencing.spared_until.get(node, now))]
-    return [node for node in due if ProofKind.DISK in proofs.accepted(s, node)]
+    return [node for node in due if ProofKind.DISK in proofs.accepted(s, node) and start_grace.over(s, node, now)]
 
 
 def new_token(s: FencingScope) -> str:

@@ -36,10 +36,11 @@ def count_absence(s: FencingScope, now: Instant) -> None:
         for node in s.group.peers:
             s.fencing.returned(node)
     if s.quorate and s.group.settled and s.me in s.group.peers and not s.standing.lease_expired:
-        for node in (*out_of_sight(s), *s.fencing.requested, *_outside(s), *waited_for(s)):
+        absent = (*out_of_sight(s), *s.fencing.requested, *_outside(s), *waited_for(s))
+        for node in absent:
             s.fencing.gone.setdefault(node, now)
         if s.lease.valid(now):
-            start_grace.wait(s, sorted(waited_for(s)), now)
+            start_grace.wait(s, sorted(set(absent)), now)
 
 
 def waited_for(s: FencingScope) -> set[NodeId]:
@@ -67,14 +68,21 @@ def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
         if (seen := valid(s, node, now)) is not None:
             found.append(seen)
             log(s, seen)
-        elif node in wanted:
+        elif node in wanted and start_grace.over(s, node, now):
             remind(s, node, now)
     return tuple(found)
 
 
 def valid(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
-    """Return the proof about a lost node that this node's evidence and timeouts give now, or None."""
-    return evidence.proof(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing, now)
+    """Return the proof about a lost node that this node's evidence and timeouts give now, or None.
+
+    A timeout waits like a fence agent, because the node may be about to return with the memory of its VMs. A host of xapi
+    has reset itself by then.
+    """
+    usable = accepted(s, node)
+    if s.config.xapi is None and start_grace.left_ms(s, node, now):
+        usable = tuple(kind for kind in usable if not kinds.KINDS[kind].needs_clock)
+    return evidence.proof(node, announced(s, node), s.fencing, usable, s.quorum.exclusive, s.config.timing, now)
 
 
 def due(s: FencingScope, node: NodeId) -> Instant | None:

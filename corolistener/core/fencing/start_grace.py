@@ -1,24 +1,49 @@
-"""At cluster startup, fencing is delayed for nodes that no member has seen yet, because a slow boot is not a failure.
+"""Gives absent nodes time to appear before they are fenced, poisoned or lose their VMs (safety rules 16 and 41).
 
-`Fencing.met` contains the nodes that some member has seen since the cluster started. A cluster startup means that all daemons
-are new and know nothing about each other. Every Hello contains the sender's `met`, so a single restarted daemon gets the set
-from the other members. A node is *awaited* if it is not in `met`, and its VMs or the service need a proof that it runs nothing.
-Such a node is not fenced until the cluster has had quorum for `start_grace_ms`. Signs of life (its corosync is in the ring, or
-a knet link to it is connected) restart the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a node whose
-daemon never starts is eventually fenced.
+A slow boot is no failure, and neither is a switch port that forwards later than the others. `Fencing.met` contains the nodes
+that some member has seen since the cluster started. Every Hello contains the sender's `met`, so a single restarted daemon gets
+the set from the other members. A quorum that returns is a start too: after an outage, a node's Hello contains no `met`.
 
-Only fencing is delayed. The deadlines of other proofs run as usual, and an operator request to fence is carried out at once.
-See safety rule 16.
+A node is *awaited* if it is not in `met`, until the cluster has had quorum for `start_grace_ms`. Signs of life (its corosync is
+in the ring, or a knet link to it is connected) restart the wait. The wait lasts at most LIVES_MOST times `start_grace_ms`, so a
+node whose daemon never starts is eventually fenced. A half also waits while it doubts its own network.
+
+An operator's `fence` and `fence --confirm` do not wait.
 """
 
 from collections.abc import Iterable
 
 from corolistener.core.fencing.evidence import Awaited
 from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication, sync
+from corolistener.core.membership import uplink
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
 LIVES_MOST = 5
+MOMENT_MS = 1000
+"""A ring change may pass through a ring without quorum. That is no outage, unless it lasts this long."""
+RELOCATION_MS = 20_000
+"""How long after the grace period the start order still waits for a node's VMs: the time for a proof and a new placement."""
+
+
+def watch(s: FencingScope, now: Instant) -> Instant | None:
+    """Keep `Fencing.outage`. Return when the absence of the quorum becomes an outage.
+
+    A half may wait as long as a lease for the vote of the quorum device or of the disk.
+    """
+    fencing = s.fencing
+    if s.quorate or s.lease.valid(now):
+        fencing.inquorate_since = None
+        fencing.outage = fencing.outage and not s.lease.valid(now)
+        return None
+    if fencing.inquorate_since is None:
+        fencing.inquorate_since = now
+    outage_at = Instant(fencing.inquorate_since + (s.config.timing.lease_ms if sync.halves(s) else MOMENT_MS))
+    if now >= outage_at and not fencing.outage:
+        fencing.outage = True
+        s.out.hello = s.out.hello or not fencing.met.issubset(s.group.peers)  # a vote may bring the quorum without a new view
+    return outage_at
 
 
 def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
@@ -42,7 +67,7 @@ def _alive(s: FencingScope, node: NodeId) -> bool:
 
 
 def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
-    """Return whether `node` may be fenced: a member has seen it, or its grace period has expired. Otherwise log the wait."""
+    """Return whether the cluster may act on the absence of `node`. Otherwise log the wait."""
     if left_ms(s, node, now) == 0:
         s.out.told.pop(f"awaited-{node}", None)
         return True
@@ -51,15 +76,24 @@ def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
 
 
 def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
-    """Return the remaining grace period (ms) before `node` may be fenced; 0 if fencing is not delayed."""
-    awaited = s.fencing.awaited.get(node)
-    if node in s.fencing.met or s.config.timing.start_grace_ms == 0:
+    """Return the remaining grace period (ms) of an absent node; 0 if nothing is delayed."""
+    if node in s.fencing.requested:
         return 0
-    if awaited is None:
-        return s.config.timing.start_grace_ms
-    return max(0, awaited.until - now)
+    half = sync.halves(s) and not replication.enough(s, s.group.present)
+    doubted_ms = uplink.doubted_ms(s, now) if half else 0
+    if node in s.fencing.met:
+        return doubted_ms
+    awaited = s.fencing.awaited.get(node)
+    return max(doubted_ms, s.config.timing.start_grace_ms if awaited is None else awaited.until - now)
+
+
+def expected(s: FencingScope, now: Instant) -> frozenset[NodeId]:
+    """Return the awaited nodes whose VMs keep their place in the start order."""
+    waits = s.fencing.awaited.items() if s.config.timing.start_grace_ms else ()
+    return frozenset(node for node, awaited in waits if node not in s.fencing.met and now < awaited.until + RELOCATION_MS)
 
 
 def deadline(s: FencingScope) -> list[Instant]:
     """Return when the startup grace periods expire. A period is extended while its node shows signs of life."""
-    return [awaited.until for node, awaited in s.fencing.awaited.items() if node not in s.fencing.met]
+    ends = [awaited.until for node, awaited in s.fencing.awaited.items() if node not in s.fencing.met]
+    return [*ends, *(Instant(each + RELOCATION_MS) for each in ends)]

@@ -35,6 +35,14 @@ class Connectivity:
     """The redundant ring links of this node that are down."""
 
 
+@dataclass(slots=True)
+class Uplink:
+    """The state of this node's public link (core/membership/uplink). `back_at`: when it came back, while that matters."""
+
+    dead: bool = False
+    back_at: Instant | None = None
+
+
 def hear(links: Links, one: NodeId, other: NodeId) -> bool:
     """Return whether two nodes reach each other. A report from either node is enough, because knet connects a link only if both
     directions work."""

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from corolistener.core.membership import inputs
 from corolistener.core.membership.group import Group
 from corolistener.core.membership.lease import Lease, Recount
-from corolistener.core.membership.links import Connectivity
+from corolistener.core.membership.links import Connectivity, Uplink
 from corolistener.core.membership.processes import Processes
 from corolistener.core.membership.standing import Standing
 from corolistener.core.model.arming import Arming
@@ -75,6 +75,7 @@ class MembershipScope:
     lease: Lease
     standing: Standing = field(default_factory=Standing)
     connectivity: Connectivity = field(default_factory=Connectivity)
+    uplink: Uplink = field(default_factory=Uplink)
     bad: dict[NodeId, int] = field(default_factory=dict)
     """How many invalid messages each node has sent."""
     guard: Guard = field(default_factory=Guard)

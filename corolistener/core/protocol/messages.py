@@ -51,7 +51,7 @@ class Hello:
     - `weak`: why the sender's watchdog may pause together with the node.
     - `stop_ms`: how long a service that cannot be killed may still run after the lease ends; 0 if `grace_ms` is enough.
     - `capacity`: the capacity that the sender offers to VMs; None if no VMs may be placed on the sender.
-    - `met`: the nodes that any member has seen since the cluster started, as far as the sender knows
+    - `met`: the nodes that any member has seen since the cluster started, as far as the sender knows; () after an outage
       (core/fencing/start_grace).
     - `ledger`: the sender's newest ledger version.
     - `doubted`: True if the sender's ledger cannot be trusted to show which changes were committed.

@@ -9,7 +9,7 @@ from corolistener.core.mastership.differences import Difference
 from corolistener.core.membership import cluster_identity
 from corolistener.core.membership.links import broken_pairs
 from corolistener.core.model import arming
-from corolistener.core.model.config import ConfigId, ProofKind
+from corolistener.core.model.config import ConfigId
 from corolistener.core.model.rows import Panic, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.model.xapi import HostStage
@@ -270,9 +270,8 @@ def _ledger(s: StatusScope) -> LedgerStatus:
 def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     proof = s.replica.ledger.proven(node)
     vms = sum(row.on for row in s.replica.ledger.on(node))
-    waits = ProofKind.AGENT in s.config.vms.proofs and proof is None and node not in s.fencing.requested
-    left_ms = start_grace.left_ms(s, node, now) if waits else 0
+    left_ms = start_grace.left_ms(s, node, now) if proof is None else 0
     held = vm_witness.finding(s, node), vm_witness.left_ms(s, node, now)
     due = proofs.due(s, node) if proof is None and s.quorate else None
-    kind, proof_ms = proof.kind.value if proof is not None else "", None if due is None else max(0, due - now)
+    kind, proof_ms = proof.kind.value if proof is not None else "", None if due is None else max(left_ms, due - now)
     return Debt(node, vms, kind, left_ms, agents.last_words(s, node), *held, proof_ms)

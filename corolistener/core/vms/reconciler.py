@@ -7,6 +7,7 @@ safety.md, "The argument", points 1 to 6."""
 
 from dataclasses import dataclass, replace
 
+from corolistener.core.fencing import start_grace
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewFormed
@@ -154,7 +155,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     )
     stored = replication.is_stored(s, instances.upto)
     rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
-    others = (s.group.news, upto, s.replica.version) if instances.waiting else ()
+    others = (s.group.news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
     if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
         _reconcile_all(s, may_run, upto, ready and not instances.held, now)
@@ -186,7 +187,7 @@ def _reconcile_all(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Inst
     rogues.judge(s, sure=may_run and s.replica.open)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
     _track(s, mine)
-    startable = start_order.startable(s, mine, upto) if ready and ledger.panic is None else frozenset()
+    startable = start_order.startable(s, mine, upto, now) if ready and ledger.panic is None else frozenset()
     given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now))
     free = instances.known and may_run and not instances.held and ledger.panic is None
     for name, instance in sorted(instances.vms.items()):

@@ -1,0 +1,45 @@
+"""Tracks whether this node's public link works. A node without a network must not conclude that the others are lost.
+
+A switch port that has its carrier again may not forward for half a minute, and the other ports may return later still. So the
+doubt lasts for `start_grace_ms` after the link is back, unless all nodes are heard before that (safety rule 41).
+"""
+
+from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model import needs
+from corolistener.core.model.health import Health
+from corolistener.core.protocol.events import UplinksChanged
+from corolistener.ids import Instant
+
+
+def changed(s: MembershipScope, event: UplinksChanged, now: Instant) -> None:
+    """Record whether the public link is dead: the device of the cloud IP, or without a cloud IP, a bridge of a VM."""
+    if s.config.cloud is not None:
+        dead = s.config.cloud.device in dict(event.lost)
+    else:
+        unmet = Health(uplinks=event.lost).cut_off
+        dead = any(not needs.needs_of(row.vm).isdisjoint(unmet) for row in s.replica.ledger.placements.values())
+    if dead != s.uplink.dead:
+        s.uplink.dead = dead
+        s.uplink.back_at = None if dead else now
+
+
+def proceed(s: MembershipScope, now: Instant) -> list[Instant]:
+    """End the doubt if all nodes are members, a lease after the link is back. Return when to look again.
+
+    A ring that the interruption has broken ends within a lease.
+    """
+    back_at, timing = s.uplink.back_at, s.config.timing
+    if back_at is None:
+        return []
+    whole = all(entry.id in s.group.peers for entry in s.in_force.nodes)
+    if whole and now >= back_at + timing.lease_ms:
+        s.uplink.back_at = None
+    return [Instant(back_at + timing.lease_ms), Instant(back_at + timing.start_grace_ms)]
+
+
+def doubted_ms(s: MembershipScope, now: Instant) -> int:
+    """Return for how long at least the silence of other nodes may be this node's own fault; 0 if its network works."""
+    grace_ms = s.config.timing.start_grace_ms
+    if s.uplink.dead:
+        return max(grace_ms, 1)
+    return 0 if s.uplink.back_at is None else max(0, s.uplink.back_at + grace_ms - now)
