@@ -6,7 +6,7 @@ from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator, shared_settings
 from corolistener.core.disk import paths
 from corolistener.core.fencing import proofs, vm_witness
-from corolistener.core.ledger import adopted, recovered, replication, witnesses
+from corolistener.core.ledger import adopted, recovered, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
 from corolistener.core.model.lifecycle import Mode
@@ -199,6 +199,7 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
         case Append():
             before = s.replica.ledger.panic
             if replication.append_delivered(s, sender, message):
+                resignation.appended(s, message.rows)
                 relocation.settle_alarm(s, message.rows, before)
                 s.pace.count_news(adopted.rows_of_adoptions(message.rows), now)
         case Confirm():

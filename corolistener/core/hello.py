@@ -70,4 +70,5 @@ def _hello(s: State, told: Inventory) -> Hello:
         agents_by_name=s.config.vms.agents_by_name,
         protocol=s.config.protocol,
         leaving=s.replica.resigns_until is not None,
+        without=tuple(tuple(sorted(nodes)) for nodes in s.replica.without),
     )

@@ -10,7 +10,7 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, start_grace, vm_witness
-from corolistener.core.ledger import lone_start, recovered, replication, sync
+from corolistener.core.ledger import recovered, replication, resignation, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -182,11 +182,12 @@ def _recovery(s: State, now: Instant) -> Deadlines:
 
     def asked() -> Rows:
         judge = partial(tolerance.objection, s)
-        rows = sync.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge)
+        rows = resignation.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
         return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s)
 
     relocation.decide(s, now, asked, partial(tolerance.kept, s))
+    resignation.proceed(s)
     return (*migration.due(s), *voluntary.due(s)) if s.role.acting else ()
 
 
@@ -203,7 +204,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
     eviction.end(s, now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
-    return *eviction.deadline(s), *recount.deadline(s), lone_start.proceed(s, now), *connectivity.deadline(s)
+    return *eviction.deadline(s), *recount.deadline(s), *connectivity.deadline(s)
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (

@@ -472,7 +472,7 @@ CATALOGUE: dict[str, Entry] = {
     "ledger-open": Entry(INFO, "The ledger of the cluster is ready for use, at the version shown.", fields=("version", "vms")),
     "ledger-alone": Entry(
         WARNING,
-        "The members go on without these nodes, which are proven to run nothing. Changes of the ledger no longer reach them.",
+        "The members go on without these nodes, which have left or run nothing. Changes of the ledger no longer reach them.",
         "Bring the nodes back, or replace them. Until then, they cannot take over.",
         fields=("without",),
     ),

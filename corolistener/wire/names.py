@@ -59,7 +59,7 @@ NAMES: dict[type, str] = {
         "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
         "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
         "doubted heard weak relied_on stop_ms unattended first unable owner owned pid hypervisor later starting arrival "
-        "ring_wall_s fences agents_by_name health leaving?"
+        "ring_wall_s fences agents_by_name health leaving? without?"
     ),
     messages.Heartbeat: "ring count stored protocol duties",
     messages.Released: "line",

@@ -3,7 +3,7 @@
 from typing import Any
 
 from corolistener.core.fencing import alone
-from corolistener.core.ledger import replication, sync, witnesses
+from corolistener.core.ledger import replication, resignation, sync, witnesses
 
 _watch, _at_term, _stranded = sync.watch, sync.at_term, replication.stranded
 
@@ -32,7 +32,10 @@ HALVES: dict[str, list[tuple[Any, str, Any]]] = {
     "a late vote lets a node go on alone": [(sync, "watch", _never_lapses)],
     "a new daemon trusts the vote that it finds": [(sync, "watch", _begins_unproven)],
     "a half does not wait for the watchdog": [(alone, "_given_up_at", lambda s, node: 1)],
-    "a farewell keeps the right to go on": [(sync, "resign", lambda s, now: True), (sync, "resigned", lambda s, node: True)],
+    "a farewell keeps the right to go on": [
+        (resignation, "resign", lambda s, now: True),
+        (sync, "resigned", lambda s, node: True),
+    ],
     "a returning node is in sync at once": [(sync, "at_term", _in_sync_at_once), (sync, "watch", _begins_unproven)],
     "a half opens a term that it cannot commit": [
         (replication, "stranded", lambda s: sync.current(s) and _stranded(s)),

@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from corolistener.core.disk import beats
 from corolistener.core.disk.scope import DiskScope
-from corolistener.core.membership import presence, uplink
+from corolistener.core.membership import admission, presence, uplink
 from corolistener.core.model.disk import Claim
 from corolistener.core.model.quorum import Whole
 from corolistener.core.protocol.actions import CastVote
@@ -32,6 +32,7 @@ def proceed(s: DiskScope, behind: Collection[NodeId], now: Instant) -> None:
     arbiter = s.arbiter
     if not s.local_file.cluster.arbiter:
         arbiter.claim, arbiter.won, arbiter.absent, arbiter.refusal = None, NOBODY, NOBODY, ""
+        arbiter.beaten = False
     elif s.group.settled and s.me in s.group.peers:
         side = _side(s)
         most = all(whole.kept(side) for whole in s.quorum.wholes)
@@ -71,6 +72,7 @@ def _enter(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> None:
     arbiter = s.arbiter
     if absent != arbiter.absent:
         arbiter.absent, arbiter.bid, arbiter.tries, arbiter.refusal = absent, NOBODY, 0, ""
+        arbiter.beaten = False
         arbiter.bid_at = Instant(now + YIELD_MS * yields(s, absent))
         if arbiter.undecided:
             beats.hurry(s, now)  # the loser must learn soon that it has lost
@@ -92,15 +94,26 @@ def _contend(s: DiskScope, side: frozenset[NodeId], now: Instant) -> None:
             _refuse(s, why)
     elif read_back(s):
         claims = _claims(s)
-        doubt = s.replica.doubt and f"this node's ledger may be outdated: {s.replica.doubt}"
-        _refuse(s, "" if overrules(s) else unknown(s, claims) or marked_against(s, claims, side) or doubt)
+        against = marked_against(s, claims, side)
+        s.arbiter.beaten = bool(against)
+        _refuse(s, "" if overrules(s) else unknown(s, claims) or against or outdated(s, side))
         if not s.arbiter.refusal:
             _advance(s, {s.me: Claim()} | claims, now)
 
 
 def overrules(s: DiskScope) -> bool:
-    """Return whether an operator has let this half go on. Its mark then refuses the former winner, should that return."""
-    return any(s.arbiter.absent <= named for named in s.quorum.without)
+    """Return whether an operator has let this half go on. Its mark then refuses the former winner, should that return.
+
+    After a boot, a higher mark is that of a later recovery.
+    """
+    return s.replica.overruled and not admission.booted(s) and any(s.arbiter.absent <= named for named in s.quorum.without)
+
+
+def outdated(s: DiskScope, side: frozenset[NodeId]) -> str:
+    """Return why the ledger forbids a bid, or ''. The other half may have gone on while the disk was away."""
+    if s.replica.doubt:
+        return f"this node's ledger may be outdated: {s.replica.doubt}"
+    return "" if s.quorum.most(side, 1) else "this half is out of sync, and the other may have a newer ledger"
 
 
 def unready(s: DiskScope) -> str:

@@ -57,6 +57,7 @@ class Arbiter:
     - `bid`: the nodes for whose exclusion this process has begun its ballot.
     - `bid_at`: the earliest time of the next ballot. `tries` counts the ballots that another node has outbid.
     - `refusal`: why this half cannot have the vote, or ''.
+    - `beaten`: True if the last reading had a mark that leaves this half out.
     - `master`: the last master of a majority.
     - `told`: the last vote that was handed to corosync.
     """
@@ -68,6 +69,7 @@ class Arbiter:
     bid_at: Instant = Instant(0)
     tries: int = 0
     refusal: str = ""
+    beaten: bool = False
     master: NodeId | None = None
     told: tuple[Whole, frozenset[NodeId]] | None = None
 

@@ -4,10 +4,12 @@ The half has a quorum by two_node or a quorum device, but cannot commit. Its mas
 nodes, and opens a term that holds them. It does so only if it knows that the other half has not done the same.
 """
 
+from collections.abc import Sequence
+
 from corolistener.core.fencing import kinds, proofs, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync, witnesses
-from corolistener.core.membership import presence
+from corolistener.core.membership import presence, recount
 from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
@@ -23,6 +25,14 @@ def leads(s: FencingScope, now: Instant) -> bool:
     return running and s.elected.master == s.me and replication.stranded(s) and _complete(s) and sync.current(s) and voted(s)
 
 
+def stale(s: FencingScope) -> bool:
+    """Return whether the members are a half that must take nothing, because the other half may be going on without a vote."""
+    if not sync.halves(s) or replication.enough(s, s.group.present) or _newcomers(s):
+        return False
+    forgot = bool(s.replica.doubt) or s.replica.version == witnesses.NOTHING
+    return forgot or sync.may_be_stale(s)
+
+
 def voted(s: FencingScope) -> bool:
     """Return whether the members have a quorum by themselves. The ring may owe its quorum to a node without a daemon."""
     return s.quorum.holds(s.group.present)
@@ -36,6 +46,8 @@ def _complete(s: FencingScope) -> bool:
 
 def proceed(s: FencingScope, now: Instant) -> None:
     """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
+    if why := _outvoted(s):
+        s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
     if not replication.stranded(s) or _newcomers(s) or any(presence.here(s, node) for node in sync.missing(s)):
         return
     if leads(s, now):
@@ -60,6 +72,8 @@ def _go_on(s: FencingScope, now: Instant) -> None:
 
 def obstacle(s: FencingScope) -> str:
     """Return what a half waits for before it goes on alone, and the command that helps; '' if the members are no such half."""
+    if why := _outvoted(s):
+        return why
     nodes = sync.missing(s) if s.quorate else [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
     if not (replication.stranded(s) or _without_quorum(s)) or not nodes or any(presence.here(s, node) for node in nodes):
         return ""
@@ -69,6 +83,23 @@ def obstacle(s: FencingScope) -> str:
     return barred(s) or _awaited(s, nodes)
 
 
+def _outvoted(s: FencingScope) -> str:
+    """Return why the members have no quorum while nodes are out of sync, or ''."""
+    if s.quorate or not s.quorum.without or not s.matched or not s.group.settled or s.me not in s.group.peers:
+        return ""
+    absent = sorted({entry.id for entry in s.in_force.nodes} - set(s.group.present))
+    if not s.quorum.holds(s.group.present):
+        needed = [node for node in absent if node not in s.quorum.without[-1]]
+        return _unknown(s, needed, absent) if needed else ""
+    if s.arbiter.beaten or recount.missed_recovery(s):
+        return _unknown(s, absent)
+    if not recount.listens(s):
+        return ""
+    names = ", ".join(presence.called(s, node) for node in absent)
+    until = "until its public link works" if s.uplink.dead else f"for {recount.listening_ms(s) // 1000} s"
+    return f"this node has booted, and listens for {names} {until}; if it is off, `{_overrule(absent)}` ends that"
+
+
 def barred(s: FencingScope) -> str:
     """Return why no proof lets this half go on; '' if a proof would, as far as this node knows."""
     if not replication.stranded(s) or _newcomers(s) or (_complete(s) and (sync.current(s) or s.elected.master != s.me)):
@@ -76,9 +107,13 @@ def barred(s: FencingScope) -> str:
     return _unknown(s, sync.missing(s))
 
 
-def _unknown(s: FencingScope, nodes: list[NodeId]) -> str:
-    names, remedy = ", ".join(presence.called(s, node) for node in nodes), ",".join(map(str, nodes))
-    return f"{names} may have gone on alone; start it, or if it is off and stays off, run `{OVERRULE} {remedy}`"
+def _unknown(s: FencingScope, nodes: list[NodeId], absent: Sequence[NodeId] = ()) -> str:
+    names = ", ".join(presence.called(s, node) for node in nodes)
+    return f"{names} may have gone on alone; start it, or if it is off and stays off, run `{_overrule(absent or nodes)}`"
+
+
+def _overrule(nodes: Sequence[NodeId]) -> str:
+    return f"{OVERRULE} {','.join(map(str, nodes))}"
 
 
 def _awaited(s: FencingScope, nodes: list[NodeId]) -> str:
@@ -87,9 +122,7 @@ def _awaited(s: FencingScope, nodes: list[NodeId]) -> str:
     if _newcomers(s):
         return f"{name} has not joined yet; run `corolistener join` there, or `corolistener node remove {node}` here"
     if s.uplink.dead:
-        return (
-            f"this node's public link is dead, so it spares {name}; repair the link, or run `corolistener fence {node}`"
-        )
+        return f"this node's public link is dead, so it spares {name}; repair the link, or run `corolistener fence {node}`"
     return f"no proof yet that {name} runs nothing; if it is certainly off, run `corolistener fence --confirm {node}`"
 
 

@@ -62,7 +62,7 @@ def _outside(s: FencingScope) -> list[NodeId]:
 def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
     found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested, *s.guard.live}
-    for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended}):
+    for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended, *sync.marked(ledger, sync.OUT)}):
         if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
             continue
         if (seen := valid(s, node, now)) is not None:

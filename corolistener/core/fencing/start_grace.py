@@ -42,7 +42,7 @@ def watch(s: FencingScope, now: Instant) -> Instant | None:
     outage_at = Instant(fencing.inquorate_since + (s.config.timing.lease_ms if sync.halves(s) else MOMENT_MS))
     if now >= outage_at and not fencing.outage:
         fencing.outage = True
-        s.out.hello = s.out.hello or not fencing.met.issubset(s.group.peers)  # a vote may bring the quorum without a new view
+        s.out.hello = s.out.hello or sync.halves(s)  # a vote may bring the quorum without a new view
     return outage_at
 
 
@@ -77,7 +77,7 @@ def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
 
 def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     """Return the remaining grace period (ms) of an absent node; 0 if nothing is delayed."""
-    if node in s.fencing.requested:
+    if node in s.fencing.requested or s.replica.ledger.proven(node) is not None:
         return 0
     half = sync.halves(s) and not replication.enough(s, s.group.present)
     doubted_ms = uplink.doubted_ms(s, now) if half else 0

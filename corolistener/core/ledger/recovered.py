@@ -3,7 +3,7 @@
 The recovery is a term that takes the named nodes out of sync (core/ledger/sync). Two things set it apart:
 
 - Its version is higher than every version of the named nodes, whatever they have committed (`Version.recovery`).
-- Each named node has a row here. While there is such a row, the nodes that are in sync are also a quorum (core/model/quorum).
+- Each named node has a row here. It returns only when it is readmitted and has the corosync.conf in force.
 """
 
 import json
@@ -17,13 +17,6 @@ from corolistener.core.model.rows import EMPTY, RINGS, Ledger, Proven, Rows, Ver
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Recover, Term
 from corolistener.ids import NodeId
-
-
-def track(s: LedgerScope) -> None:
-    """Keep `Replica.without`. Call this whenever the ledger's extra rows have changed."""
-    ledger = s.replica.ledger
-    sets = sync.marked(ledger, sync.OUT, sync.RETURNING), sync.marked(ledger, sync.OUT)
-    s.replica.without = sets if sync.named(ledger) else ()
 
 
 def file_version(ledger: Ledger) -> int:
@@ -84,7 +77,7 @@ def next_rows(s: LedgerScope) -> Rows:
     From then on the others may need such a node for their quorum. A quarantined node may yet be evicted.
     """
     replica = s.replica
-    if not replica.without:
+    if not replica.overruled:
         return EMPTY
     members = sync.named(replica.ledger) & sync.marked(replica.ledger, sync.OUT) & set(s.group.present)
     return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(members) if _up_to_date(s, node)))

@@ -47,15 +47,15 @@ class Replica:
     recovery: Recover | None = None
     """An operator's order that the next term of this view carries out."""
     without: tuple[frozenset[NodeId], ...] = ()
-    """The nodes that are not in sync, and those of them that are not returning; () unless an operator has named one."""
+    """The nodes that are not in sync, and those of them that are not returning; () if all votes count for a quorum."""
+    overruled: bool = False
+    """True while a node is out of sync because an operator has named it."""
     unproven: bool = False
     """True if this process was in a committed term, and no timeout about this node can have been a proof since."""
     lapsed_at: Instant | None = None
     """When the lease expired, if this node had no lease in the last pass."""
     resigns_until: Instant | None = None
-    """How long this leaving node waits for the term that removes its row (`sync.resign`); None if it has not asked for it."""
-    cancels_at: Instant = Instant(0)
-    """When this node may next ask votequorum to end wait_for_all (core/ledger/lone_start)."""
+    """How long this leaving node waits until the others can do without it; None if it has not announced its leave."""
     unwritten: list[Rows] = field(default_factory=list)
     naming: set[tuple[VmName, str]] = field(default_factory=set)
     """The VM definitions that unwritten ledger rows refer to."""

@@ -33,7 +33,7 @@ def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.version = s.replica.stored = event.version
     s.replica.blank = event.version == Version()
     s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
-    recovered.track(s)
+    sync.track(s)
     if event.doubt:
         s.out.note(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
 
@@ -174,7 +174,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     present = _voided(s)
     rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=recovered.sync_rows(s, message, order))
     replica.take(_owned(s, rows, message.opener))
-    recovered.track(s)
+    sync.track(s)
     if replica.doubt:
         replica.doubt, replica.whole = "", True
         replica.nothing_unwritten()
@@ -241,7 +241,7 @@ def append_delivered(s: LedgerScope, sender: NodeId, message: Append) -> bool:
             replica.new_texts.add((vm.name, vm.definition))
     replica.take(message.rows)
     if message.rows.extras:
-        recovered.track(s)
+        sync.track(s)
     if message.rows.owned:
         s.group.ledger_owned()
     _track_changed(s, message.rows)

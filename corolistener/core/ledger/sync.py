@@ -3,6 +3,7 @@
 While all nodes are in sync, a commit needs a majority. Half of the votes then has every committed change, and may go on alone
 if the other half cannot have done the same. Its first term takes the others *out of sync*, and holds the proofs about them
 (core/fencing/alone). From then on, a commit needs a majority without those nodes, or all nodes that are in sync.
+The same holds for a quorum (`track`).
 
 A node that is back is first *returning*: a commit then needs a quorum both with and without it. After that commit, no disk
 says any more that the others are alone, and the master records the node as in sync.
@@ -14,10 +15,10 @@ no proof can have existed (`current`):
 |---|---|
 | agent, operator | its boot id differs from the one in its row |
 | a timeout | its lease has lapsed for too long, or this process cannot know for how long (`watch`) |
-| farewell | the same; with two_node, where timeouts prove nothing, it has removed its row before (`resign`) |
+| farewell | the same; with two_node, where timeouts prove nothing, it has resigned before (core/ledger/resignation) |
+| disk | it has given the promise itself, and its cell keeps that (`beats.promised`) |
 
 With the arbiter on the heartbeat disk, a node also knows it while it has the vote (core/disk/arbiter).
-| disk | it has given the promise itself, and its cell keeps that (`beats.promised`) |
 """
 
 import json
@@ -27,7 +28,7 @@ from corolistener.core.disk import beats
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import admission
 from corolistener.core.model.later import Extra
-from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.levels import ALONE_SINCE, RESIGN_SINCE
 from corolistener.core.model.rows import Ledger, Rows, Version, same_term
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
@@ -37,6 +38,8 @@ OUT, RETURNING = '"out"', '"returning"'
 """The texts of a node's row. A node that is in sync has the row `_in_sync`, or no row."""
 NAMED = "recovered"
 """The kind of a second row, which a node has while it is not in sync by an operator's word (core/ledger/recovered)."""
+DEFERS = "defers"
+"""The kind of a third row: the node's release takes nothing while it is not `current`, even with the quorum device's vote."""
 
 
 def row(node: NodeId, text: str = "") -> Extra:
@@ -63,12 +66,35 @@ def named(ledger: Ledger) -> frozenset[NodeId]:
     return frozenset(NodeId(int(key)) for kind, key in ledger.extras if kind == NAMED)
 
 
+def track(s: LedgerScope) -> None:
+    """Keep `Replica.without` and `Replica.overruled`. Call this whenever the ledger's extra rows have changed.
+
+    An earlier release takes the service with the quorum device's vote. So the others still need that vote while it is out.
+    """
+    ledger = s.replica.ledger
+    behind, out = marked(ledger, OUT, RETURNING), marked(ledger, OUT)
+    s.replica.overruled = bool(named(ledger))
+    rival = _device_decides(s) and not s.replica.overruled and any((DEFERS, str(node)) not in ledger.extras for node in out)
+    s.replica.without = (behind, out) if behind and not rival else ()
+
+
+def _device_decides(s: LedgerScope) -> bool:
+    """Return whether corosync-qdevice can give a quorum to half of the votes."""
+    cluster = s.local_file.cluster
+    return bool(cluster.device) and not cluster.arbiter and sum(entry.votes for entry in cluster.nodes) % 2 == 0
+
+
+def voting(s: LedgerScope) -> frozenset[NodeId]:
+    """Return all nodes that have a vote."""
+    return frozenset(node for whole in s.quorum.wholes for node, votes in whole.votes if votes)
+
+
 def voters(s: LedgerScope) -> list[frozenset[NodeId]]:
     """Return the nodes that are in sync, and also these with the returning nodes; [] if all nodes are in sync."""
     behind = marked(s.replica.ledger, OUT, RETURNING)
     if not behind:
         return []
-    every = frozenset(node for whole in s.quorum.wholes for node, votes in whole.votes if votes)
+    every = voting(s)
     return [every - behind, every - marked(s.replica.ledger, OUT)]
 
 
@@ -116,19 +142,6 @@ def watch(s: LedgerScope, now: Instant) -> None:
     replica.unproven = replica.unproven or (replica.committed >= 0 and s.lease.valid(now))
 
 
-def resign(s: LedgerScope, now: Instant) -> bool:
-    """Make the next term remove this node's row before it says farewell. Return True if the farewell need not wait.
-
-    The next daemon of this boot would otherwise fence a node that has gone on alone, and continue with an old ledger.
-    """
-    replica = s.replica
-    if s.quorum.exclusive or (replica.resigns_until is None and not (current(s) and len(s.group.present) > 1)):
-        return True
-    if replica.resigns_until is None:
-        replica.resigns_until, s.out.hello = Instant(now + s.config.timing.lease_ms), True
-    return resigned(s, s.me) or len(s.group.present) < 2 or now >= replica.resigns_until
-
-
 def resigned(s: LedgerScope, node: NodeId) -> bool:
     """Return whether this member has stored a ledger by which it will not go on alone."""
     replica = s.replica
@@ -151,6 +164,8 @@ def at_term(s: LedgerScope, without: Iterable[NodeId]) -> tuple[Extra, ...]:
     changes = dict.fromkeys(without, OUT)
     for node in s.group.present:
         text = _text(s.replica.ledger, node)
+        if text == OUT and s.group.peers[node].leaving and s.group.level >= RESIGN_SINCE:
+            continue
         if text == OUT and node not in named(s.replica.ledger):
             changes[node] = RETURNING
         elif s.group.peers[node].leaving and text not in ("", RETURNING):
@@ -161,19 +176,37 @@ def at_term(s: LedgerScope, without: Iterable[NodeId]) -> tuple[Extra, ...]:
 def next_rows(s: LedgerScope) -> Rows:
     """Return the master's change that records returning nodes as in sync, and the boot ids of the members.
 
-    The master proposes only after the start of the term is committed, so a node that has its row knows of that commit.
-    After a recovery, a change makes a node returning, and that change must be committed.
+    The change that has made a node returning must be committed first. So a node that has its row knows of that commit.
     """
-    ledger, wanted = s.replica.ledger, dict.fromkeys(marked(s.replica.ledger, RETURNING), "")
-    if s.group.level < ALONE_SINCE or (s.replica.without and s.replica.committed < s.replica.version.index):
+    returning = marked(s.replica.ledger, RETURNING)
+    if s.group.level < ALONE_SINCE or (returning and s.replica.committed < s.replica.version.index):
         return Rows()
+    return brought_in(s, returning)
+
+
+def brought_in(s: LedgerScope, returning: frozenset[NodeId]) -> Rows:
+    """Return the change that records these returning nodes as in sync, and brings the rows of the members up to date."""
+    ledger, wanted = s.replica.ledger, dict.fromkeys(returning, "")
     for node in sorted(wanted):
         s.out.note(NoteCode.IN_SYNC, node=node)
-    for node in set(s.group.present) - marked(ledger, OUT) if halves(s) or ledger.extras else ():
+    behind = marked(ledger, OUT, RETURNING) - returning
+    for node in set(s.group.present) - behind if halves(s) or ledger.extras else ():
         peer = s.group.peers[node]
         wanted[node] = _in_sync(peer.boot) if halves(s) and not peer.leaving else ""
     changed = (row(node, text) for node, text in sorted(wanted.items()) if text != _text(ledger, node))
-    return Rows(extras=(*changed, *_unnamed(ledger, wanted)))
+    return Rows(extras=(*changed, *_unnamed(ledger, wanted), *_deferring(s)))
+
+
+def _deferring(s: LedgerScope) -> list[Extra]:
+    """Return the changes of the rows DEFERS. A node learns from its committed row of KIND that it may become stale."""
+    ledger, found = s.replica.ledger, []
+    if not _device_decides(s) or s.replica.committed < s.replica.version.index:
+        return []
+    for node in s.group.present:
+        defers = s.group.peers[node].protocol >= RESIGN_SINCE
+        if _text(ledger, node) and defers != ((DEFERS, str(node)) in ledger.extras):
+            found.append(Extra(DEFERS, str(node), "true" if defers else ""))
+    return found
 
 
 def _unnamed(ledger: Ledger, nodes: Iterable[NodeId]) -> list[Extra]:
@@ -182,10 +215,9 @@ def _unnamed(ledger: Ledger, nodes: Iterable[NodeId]) -> list[Extra]:
 
 def removed(s: LedgerScope, node: NodeId) -> tuple[Extra, ...]:
     """Return the change that removes a node's rows, for example because it leaves the cluster for good."""
-    return (row(node), *_unnamed(s.replica.ledger, (node,))) if _text(s.replica.ledger, node) else ()
+    return tuple(Extra(kind, str(node)) for kind in (KIND, NAMED, DEFERS) if (kind, str(node)) in s.replica.ledger.extras)
 
 
 def left_out(s: LedgerScope, node: NodeId) -> bool:
-    """Return whether a committed term has taken this node out of sync, and has the proof about it."""
-    ledger = s.replica.ledger
-    return s.replica.committed >= 0 and _text(ledger, node) == OUT and ledger.proven(node) is not None
+    """Return whether this node is out of sync in a committed term. It has resigned, or there is a proof about it."""
+    return s.replica.committed >= 0 and _text(s.replica.ledger, node) == OUT

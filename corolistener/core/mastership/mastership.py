@@ -1,7 +1,7 @@
 """Decides which node is master and whether this node may act as master. Acquires and releases the master's duties."""
 
-from corolistener.core.fencing import agents, eviction, proofs
-from corolistener.core.ledger import adopted, replication, sync
+from corolistener.core.fencing import agents, alone, eviction, proofs
+from corolistener.core.ledger import adopted, replication, resignation, sync
 from corolistener.core.mastership import (
     address,
     database,
@@ -146,7 +146,7 @@ def here(s: MastershipScope) -> bool:
 
     If two partitions can both have quorum, unreachable nodes count too, until this node has gone on without them."""
     others = (node for node in s.holders.possible if node != s.me and not address.cut_off(s, node))
-    return any(s.group.includes(n) or (possible_holders.may_be_quorate(s, n) and not sync.left_out(s, n)) for n in others)
+    return any(s.group.includes(n) or possible_holders.may_be_quorate(s, n) for n in others)
 
 
 def no_other_holder(s: MastershipScope, now: Instant) -> bool:
@@ -165,6 +165,7 @@ def may_act(s: MastershipScope, now: Instant) -> bool:
         and s.quorum.quorate
         and s.lease.valid(now)
         and keeper.allows(s)
+        and (s.holders.sole or not alone.stale(s))
         and (s.role.acting or (s.matched and s.group.settled and s.quorum.holds(s.group.present) and not here(s)))
     )
 
@@ -317,7 +318,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
         s.out.do(Leave())
     elif s.guard.engaged:
         return
-    elif s.role.farewell_at is not None or (still and all([sync.resign(s, now), watchdog.disarm(s)])):
+    elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), watchdog.disarm(s)])):
         _leave(s, now)
 
 

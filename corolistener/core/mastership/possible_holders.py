@@ -7,7 +7,7 @@ nodes, and a release without a keeper.
 """
 
 from corolistener.core.fencing import proofs
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import database_hosts, service_limits
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.membership import presence
@@ -51,8 +51,8 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
 
 
 def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:
-    """Return whether two_node may give a lost node a quorum. That is not so for the node whose removal has set two_node."""
-    return not s.quorum.exclusive and s.entry(node) is not None
+    """Return whether two_node may give a lost node a quorum. That is not so if it is out of sync, or was removed."""
+    return not s.quorum.exclusive and s.entry(node) is not None and not sync.left_out(s, node)
 
 
 def wait_ms(s: MastershipScope, node: NodeId) -> int:

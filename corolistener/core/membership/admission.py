@@ -27,6 +27,12 @@ def limits(s: MembershipScope) -> Known:
     return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms)
 
 
+def booted(s: MembershipScope) -> bool:
+    """Return True if this node has booted since its ledger last recorded it."""
+    row = s.replica.ledger.known.get(s.me)
+    return row is None or row.boot != s.config.boot
+
+
 def known(s: MembershipScope, upto: int) -> bool:
     """Return True if the term is committed (`upto` >= 0) and the ledger has this node's current boot id and timeouts."""
     return upto >= 0 and s.group.settled and s.me in s.group.peers and s.replica.ledger.known.get(s.me) == announced(s)

@@ -51,6 +51,7 @@ class Peer:
     agents_by_name: tuple[NodeId, ...] = ()
     health: Health = Health()
     leaving: bool = False
+    without: tuple[tuple[NodeId, ...], ...] = ()
 
 
 NOWHERE = Epoch()
@@ -79,6 +80,7 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behin
         unable=hello.unable,
         health=hello.health,
         leaving=hello.leaving,
+        without=hello.without,
         fences=hello.fences,
         agents_by_name=hello.agents_by_name,
         inventory=hello.inventory,

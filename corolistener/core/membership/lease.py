@@ -21,7 +21,7 @@ class Recount:
     - `until`: when this node stops monitoring votequorum. Monitoring starts when quorum is lost in an unchanged ring: no node
       was lost, so the cause must be a reload or an operator.
     - `since`: the time since which votequorum's quorum threshold has been too high.
-    - `lower_at`: the earliest time at which the expected votes are lowered again after a recovery.
+    - `lower_at`: the earliest time at which votequorum is asked again to follow the ledger's quorum.
     """
 
     had: RingId = NO_RING

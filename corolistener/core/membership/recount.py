@@ -6,16 +6,17 @@ For example, all nodes can end up expecting 3 votes while quorum still needs 4. 
 number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects
 (design.md#recount). core/model/quorum checks for a majority of all votes.
 
-After `recover --without`, the ledger says which nodes are a quorum. votequorum forgets a lowered number at every reload and
+While nodes are out of sync, the ledger says which nodes are a quorum. votequorum forgets a lowered number at every reload and
 restart, so the daemon does not depend on it. It lowers the number only for corosync's other clients (safety rule 30).
 """
 
 from collections.abc import Collection
 
+from corolistener.core.membership import admission, uplink
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.rows import Version
-from corolistener.core.protocol.actions import TellExpected
+from corolistener.core.protocol.actions import CancelWaitForAll, TellExpected
 from corolistener.core.protocol.events import QuorumChanged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
@@ -49,12 +50,14 @@ def _there(quorum: Quorum, nodes: Collection[NodeId]) -> int:
 
 
 def granted(s: MembershipScope) -> bool:
-    """Return whether the ring may be quorate if it has the votes: by votequorum's report, or by an operator's recovery."""
+    """Return whether the ring may be quorate if it has the votes: by votequorum's report, or by the ledger."""
     if missed_recovery(s):
         return False
     if not s.quorum.without:
         return s.quorum.said
-    return s.quorum.quorate or (s.matched and s.pace.last_step >= _heard_at(s))
+    if s.quorum.quorate:
+        return True
+    return s.matched and not listens(s) and not (s.arbiter.beaten and _may_be_overruled(s))
 
 
 def missed_recovery(s: MembershipScope) -> bool:
@@ -62,27 +65,55 @@ def missed_recovery(s: MembershipScope) -> bool:
     return Version() < s.replica.version and s.replica.version.recovery < s.group.recovery
 
 
+def listens(s: MembershipScope) -> bool:
+    """Return whether a node that has booted still listens, before it goes on without a majority (safety rule 30).
+
+    While it was off, another node may have been recovered without it. Its switch port may not forward yet.
+    """
+    now = s.pace.last_step
+    return _may_be_overruled(s) and (now < _heard_at(s) or uplink.doubted_ms(s, now) > 0)
+
+
+def _may_be_overruled(s: MembershipScope) -> bool:
+    """Return whether the members are no majority, and all of them that are in sync have booted."""
+    if not admission.booted(s) or (s.quorum.wholes and all(whole.kept(s.group.present) for whole in s.quorum.wholes)):
+        return False
+    known = s.replica.ledger.known
+    in_sync = (node for node in s.group.present if node in known and node not in s.quorum.without[0])
+    return all(known[node].boot != s.group.peers[node].boot for node in in_sync)
+
+
+def listening_ms(s: MembershipScope) -> int:
+    """Return how long a ring must last before a node that has booted goes on in it."""
+    timing = s.config.timing
+    return max(timing.start_grace_ms, timing.lease_ms + timing.grace_ms)
+
+
 def _heard_at(s: MembershipScope) -> Instant:
-    """Return when a recovered node goes on after a boot. While it was off, another node may have been recovered without it.
-    That node needs some seconds to join the ring."""
-    known, timing = s.replica.ledger.known.get(s.me), s.config.timing
-    booted = known is None or known.boot != s.config.boot
-    return Instant(s.group.ring_since + timing.lease_ms + timing.grace_ms if booted else 0)
+    return Instant(s.group.ring_since + listening_ms(s))
 
 
-def _lowers(s: MembershipScope) -> bool:
-    """Return whether this node must lower the expected votes. votequorum always adds those of a quorum device to them."""
-    quorum = s.quorum
-    helps = s.quorate and not quorum.said and _there(quorum, s.group.ring_nodes) > quorum.offered
-    return helps and s.me == min(s.group.present, default=0)
+def _catch_up(s: MembershipScope, now: Instant) -> None:
+    """Give corosync's other clients the quorum that the ledger gives, if no other ring can be quorate for them.
+
+    votequorum always adds the votes of a quorum device to the expected votes. two_node implies wait_for_all.
+    """
+    quorum, there = s.quorum, _there(s.quorum, s.group.ring_nodes)
+    if not s.quorate or quorum.said or s.me != min(s.group.present, default=0) or now < s.recount.lower_at:
+        return
+    if s.replica.overruled and there > quorum.offered:
+        s.out.do(TellExpected(s.out.ticket(), there, lowers=True))
+    elif quorum.without and not s.replica.overruled and there >= quorum.needed:
+        s.out.do(CancelWaitForAll(s.out.ticket()))
+    else:
+        return
+    s.recount.lower_at = Instant(now + ARRIVES_MS)
 
 
 def reconcile(s: MembershipScope, now: Instant) -> None:
     """Set the expected votes if votequorum does not correct itself. Retry if the change was refused or had no effect."""
     recount, quorum = s.recount, s.quorum
-    if _lowers(s) and now >= recount.lower_at:
-        recount.lower_at = Instant(now + ARRIVES_MS)
-        s.out.do(TellExpected(s.out.ticket(), _there(quorum, s.group.ring_nodes), lowers=True))
+    _catch_up(s, now)
     watched = recount.until is not None and now < recount.until and s.group.ring == quorum.ring
     if not watched or not asks_too_much(quorum, s.group.ring_nodes):
         recount.since = None
@@ -96,6 +127,6 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
 
 
 def deadline(s: MembershipScope) -> list[Instant]:
-    """Return when the wait for votequorum to correct itself ends, and the deadlines of a recovered node."""
+    """Return when the wait for votequorum to correct itself ends, and the deadlines while nodes are out of sync."""
     at = [Instant(s.recount.since + ARRIVES_MS)] if s.recount.since is not None else []
     return [*at, _heard_at(s), s.recount.lower_at] if s.quorum.without else at

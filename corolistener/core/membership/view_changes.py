@@ -20,8 +20,10 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model.levels import RESIGN_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
+from corolistener.core.model.rows import Version
 from corolistener.core.model.view import NO_RING, Epoch
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Departure, GroupChanged, QuorumChanged, RingChanged, VotesCounted
@@ -102,7 +104,7 @@ def weigh(s: MembershipScope) -> Facts:
     else:
         s.out.told.pop("foreign", None)
     was, quorum.quorate = quorum.quorate, not why and _granted(s, enough)
-    if quorum.said and not enough and not quorum.deciding:
+    if quorum.said and not enough and not quorum.deciding and not quorum.without:
         here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
         s.tell("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
     else:
@@ -122,7 +124,7 @@ def _granted(s: MembershipScope, enough: bool) -> bool:
     quorum = s.quorum
     if recount.granted(s) and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0)):
         return True
-    quorum.deciding = not quorum.without and _may_win(s, s.group.ring_nodes)
+    quorum.deciding = not s.replica.overruled and _may_win(s, s.group.ring_nodes)
     return quorum.deciding and quorum.quorate
 
 
@@ -136,13 +138,22 @@ def _follow_arbiter(s: MembershipScope) -> None:
 def _weigh_all(s: MembershipScope) -> Facts:
     """Recompute the node lists in which a quorum needs a majority (`Quorum.wholes`), if their inputs have changed."""
     quorum, known = s.quorum, (frozenset(s.replica.ledger.known), s.replica.sure)
-    quorum.without = () if s.replica.doubt else s.replica.without
+    quorum.without = _without(s)
     if not quorum.weighed.changed(s.in_force.nodes, s.local_file.cluster, known, quorum.votes, quorum.offered, quorum.two_node):
         return
     lists = (s.in_force.nodes, s.local_file.cluster.nodes)
     quorum.wholes = wholes(lists, known, quorum.votes, max(quorum.offered, s.local_file.cluster.device))
     quorum.exclusive = not quorum.two_node or len(frozenset[NodeId]().union(*(whole.nodes for whole in quorum.wholes))) > 2
     yield VotesChanged()
+
+
+def _without(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
+    """Return the nodes that are not in sync, by the newest trusted ledger in the view."""
+    version, without = (Version(), ()) if s.replica.doubt else (s.replica.version, s.replica.without)
+    for peer in s.group.peers.values():
+        if peer.protocol >= RESIGN_SINCE and not peer.doubt and peer.ledger > version:
+            version, without = peer.ledger, tuple(map(frozenset, peer.without))
+    return without
 
 
 def votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
@@ -313,7 +324,7 @@ def _hello(s: MembershipScope) -> Facts:
 def beat(s: MembershipScope, now: Instant) -> None:
     """Send a heartbeat when it is due, and renew the lease."""
     timing = s.config.timing
-    count = s.lease.send(now, timing.heartbeat_ms)
+    count = s.lease.send(now, timing.heartbeat_ms) if confirms(s) else None
     if count is not None:
         s.out.do(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol, s.duties.report)))
     if s.lease.stirred and s.quorate and s.me in s.group.peers and not s.standing.lease_expired:
@@ -322,6 +333,14 @@ def beat(s: MembershipScope, now: Instant) -> None:
         if had is None and s.lease.ends is not None:
             s.lease.ever_held = True
             s.out.note(NoteCode.LEASE_GAINED, lease_ms=s.lease.duration_ms)
+
+
+def confirms(s: MembershipScope) -> bool:
+    """Return whether this node may send heartbeats, which confirm the leases of others.
+
+    Absent nodes may be a quorum by this node's ledger. A member whose ledger is older must then get no lease (safety rule 42).
+    """
+    return not s.quorum.without or (s.quorate and s.quorum.holds(s.group.present))
 
 
 def declare_absent(s: MembershipScope, now: Instant) -> None:

@@ -52,3 +52,5 @@ CHANGES_SINCE = 4
 """The first level that knows `InventoryChange` (core/vms/inventory) and `Definitions` (core/ledger/definitions)."""
 REPLICAS_SINCE = 5
 """The first level whose election knows which members have a database server (core/mastership/database_hosts)."""
+RESIGN_SINCE = 5
+"""The first level at which the nodes in sync are the quorum, and a leaving node hands its vote back (safety rule 42)."""

@@ -124,7 +124,7 @@ class Quorum:
     """True while the arbiter may still give this ring its quorum. That counts as part of the ring change."""
     wholes: tuple[Whole, ...] = ()
     without: tuple[frozenset[NodeId], ...] = ()
-    """After `recover --without`: sets of nodes whose votes do not count. A quorum must hold without each set."""
+    """While nodes are out of sync: sets of nodes whose votes do not count. A quorum must hold without each set."""
     weighed: Memo = field(default_factory=Memo)
     """The inputs from which `wholes` was computed."""
 
@@ -139,8 +139,8 @@ class Quorum:
         """Return the votes that the quorum device casts for these nodes.
 
         The arbiter votes for every majority, and for a half that has won. corosync's report is not used for that, because
-        votequorum keeps a vote for a while after it was withdrawn. After a recovery, corosync's quorum is not needed, but the
-        device counts only with it: its count may still be that of the former ring.
+        votequorum keeps a vote for a while after it was withdrawn. While nodes are out of sync, corosync's quorum is not
+        needed, but the device counts only with it: its count may still be that of the former ring.
         """
         if self.left_out is None:
             return self.device if self.said or not self.without else 0
@@ -155,7 +155,7 @@ class Quorum:
         """Return whether `nodes`, plus `device` votes of the quorum device, have a majority of every node list, so that no
         other partition can have a majority. Always True for two_node.
 
-        After a recovery, only the nodes that are in sync count, and all of them together are enough (safety rule 30).
+        Only the nodes that are in sync count, and all of them together are enough (safety rule 25).
         """
         if not self.without:
             return self._most(nodes, device)
@@ -167,7 +167,7 @@ class Quorum:
         return not self.exclusive or all(whole.most(nodes, device) for whole in self.wholes)
 
     def _reaches(self, nodes: Iterable[NodeId], device: int) -> bool:
-        """Return whether the votes reach votequorum's threshold. After a recovery it is ignored: every reload raises it."""
+        """Return whether the votes reach votequorum's threshold. It is ignored while nodes are out of sync."""
         return bool(self.needed) and (bool(self.without) or self._of(nodes) + device >= self.needed)
 
     def _of(self, nodes: Iterable[NodeId]) -> int:

@@ -58,7 +58,7 @@ class Hello:
     - `heard`: ledger versions, each with the nodes that announced it as stored (core/ledger/witnesses).
     - `owner`: the cluster that owns the sender's ledger (core/membership/stale_replicas).
     - `owned`: True if the ledger has had a change. Every majority then includes a node that has stored the owner.
-    - `leaving`: True if the sender is about to say farewell, and gives up its right to go on alone (core/ledger/sync).
+    - `leaving`: True if the sender is about to say farewell, and hands its vote back (core/ledger/resignation).
     - `later`: data that a future release adds to the sender's row in `Ledger.known`.
     """
 
@@ -113,6 +113,8 @@ class Hello:
     """The nodes whose fence agents on the sender depend on the node's name."""
     health: Health = Health()
     leaving: bool = False
+    without: tuple[tuple[NodeId, ...], ...] = ()
+    """The nodes whose votes do not count by the sender's ledger (`Quorum.without`)."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,7 @@
 from corolistener.core.ledger import sync
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.checkers.health import booted
 from corolistener.sim.checkers.progress import LOOK_MS, TASK_MS
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.corosync.rings import Ring
@@ -76,6 +77,10 @@ class ArbiterChecker(Rule):
             stuck = not free and self.records.health.can_commit()
             return "all nodes are members, but the disk would not let every half win" if stuck else None
         entitled = ring.nodes == self.winner or (free and 2 * every.votes(ring.nodes) == every.votes(every.nodes))
-        if entitled and any(each.pump.core.state.lease.ends is None for each in self.able[ring][0]):
+        (daemons, since), health = self.able[ring], self.records.health
+        heard_at = health.heard_at(ring.nodes, since) if all(booted(each.machine) for each in daemons) else since
+        if accounts.outvoted(world, ring.nodes) or world.heap.now <= max(heard_at, health.online_at(ring.nodes)) + TASK_MS:
+            return None
+        if entitled and any(each.pump.core.state.lease.ends is None for each in daemons):
             return f"the nodes {list(ring.nodes)} have no lease, although no other half has won"
         return None

@@ -3,7 +3,9 @@
 The answers come from the simulated machines and their disks. They do not depend on what a core believes.
 """
 
-from corolistener.core.ledger import adopted
+from collections.abc import Collection
+
+from corolistener.core.ledger import adopted, sync
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import DISK_SINCE
@@ -25,6 +27,8 @@ RECOVERY_MS, AGENT_RECOVERY_MS = 95_000, 150_000
 """How long a fault may still delay a daemon after the fault has ended: the timeout of an action that hangs, and a back-off."""
 START_GRACES = 5
 """A node that no member has seen is fenced after at most this many times `start_grace_ms` (safety rule 16)."""
+OUTAGE_MS, NOTICED_MS = 1000, 500
+"""A quorum that is away for this long ends the memory of who was seen (safety rule 41); and the tolerance for that time."""
 
 
 def serves(world: World, machine: Machine) -> bool:
@@ -39,6 +43,14 @@ def controls_vms(world: World, node: NodeId) -> bool:
     assert world.vm_world is not None
     hypervisor = world.vm_world.nodes[node].hypervisor
     return hypervisor.listener is not None and not hypervisor.frozen and not world.machines[node].hung
+
+
+def booted(machine: Machine) -> bool:
+    """Return whether this machine has booted since the ledger on its disk recorded it, and that ledger leaves nodes out."""
+    ledger = machine.memory.ledger
+    known = ledger.known.get(machine.id)
+    recorded = known is not None and known.boot == f"boot-{machine.id}-{machine.boot}"
+    return not recorded and bool(sync.marked(ledger, sync.OUT, sync.RETURNING))
 
 
 def _watchdog_counts(options: VmOptions, ledger: Ledger, node: NodeId) -> bool:
@@ -60,6 +72,9 @@ class Health:
     - `since`: the time of the last change of its ring or its daemons.
     - `hindered`: the last time at which a fault hindered each daemon.
     - `met`: for each node, the daemons of the last working majority that contained the node.
+    - `inquorate`: for each daemon without a quorum, since when that is so.
+    - `unplugged`: the last time at which the public link of each machine was dead.
+    - `booted`: True if all members had booted since their ledger recorded them, when the working majority formed.
     - `agent_failed`: the last time at which the fence agent for each node was faulty.
     - `on_disk`: for each daemon that works and reaches the heartbeat disk, the time since which it has done so.
     """
@@ -71,6 +86,9 @@ class Health:
         self.since = 0
         self.hindered: dict[Daemon, int] = {}
         self.met: dict[NodeId, frozenset[Daemon]] = {}
+        self.inquorate: dict[Daemon, int] = {}
+        self.unplugged: dict[NodeId, int] = {}
+        self.booted = False
         self.agent_failed: dict[NodeId, int] = {}
         self.on_disk: dict[Daemon, int] = {}
 
@@ -84,7 +102,20 @@ class Health:
 
     def ready_at(self) -> int:
         """Return the time from which nothing delays the working majority. The time may be in the future."""
-        return max([self.since, *map(self.recovered_at, self.members.values())])
+        heard_at = self.heard_at(self.members, self.since) if self.booted else self.since
+        return max([heard_at, *map(self.recovered_at, self.members.values())])
+
+    def heard_at(self, nodes: Collection[NodeId], since: int) -> int:
+        """Return when nodes that have booted, and are no majority, have listened for the others (safety rule 30)."""
+        timing = self.world.options.timing
+        if accounts.kept(self.world, nodes):
+            return since
+        return max(since + max(timing.start_grace_ms, timing.lease_ms + timing.grace_ms), self.online_at(nodes))
+
+    def online_at(self, nodes: Collection[NodeId]) -> int:
+        """Return when these nodes no longer doubt their network (safety rule 41). It moves on while a link is dead."""
+        grace_ms = self.world.options.timing.start_grace_ms
+        return max((self.unplugged[node] + grace_ms for node in nodes if node in self.unplugged), default=0)
 
     def recovered_at(self, daemon: Daemon) -> int:
         """Return the time from which no past fault of its machine delays this daemon."""
@@ -94,6 +125,7 @@ class Health:
         """Update all records."""
         world, now = self.world, self.world.heap.now
         self._note_faults(now)
+        self._note_outages(now)
         self.on_disk = {each: self.on_disk.get(each, now) for each in world.daemons.values() if self._beats(each)}
         ring, members = None, {}
         for each in dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()):
@@ -104,8 +136,27 @@ class Health:
                 ring, members = each, there
         if (ring, members) != (self.ring, self.members):
             self.ring, self.members, self.since = ring, members, now
+            self.booted = all(booted(each.machine) for each in members.values())
         elif now >= self.since + MET_MS:
             self.met |= dict.fromkeys(members, frozenset(members.values()))
+
+    def _note_outages(self, now: int) -> None:
+        world, every = self.world, accounts.voters(self.world)
+        self.unplugged |= {node: now for node, machine in world.machines.items() if machine.ailments.unplugged}
+        lacking = (daemon for node, daemon in world.daemons.items() if not self._quorate(node, every))
+        self.inquorate = {daemon: self.inquorate.get(daemon, now) for daemon in lacking}
+        outage_ms = world.options.timing.lease_ms if every.device else OUTAGE_MS
+        if forgetful := {daemon for daemon, since in self.inquorate.items() if now >= since + outage_ms - NOTICED_MS}:
+            self.met.update({node: daemons - forgetful for node, daemons in self.met.items()})
+
+    def _quorate(self, node: NodeId, every: accounts.Voters) -> bool:
+        world = self.world
+        if node not in world.totem.nodes or not world.daemons[node].connected:
+            return False
+        nodes = world.totem.nodes[node].ring.nodes
+        if accounts.recovered(world, nodes, node) or accounts.outvoted(world, nodes):
+            return not accounts.outvoted(world, nodes)
+        return world.totem.quorate(node) and (world.options.two_node or accounts.has_votes(world, node, every))
 
     def _note_faults(self, now: int) -> None:
         world, vm_world = self.world, self.world.vm_world
@@ -163,7 +214,7 @@ class Health:
     def _undisturbed(self, there: dict[NodeId, Daemon]) -> bool:
         """Return whether these daemons of one ring have a quorum, and no fault hinders one of them."""
         world, first = self.world, next(iter(there), None)
-        if first is None or world.totem.deaf or first in world.totem.strangers or not world.totem.quorate(first):
+        if first is None or world.totem.deaf or first in world.totem.strangers or accounts.outvoted(world, there):
             return False
         if any(each.asked or self.hindered.get(each) == world.heap.now for each in there.values()):
             return False
@@ -171,6 +222,8 @@ class Health:
         counted = len(there) == len(ring.nodes) or every.votes(there) >= votequorum.needed(ring.votes, first)
         if accounts.recovered(world, there, first) or accounts.overruled(world, there):
             return not accounts.overruled(world, there)
+        if not world.totem.quorate(first):
+            return False
         return counted and (world.options.two_node or accounts.most(tuple(there), world.totem.arbiter.votes_for(ring), every))
 
     def ledger(self) -> Ledger:
@@ -187,6 +240,10 @@ class Health:
         """Return whether a daemon of the working majority has been in a working majority with this node."""
         return not self.met.get(node, frozenset()).isdisjoint(self.members.values())
 
+    def awaited_ms(self, node: NodeId) -> int:
+        """Return the longest time that the working majority gives this node to appear."""
+        return 0 if self.seen(node) else START_GRACES * self.world.options.timing.start_grace_ms
+
     def silent_ms(self, node: NodeId) -> int:
         """Return the time within which the working majority counts the node as lost, and the node's lease and grace end."""
         timing, known = self.world.options.timing, self.ledger().known.get(node)
@@ -202,13 +259,15 @@ class Health:
         if vm_world is None or known is None or ledger.panic is not None or not self.can_commit():
             return None
         options, lost = vm_world.options, self.ready_at() + self.silent_ms(node)
-        found = [lost] if accounts.proof(ledger, node) is not None else []
+        if accounts.proof(ledger, node) is not None:
+            return lost
+        online_at = 0 if accounts.kept(self.world, self.members) else self.online_at(self.members)
+        waited, found = max(lost + self.awaited_ms(node), online_at), []
         if known.watchdog_ms and _watchdog_counts(options, ledger, node) and not self.world.options.two_node:
-            found.append(lost + known.watchdog_ms + timing.margin_ms)
-        found += self._answered_at(ledger, node) if ProofKind.DISK in options.proofs else []
+            found.append(max(lost + known.watchdog_ms + timing.margin_ms, waited))
+        found += [max(at, waited) for at in self._answered_at(ledger, node) if ProofKind.DISK in options.proofs]
         if ProofKind.AGENT in options.proofs and options.agents:
             repaired = self.agent_failed[node] + AGENT_RECOVERY_MS if node in self.agent_failed else 0
-            awaited = 0 if self.seen(node) else START_GRACES * timing.start_grace_ms
             takes_ms = vm_world.nodes[node].agent.latency_ms or AGENT_MS[2]
-            found.append(max(lost + awaited, repaired) + options.witness_hold_ms + takes_ms + timing.agent_ms)
+            found.append(max(waited, repaired) + options.witness_hold_ms + takes_ms + timing.agent_ms)
         return min(found, default=None)

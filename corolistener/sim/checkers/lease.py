@@ -4,6 +4,7 @@ A node's lease is counted from its last confirmed heartbeat. A quorate view that
 heartbeat. So the node's lease must expire at most one lease duration after such a view has formed.
 """
 
+from corolistener.core.ledger import sync
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, Rule
@@ -62,10 +63,16 @@ class LeaseChecker(Rule):
         )
         for node in self.world.machines:
             missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)
-            if accounts.most(missing, device, every):
+            if accounts.most(missing, device, every) and not self._left_out(missing, node):
                 self.without.setdefault(node, (self.world.heap.now, self._counted(node, there)))
             else:
                 self.without.pop(node, None)
+
+    def _left_out(self, nodes: tuple[NodeId, ...], by: NodeId) -> bool:
+        """Return whether these nodes are a half that `by` has gone on without. The device's vote then gives them nothing."""
+        daemon = self.world.daemons.get(by)
+        out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT) if daemon is not None else frozenset()
+        return out.issuperset(nodes) and not accounts.kept(self.world, nodes)
 
     def _counted(self, node: NodeId, there: list[State]) -> int:
         """Return the lease duration of `node` according to the newest ledger that any node in the set `there` has. If that

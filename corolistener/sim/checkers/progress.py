@@ -115,8 +115,15 @@ class ProgressChecker(Rule):
         stored = (row.vm.name, row.vm.definition)
         if not any(stored in each.machine.memory.definitions for each in health.members.values()):
             return None  # the VM's node failed before the definition reached another disk
-        times = [*map(health.proven_at, lost), *self._unlocked_at(vm_world, row)]
+        times = [*map(health.proven_at, lost), *self._unlocked_at(vm_world, row), *self._turn_at(ledger, row)]
         return None if None in times else max([health.ready_at(), *filter(None, times)]) + MOVE_MS * bool(row.to)
+
+    def _turn_at(self, ledger: Ledger, row: Placed) -> Iterator[int]:
+        """Yield until when the VM waits for earlier VMs of nodes that may be about to appear (safety rule 16)."""
+        health = self.health
+        for each in ledger.placements.values() if ledger.ordered else ():
+            if each.on and each.vm.start_order < row.vm.start_order and (awaited_ms := health.awaited_ms(each.node)):
+                yield health.ready_at() + awaited_ms + MOVE_MS
 
     def _fits(self, vm_world: VmWorld, ledger: Ledger, row: Placed) -> bool:
         """Return whether the master must find a node for this lost VM. A manager that relocates VMs chooses by itself."""

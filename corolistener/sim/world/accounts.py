@@ -153,12 +153,23 @@ def overruled(world: Nodes, nodes: Collection[NodeId]) -> bool:
 
 
 def recovered(world: Nodes, nodes: Collection[NodeId], asked: NodeId) -> bool:
-    """Return whether only such nodes are missing that an operator has named, and that are out of sync in `asked`'s ledger."""
+    """Return whether only such nodes are missing that are out of sync in `asked`'s ledger."""
     daemon = world.daemons.get(asked)
-    if not world.named or daemon is None:
+    if daemon is None or not daemon.pump.core.state.replica.ledger.extras:
         return False
-    out = world.named & sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT)
+    out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT)
     return bool(out) and asked not in out and voters(world).nodes - out <= set(nodes)
+
+
+def outvoted(world: Nodes, nodes: Collection[NodeId]) -> bool:
+    """Return whether these nodes are no quorum by the newest ledger among them, because too few of them are in sync."""
+    replicas = [world.daemons[node].pump.core.state.replica for node in nodes if node in world.daemons]
+    if not any(replica.ledger.extras for replica in replicas):
+        return False
+    behind = sync.marked(max(replicas, key=lambda replica: replica.version).ledger, sync.OUT, sync.RETURNING)
+    every = voters(world)
+    in_sync = every.nodes - behind
+    return bool(behind) and not in_sync <= set(nodes) and 2 * every.votes(in_sync & set(nodes)) < every.votes(every.nodes)
 
 
 @lru_cache(maxsize=512)
