@@ -75,7 +75,8 @@ class Broken:
     - `placed`: the UUID of each VM in the ledger.
     - `worthless_ms`: how long the other daemons must have a quorum, without a gap, before they may restart this node's
       suspended VMs elsewhere; None if they never may. After that time the suspended memory counts as outdated. This node then
-      destroys its instances of the VMs in `placed`, to release their image locks.
+      destroys its instances of the VMs in `placed`, to release their image locks. The VMs in `unlocked` have none.
+    - `guards_vms`: False if no other node relies on the watchdog to end this node's VMs.
     """
 
     out: Out
@@ -88,6 +89,8 @@ class Broken:
     worthless_ms: int | None
     placed: dict[VmName, str]
     held: dict[VmName, Held] = field(default_factory=dict)
+    unlocked: set[VmName] = field(default_factory=set)
+    guards_vms: bool = True
     feeding: Ticket | None = None
     feed_at: Instant = Instant(0)
     others: tuple[NodeId, ...] = ()
@@ -142,15 +145,19 @@ class Broken:
             if not each.sure:
                 each.ticket, each.seen_running = self.out.ticket(), False
                 self.out.do(SuspendVm(each.ticket, name, Reason.BROKEN, each.uuid))
-            elif worthless and name in self.placed:
+            elif worthless and name in self.placed and name not in self.unlocked:
                 each.ticket, each.stopping = self.out.ticket(), True
                 self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
-        overruns = self.serving and now >= self.stopping_until
-        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self.quiet and not overruns:
+        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self._harmless(now):
             self.feeding, self.feed_at = self.out.ticket(), Instant(now + self.heartbeat_ms)
             self.out.do(FeedWatchdog(self.feeding, None))
         self.deadline = self._deadline(now)
         return self.out.take()
+
+    def _harmless(self, now: Instant) -> bool:
+        """Return whether nothing runs here that other nodes may start after a timeout."""
+        overruns = self.serving and now >= self.stopping_until
+        return not overruns and (self.quiet or not self.guards_vms)
 
     def _release_again(self, now: Instant) -> None:
         """Repeat the failed releases. A kill waits while the keeper stops the service, because it would end the stop's hook."""

@@ -221,6 +221,7 @@ class Core(Questions):
         view_changes.recalled(s)
         service_limits.recalled(s)
         disarming.recalled(s)
+        watchdog.recalled(s)
 
     def _of_corosync(
         self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant
@@ -347,7 +348,9 @@ class Core(Questions):
             watchdog_ms=0 if unfed else s.watchdog.timeout_ms,
             heartbeat_ms=timing.heartbeat_ms,
             retry_ms=timing.retry_first_ms,
-            worthless_ms=s.lease.duration_ms + least if least is not None and abandonment.exclusive(s) else None,
+            worthless_ms=s.lease.duration_ms + least if least is not None else None,
+            unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.locks(row.vm)},
+            guards_vms=watchdog.guards_vms(s),
             placed={name: row.vm.uuid for name, row in s.replica.ledger.placements.items()},
             held={name: Held(instance.vm.uuid) for name, instance in s.instances.vms.items() if not instance.foreign},
             feeding=s.watchdog.feeding,

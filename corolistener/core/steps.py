@@ -67,8 +67,9 @@ def _xapi(s: State, now: Instant) -> Deadlines:
 
 
 def _arming(s: State, now: Instant) -> Deadlines:
-    """Follow `disarm` and `arm`. This step runs before membership, which announces whether a timeout is a proof."""
+    """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
     disarming.proceed(s, now)
+    watchdog.waive(s)
     return ()
 
 

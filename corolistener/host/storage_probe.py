@@ -45,6 +45,17 @@ def _deepest(points: list[str], path: str) -> str:
     return max((each for each in above if (path + "/").startswith(each + "/")), key=len, default="")
 
 
+def names_devices(path: str) -> bool:
+    """Return whether a storage's path is a block device or a directory of such devices, by its name alone."""
+    return path.startswith("/dev/") and not path.startswith("/dev/shm")
+
+
+def mount_options(path: str) -> list[str]:
+    """Return the options of the file system that contains a path. Links are not followed, because the storage may hang."""
+    options = {row[4].rstrip("/"): row[-1] for row in _rows(MOUNTS)}
+    return options.get(_deepest([f"{point}/" for point in options], path), "").split(",")
+
+
 def _kind(path: str) -> int:
     """Return the type of a file, or 0 if it does not exist. Raises OSError."""
     try:
@@ -74,7 +85,7 @@ class Probe:
     def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
         """Return why the storage has failed, or ''."""
         try:
-            if (path.startswith("/dev/") and not path.startswith("/dev/shm")) or _kind(path) == stat.S_IFBLK:
+            if names_devices(path) or _kind(path) == stat.S_IFBLK:
                 self._devices(path, [each for each, _ in disks])
             else:
                 self._directory(path, disks)

@@ -14,6 +14,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 
 import corolistener
 from corolistener.core.model.config import (
+    LEASE_SLACK_MS,
     CloudAddress,
     DiskConfig,
     OnTakeover,
@@ -39,9 +40,6 @@ from corolistener.wire.pull import PORT
 
 PATH = "/etc/corolistener/corolistener.toml"
 """The path of the default settings file. This file is optional."""
-LEASE_SLACK_MS = 500
-"""Safety margin in ms. The minimum lease duration is the time for one membership change, plus two heartbeat intervals, plus
-this margin (docs/safety.md, "The numbers")."""
 LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
 VOLUME_GROUP = re.compile(r"/dev/(?!(?:mapper|disk|shm)$)[A-Za-z0-9+_.][A-Za-z0-9+_.-]*")
 ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)

@@ -11,7 +11,9 @@ NAMES: dict[type, str] = {
     config.ConfigId: "version sha256",
     config.SharedUse: "id overrides restart",
     config.NodeEntry: "id name address priority replication votes",
-    disk.Cell: "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered claim",
+    disk.Cell: (
+        "node life sequence boot incarnation cluster ring quorate leased running watchdog_ms promised answered claim proven?"
+    ),
     disk.Claim: "ballot mark marked",
     disk.Mail: "node token by incarnation cluster ledger",
     edits.PushText: "text",

@@ -3,7 +3,9 @@
 from typing import Any
 
 from corolistener.core.ledger import adopted
-from corolistener.core.vms import abandonment, arrivals, reconciler
+from corolistener.core.membership import waiver
+from corolistener.core.model.config import ProofKind
+from corolistener.core.vms import abandonment, arrivals, reconciler, watchdog
 from corolistener.core.vms.instances import Instances
 
 _listed = Instances.listed
@@ -21,6 +23,9 @@ DOUBLES: dict[str, list[tuple[Any, str, Any]]] = {
     "a daemon that never had a lease keeps its image locks": [
         (reconciler, "abandoned", lambda s, now: s.lease.ever_held and abandonment.abandoned(s, now))
     ],
+    "a node waives its watchdog without telling the others": [(waiver, "announced", lambda known, step: known)],
+    "a waiver needs no commit": [(watchdog, "guards_vms", lambda s: ProofKind.WATCHDOG in s.config.vms.proofs)],
+    "a recovery resumes outdated memory": [(abandonment, "watch", lambda s, now: None)],
     "a new daemon believes that its instances stay suspended": [(Instances, "listed", _believes_the_list)],
     "a timeout proves a node off that has not stored an adoption": [(adopted, "unstored", lambda s, node: [])],
     "an adoption is not marked": [(adopted, "marked", lambda s, row: row)],

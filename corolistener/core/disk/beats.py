@@ -93,6 +93,7 @@ def _cell(s: DiskScope, now: Instant) -> Cell:
         promised=disk.promise.token,
         answered=disk.promise.token if disk.promise.kept else "",
         claim=s.arbiter.claim,
+        proven=tuple(node for node in sorted(s.replica.ledger.proofs) if s.replica.ledger.proven(node) is not None),
     )
 
 
@@ -138,8 +139,25 @@ def _read(s: DiskScope, reading: Reading, now: Instant) -> None:
             disk.ranks[node], disk.moved[node] = cell.rank, now
         disk.turn += bool(cell.answered)
     disk.turn += s.arbiter.undecided
-    if not s.lease.valid(now) and _no_quorum_elsewhere(s, now):
-        disk.idle_at = disk.began
+    _look_for_heirs(s, now)
+
+
+def _look_for_heirs(s: DiskScope, now: Instant) -> None:
+    """Record whether other nodes may have taken the VMs of this node, if it has no lease (core/vms/abandonment)."""
+    disk = s.disk
+    if s.lease.valid(now):
+        disk.written_off = False
+        return
+    ledgers = [cell.proven for cell in _fresh(s, now) if cell.leased and cell.proven is not None]
+    disk.written_off = any(s.me in proven for proven in ledgers)
+    if ledgers or _no_quorum_elsewhere(s, now):
+        disk.spared_at = disk.began
+
+
+def _fresh(s: DiskScope, now: Instant) -> list[Cell]:
+    """Return the cells of the other nodes that have just moved."""
+    moving = {node for node, at in s.disk.moved.items() if now < at + late_ms(s)}
+    return [cell for node, cell in s.disk.cells.items() if node in moving and node != s.me]
 
 
 def _reborn(before: Cell | None, cell: Cell) -> bool:
@@ -149,9 +167,7 @@ def _reborn(before: Cell | None, cell: Cell) -> bool:
 
 def _no_quorum_elsewhere(s: DiskScope, now: Instant) -> bool:
     """Return True if too many nodes say that they have no lease for the rest to be a quorum."""
-    disk = s.disk
-    fresh = {node for node, at in disk.moved.items() if now < at + late_ms(s)}
-    idle = {s.me} | {node for node, cell in disk.cells.items() if node in fresh and not cell.leased}
+    idle = {s.me} | {cell.node for cell in _fresh(s, now) if not cell.leased}
     rest = {node for whole in s.quorum.wholes for node in whole.nodes} - idle
     return not s.quorum.most(rest, max(s.quorum.offered, s.local_file.cluster.device))
 

@@ -107,7 +107,8 @@ class DiskState:
     - `read_at`: the start of the last beat that succeeded. `why`: why the beats have failed since, or ''.
     - `cells`, `unreadable`, `mail`: the last reading. `before`: the cells of the reading before it.
     - `moved`: for each node, when its cell was last found newer than all before. `ranks`: the rank of that cell.
-    - `idle_at`: when the disk last showed that no quorum of nodes has a lease.
+    - `spared_at`: when the disk last showed that no other node has taken this node's VMs.
+    - `written_off`: True if the last reading showed a node that has a lease, and a proof that this node runs nothing.
     - `turn`: counts the readings that need a full pass.
 
     Paths (core/disk/paths):
@@ -132,7 +133,8 @@ class DiskState:
     mail: dict[NodeId, Mail] = field(default_factory=dict)
     moved: dict[NodeId, Instant] = field(default_factory=dict)
     ranks: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
-    idle_at: Instant = Instant(0)
+    spared_at: Instant = Instant(0)
+    written_off: bool = False
     turn: int = 0
 
     works: dict[NodeId, bool] = field(default_factory=dict)

@@ -3,6 +3,7 @@
 An increased lease duration takes effect only after this check passes.
 """
 
+from corolistener.core.membership import waiver
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model import arming
 from corolistener.core.model.lifecycle import Mode
@@ -17,11 +18,11 @@ def may_run_vms(s: MembershipScope, now: Instant) -> bool:
 
 def announced(s: MembershipScope) -> Known:
     """Return this node's announcement: its boot id, its time limits, and its watchdog."""
-    return arming.with_notice(limits(s), s.arming.notice)
+    return arming.with_notice(waiver.announced(limits(s), s.watchdog.waiver), s.arming.notice)
 
 
 def limits(s: MembershipScope) -> Known:
-    """Return what this node announces while it is armed."""
+    """Return what this node announces while it is armed, and its watchdog may be a proof."""
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.timeout_ms
     stop_ms = s.config.serving.announced_ms
     return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms)

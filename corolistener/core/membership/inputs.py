@@ -9,6 +9,7 @@ of the higher layers provide them (design.md#rooms).
 from collections.abc import Mapping, Set
 from typing import Protocol
 
+from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.rows import Ledger, Version
@@ -77,6 +78,8 @@ class WatchdogInput(Protocol):
     def timeout_ms(self) -> int: ...
     @property
     def declared_off(self) -> bool: ...
+    @property
+    def waiver(self) -> Waiver: ...
 
 
 class InstanceInput(Protocol):

@@ -6,7 +6,7 @@ from enum import Enum
 from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.ids import NodeId
 
 
@@ -140,6 +140,10 @@ class Serving:
         return self.restart_ms + (0 if self.killable else self.stop_ms)
 
 
+LEASE_SLACK_MS = 500
+"""The shortest lease is the time for one membership change, two heartbeats, and this margin (docs/safety.md, "The numbers")."""
+
+
 @dataclass(frozen=True, slots=True)
 class Timing:
     """Durations in ms. Most have the name of their setting in `[fencing]`. safety.md explains the values."""
@@ -180,6 +184,11 @@ class Timing:
         """The ring counts as stalled if this node's heartbeat is not delivered within this time. A normal ring change takes
         less time, so it does not count as a stall."""
         return self.lease_ms * 3 // 4
+
+    @property
+    def detection_ms(self) -> int:
+        """The longest time that corosync needs to report a lost node, because the lease must outlast it."""
+        return max(0, self.lease_ms - 2 * self.heartbeat_ms - LEASE_SLACK_MS)
 
     @property
     def holder_deadline_ms(self) -> int:
@@ -267,6 +276,7 @@ class VmConfig:
     - `witness_hold_ms`: how long VMs that answer a ping hold back the fence agents of their node; 0 if no VM is pinged.
     - `activation`: True if the volumes of VMs must be active only where the VMs run.
     - `disk_storage`: the shared storage that contains the heartbeat disk, or ''.
+    - `unlocked`: the shared storages on which an instance holds no lock that another node would wait for.
     - `storage_ms`: how long a storage may fail on one node before its VMs move; 0 if they move only on request.
     - `tolerate`: the number of lost nodes that all VMs should survive; 0 if requests are not checked.
     - `refuses_overcommit`: True if a request that would give this up is refused; False if it only gets a warning.
@@ -296,6 +306,11 @@ class VmConfig:
     refuses_overcommit: bool = True
     migration: MigrationConfig = MigrationConfig()
     voluntary: VoluntaryConfig = VoluntaryConfig()
+    unlocked: frozenset[str] = frozenset()
+
+    def locks(self, vm: Vm) -> bool:
+        """Return whether an instance of this VM may keep another node from starting it. An undeclared storage may lock."""
+        return not vm.storages or not vm.storages <= self.unlocked
 
     @property
     def fences(self) -> tuple[NodeId, ...]:

@@ -34,6 +34,7 @@ class Cell:
     - `promised`: the token of the last poison request that the node has obeyed, until the node is admitted again; or ''.
     - `answered`: the same token, once `promised` was read back and nothing runs on the node; else ''.
     - `claim`: None if the node does not use the arbiter, or has not been in sync since it lost its claim.
+    - `proven`: the nodes that run nothing, by the proofs in the node's ledger; None if its release does not say.
     """
 
     node: NodeId
@@ -50,6 +51,7 @@ class Cell:
     promised: str = ""
     answered: str = ""
     claim: Claim | None = None
+    proven: tuple[NodeId, ...] | None = None
 
     @property
     def rank(self) -> tuple[int, int]:

@@ -6,7 +6,7 @@ from corolistener.core.fencing import agents, alone, proofs, start_grace, vm_wit
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.mastership.differences import Difference
-from corolistener.core.membership import cluster_identity
+from corolistener.core.membership import cluster_identity, waiver
 from corolistener.core.membership.links import broken_pairs
 from corolistener.core.model import arming
 from corolistener.core.model.config import ConfigId
@@ -239,7 +239,7 @@ def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
         return s.watchdog.timeout_ms
     peer = s.group.peers.get(node)
     known = peer.known if peer is not None else s.replica.ledger.known.get(node)
-    return None if known is None or arming.notice_of(known) else known.watchdog_ms
+    return None if known is None or arming.notice_of(known) else waiver.device_ms(known)
 
 
 def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:

@@ -1,46 +1,62 @@
-"""When a node without a lease must assume that other nodes run its VMs (design.md#image-locks)."""
+"""When a node without a lease gives up its suspended instances (design.md#image-locks; safety rule 28).
 
-from dataclasses import replace
+Safety never needs this, because a node that returns compares with the ledger before it resumes. So the node waits for evidence
+that other nodes run its VMs. A timer replaces the evidence only to free an image lock that they may be waiting for.
+"""
 
-from corolistener.core.fencing import evidence
+from corolistener.core.fencing import endurance, kinds
 from corolistener.core.membership import admission
+from corolistener.core.membership.facts import ViewFormed
+from corolistener.core.model.vm import Vm
+from corolistener.core.vms import outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
 
 def abandoned(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node has been without a lease for long enough that other nodes may start its VMs.
-
-    The suspended instances then count as outdated. They also hold image locks that other nodes need (design.md#image-locks).
-    """
+    """Return True if this node must assume that other nodes start its VMs. `concerns` selects the instances to destroy."""
     over = abandoned_at(s)
     return over is not None and now >= over
+
+
+def concerns(s: VmsScope, vm: Vm) -> bool:
+    """Return whether an abandoned node gives this VM up: for a poison request, or to free a lock that it can reach."""
+    return s.disk.promise.since is not None or (s.config.vms.locks(vm) and not outages.out_of_reach(s, vm))
 
 
 def abandoned_at(s: VmsScope) -> Instant | None:
     """Return when `abandoned` becomes True, or None if it never does.
 
-    The other members start this node's VMs at least one lease period after that time. The reason is that their timeout starts
+    The other members start this node's VMs at least one lease period after `least_ms`. The reason is that their timeout starts
     at the membership change, which cannot precede this node's last confirmed heartbeat. A process that never had a lease
     counts from the time at which it began to suspend its VMs.
 
-    The heartbeat disk changes that time in three ways (safety rule 28). A poison request ends the wait. The time in which the
-    disk shows that no quorum exists does not count. A node with neither quorum nor disk waits at most `stale_ms`.
+    The timer begins anew while the heartbeat disk shows that no node has taken the VMs, and when a storage returns. The ring
+    often returns together with the storage.
     """
     since, disk = s.instances.since, s.disk
     if since is not None and disk.promise.since is not None:
         return disk.promise.since
-    if since is None or not exclusive(s) or (least := least_ms(s)) is None:
+    if since is None:
         return None
-    over = max(since, disk.idle_at) + least
-    if s.config.disk is not None and not s.quorate:
-        over = min(over, max(since, disk.read_at or since) + s.config.disk.stale_ms)
-    return Instant(over)
+    if disk.written_off:
+        waits_ms = least_ms(s)
+    else:
+        since, waits_ms = max(since, disk.spared_at, s.storages.back_at), endurance.patience_ms(_means(s))
+    return None if waits_ms is None else Instant(since + waits_ms)
 
 
-def exclusive(s: VmsScope) -> bool:
-    """Return True if a timeout can prove that this node runs nothing. A new process may not have heard about two_node yet."""
-    return s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
+def _has_agent(s: VmsScope) -> bool:
+    """Return whether every other node can switch this node off. A node that has not reported is taken to be like this one."""
+    others = (entry.id for entry in s.in_force.nodes if entry.id != s.me)
+    return all(s.instances.fencers.get(node, bool(s.config.vms.fences)) for node in others)
+
+
+def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
+    """Remember which members can fence this node. The answer is needed when they are out of reach."""
+    for node, peer in fact.formed.peers.items():
+        if peer.fences is not None:
+            s.instances.fencers[node] = s.me in peer.fences
 
 
 def least_ms(s: VmsScope) -> int | None:
@@ -48,8 +64,37 @@ def least_ms(s: VmsScope) -> int | None:
 
     Return None if other nodes may never assume that from a timeout alone.
     """
-    if s.arming.unwatched:
-        return None
-    since = replace(admission.limits(s), lease_ms=0)
-    waits = [evidence.deadline_ms(kind, since, s.config.timing) for kind in s.config.vms.proofs]
-    return min((each for each in waits if each is not None), default=None)
+    return endurance.least_ms(_means(s))
+
+
+def _means(s: VmsScope) -> endurance.Means:
+    """Return what the other nodes have against this node. A new process may not have heard about two_node yet."""
+    vms, exclusive = s.config.vms, s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
+    accepted = () if s.arming.unwatched else kinds.accepted(vms, vms.weak)
+    return endurance.Means(s.config.timing, admission.limits(s), accepted, exclusive, _has_agent(s))
+
+
+def watch(s: VmsScope, now: Instant) -> None:
+    """Mark the suspended instances as outdated if an operator's recovery ends a long wait (safety rule 28).
+
+    The absent nodes may have run these VMs meanwhile. The recovery gives up the ledger that would show it.
+    """
+    instances = s.instances
+    instances.overdue = instances.held and (instances.overdue or _may_be_replaced(s, now))
+    if instances.overdue and (s.replica.trusted or s.replica.version.recovery != instances.recovery):
+        instances.outdated |= {name for name, each in instances.vms.items() if each.there and not each.foreign}
+    instances.recovery = s.replica.version.recovery
+    instances.outdated = {name for name in instances.outdated if name in instances.vms and instances.vms[name].there}
+
+
+def _may_be_replaced(s: VmsScope, now: Instant) -> bool:
+    """Return whether other nodes can have a proof by a timeout. A new process cannot know for how long the lease has lapsed."""
+    since = s.instances.since
+    if since is None or (least := least_ms(s)) is None:
+        return False
+    return s.disk.written_off or not s.lease.ever_held or now >= max(since, s.disk.spared_at) + least
+
+
+def inputs(s: VmsScope, now: Instant) -> tuple[object, ...]:
+    """Return everything that decides which instances are given up, except the instances and their storages' failures."""
+    return abandoned(s, now), s.disk.promise.since, s.config.vms.unlocked, len(s.instances.outdated)

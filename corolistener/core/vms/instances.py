@@ -11,7 +11,7 @@ from corolistener.core.model.vm import Key, Vm
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.vms import pauses
 from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance
-from corolistener.ids import Instant, VmName
+from corolistener.ids import Instant, NodeId, VmName
 
 TIMING, NEVER = Timing(), Instant(0)
 
@@ -36,6 +36,14 @@ class Instances:
     """True if this daemon process has been admitted to a view whose ledger is committed."""
     since: Instant | None = None
     """The time at which this node lost the right to run VMs; None while it has that right."""
+    overdue: bool = False
+    """True if the instances have been held for so long that other nodes may have run their VMs."""
+    recovery: int = 0
+    """The number of the last recovery that this node has seen in its ledger."""
+    outdated: set[VmName] = field(default_factory=set)
+    """The overdue instances that a recovery has found. They must be destroyed, whatever the ledger says."""
+    fencers: dict[NodeId, bool] = field(default_factory=dict)
+    """For each node that has been a member: whether it has a fence agent for this node."""
     defined: dict[VmName, str] = field(default_factory=dict)
     """The UUID of every VM that is defined here, whether it runs or not."""
     saved: dict[VmName, int] = field(default_factory=dict)

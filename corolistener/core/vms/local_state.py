@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import VmState
@@ -28,6 +29,7 @@ class Watchdog:
     declared_off: bool = False
     """True if this node has announced that it will disarm its watchdog."""
     disarming: bool = False
+    waiver: Waiver = Waiver.NONE
     resting: bool = False
     """True if the watchdog may be stopped because this node was idle, although the other nodes rely on its timeout."""
     switching: Ticket | None = None
@@ -44,6 +46,8 @@ class Storages:
     """Failures of shared storage (core/vms/outages), and the steps toward a fence of this node (core/vms/self_fencing).
 
     - `tested`: the storages that have failed their test on this node. `failed` adds the storage of a lost heartbeat disk.
+    - `alone`: the failed storages that other members reached, when this node last had a lease.
+    - `back_at`: when a storage last returned on this node.
     - `reached`: for each member and storage that has failed there, since when each other member has reached that storage.
     - `fencing_since`, `aside_since`: when this node decided that it must be fenced, and when it left the view for that.
     - `ask_at`: when this node repeats its request to begin or end its drain.
@@ -53,6 +57,8 @@ class Storages:
 
     tested: tuple[StorageFailure, ...] = ()
     failed: tuple[StorageFailure, ...] = ()
+    alone: frozenset[str] = frozenset()
+    back_at: Instant = Instant(0)
     reached: dict[tuple[NodeId, str], dict[NodeId, Instant]] = field(default_factory=dict)
     fencing_since: Instant | None = None
     aside_since: Instant | None = None

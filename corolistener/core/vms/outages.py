@@ -34,7 +34,7 @@ def _failed(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:
     return (*tested, StorageFailure(holding, "the heartbeat disk on it does not work")) if lost else tested
 
 
-def _update(s: VmsScope, failed: tuple[StorageFailure, ...]) -> None:
+def _update(s: VmsScope, failed: tuple[StorageFailure, ...], now: Instant) -> None:
     """Log the changes. A VM's pauses during an outage do not count against this node."""
     old, new = ({each.storage: each for each in told} for told in (s.storages.failed, failed))
     for name, each in sorted(new.items()):
@@ -42,6 +42,7 @@ def _update(s: VmsScope, failed: tuple[StorageFailure, ...]) -> None:
             s.out.note(NoteCode.STORAGE_FAILED, storage=name, why=each.why)
     for name in sorted(old.keys() - new.keys()):
         s.out.note(NoteCode.STORAGE_BACK, storage=name)
+        s.storages.back_at = now
     for instance in s.instances.vms.values():
         if instance.vm.storages & new.keys():
             instance.elsewhere = 0
@@ -57,7 +58,7 @@ def track(s: VmsScope, now: Instant) -> None:
     Every member counts, so a new master need not begin again. A node without a lease may miss reports, and does not count.
     """
     if (mine := _failed(s, now)) != s.storages.failed:
-        _update(s, mine)
+        _update(s, mine, now)
     failed = [(node, each.storage) for node in s.group.present for each in storage.failures(s, node)]
     old = s.storages.reached
     if failed or old:
@@ -65,6 +66,8 @@ def track(s: VmsScope, now: Instant) -> None:
             key: {other: old.get(key, {}).get(other, now) for other in storage.reaching(s, key[1])}
             for key in (failed if s.lease.valid(now) else ())
         }
+    if s.lease.valid(now):
+        s.storages.alone = frozenset(name for (node, name), others in s.storages.reached.items() if node == s.me and others)
 
 
 def reached_since(s: VmsScope, vm: Vm, node: NodeId) -> Instant | None:
@@ -90,6 +93,11 @@ def expiries(s: VmsScope) -> list[Instant]:
 def affects(s: VmsScope, vm: Vm) -> bool:
     """Return whether a storage of the VM has failed on this node."""
     return any(each.storage in vm.storages for each in s.storages.failed)
+
+
+def out_of_reach(s: VmsScope, vm: Vm) -> bool:
+    """Return whether a storage of the VM may have failed for all nodes. Otherwise this node may still hold its locks."""
+    return any(each.storage in vm.storages - s.storages.alone for each in s.storages.failed)
 
 
 def hangs(s: VmsScope, vm: Vm) -> bool:

@@ -38,6 +38,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import (
+    abandonment,
     activation,
     arrivals,
     failures,
@@ -135,6 +136,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         return
     may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
     ready = admission.admitted(s, upto)
+    abandonment.watch(s, now)
     instances.since = None if may_run else instances.since if instances.since is not None else now
     if not may_run:
         instances.held = True
@@ -147,7 +149,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         (s.mode, s.arming.stage, s.departure.halting),
         stopping(s, now),
         len(s.definitions.on_disk),
-        abandoned(s, now),
+        abandonment.inputs(s, now),
         s.instances.taken_in,
         unlisted.over(s, now),
         arrivals.behind(s, now),
@@ -235,7 +237,11 @@ def _left_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Tar
     if target is Target.SUSPEND:
         return s.arming.spares and not instance.rogue and (row is None or s.me in row.holders)
     arrived = target is Target.RUN and row is not None and row.to == s.me
-    return s.replica.ledger.panic is not None and not (given.worthless or arrived)
+    return s.replica.ledger.panic is not None and not (_given_up(s, instance, given) or arrived)
+
+
+def _given_up(s: VmsScope, instance: Instance, given: Conditions) -> bool:
+    return given.worthless and abandonment.concerns(s, instance.vm)
 
 
 def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant) -> Target:
@@ -272,7 +278,9 @@ def _by_departure(
 ) -> Target:
     """Return DESTROY or END if the instance must stop because this node is leaving or counts as lost; otherwise `target`."""
     kept = instance.quiet and rogues.unheard(s, instance, row)
-    if instance.quiet and ((given.worthless and not kept) or image_locks.locks(s, name, instance)):
+    if name in s.instances.outdated and not kept:
+        return Target.DESTROY if instance.quiet else Target.SUSPEND
+    if instance.quiet and ((_given_up(s, instance, given) and not kept) or image_locks.locks(s, name, instance)):
         return Target.DESTROY
     return Target.END if given.ending and not kept and target not in (Target.SUSPEND, Target.DESTROY) else target
 
@@ -318,7 +326,7 @@ def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | 
     """Return the reason for destroying an instance."""
     if instance.killed:
         return Reason.STORAGE
-    if abandoned(s, now):
+    if name in s.instances.outdated or (abandoned(s, now) and abandonment.concerns(s, instance.vm)):
         return Reason.WORTHLESS
     if row is not None and s.me not in row.holders:
         return Reason.MOVED

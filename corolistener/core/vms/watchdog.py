@@ -1,7 +1,9 @@
 """Decides when this node feeds, starves or disarms its watchdog. Rules: safety.md, "The argument", point 2."""
 
+from corolistener.core.fencing import endurance, kinds
 from corolistener.core.ledger import member_reports, replication
-from corolistener.core.membership import admission
+from corolistener.core.membership import admission, waiver
+from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog, Until
@@ -14,7 +16,7 @@ from corolistener.ids import Instant, Ticket
 
 
 def feed(s: VmsScope, now: Instant) -> None:
-    """Feed the watchdog only if this node has a lease and is admitted, or if its VMs and its service are confirmed stopped."""
+    """Feed the watchdog if this node has a lease and is admitted, or if nothing runs here that other nodes may start."""
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
@@ -36,7 +38,40 @@ def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
         return False  # a device that cannot be stopped must be fed
     if s.guard.starves(leased):
         return True
-    return service_overruns(s, now) or poison.overdue(s, now) or not (leased or suspended(s) or all_exempt(s, now))
+    if service_overruns(s, now) or poison.overdue(s, now):
+        return True
+    return guards_vms(s) and not (leased or suspended(s) or all_exempt(s, now))
+
+
+def guards_vms(s: VmsScope) -> bool:
+    """Return True if another node may start this node's VMs after a timeout, so that they must stop or be reset.
+
+    With two_node, no timeout is a proof: this node would run its VMs for as long as its corosync runs.
+    """
+    return s.config.xapi is not None or (s.quorum.exclusive and s.watchdog.waiver is not Waiver.GRANTED)
+
+
+def waive(s: VmsScope) -> None:
+    """Withdraw the watchdog as a proof while this node's settings accept no timeout about it (safety rule 43).
+
+    The settings of the other nodes may differ, or change while this node is cut off. So only this node's row binds them. Each
+    step waits until the one before is committed, and is on this node's disk for the next process.
+    """
+    dog, vms = s.watchdog, s.config.vms
+    timeout = endurance.deadline_ms(endurance.Means(s.config.timing, admission.limits(s), kinds.accepted(vms, vms.weak)))
+    goal = Waiver.GRANTED if timeout is None and dog.timeout_ms and s.config.xapi is None else Waiver.NONE
+    if dog.waiver is goal or s.mode is not Mode.RUNNING or dog.declared_off:
+        return
+    if admission.known(s, replication.committed(s)) and replication.is_stored(s, 0):
+        dog.waiver = goal if dog.waiver is Waiver.PENDING else Waiver.PENDING
+        s.out.hello = True
+
+
+def recalled(s: VmsScope) -> None:
+    """Continue at the step of the waiver that the former process has stored."""
+    row = s.replica.ledger.known.get(s.me)
+    if row is not None and not s.replica.doubt and s.config.xapi is None:
+        s.watchdog.waiver = waiver.step_of(row)
 
 
 def service_overruns(s: VmsScope, now: Instant) -> bool:

@@ -39,7 +39,7 @@ from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.peer.links import linked
 from corolistener.effects.vm.settings import kind_of
-from corolistener.effects.vm.storages import Disk, storage_of
+from corolistener.effects.vm.storages import Disk, storage_of, unlocked
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.weak_watchdog import weakness
@@ -208,6 +208,7 @@ class VmEffects:
             refuses_overcommit=self.settings.vms.on_overcommit == "refuse",
             voluntary=self.settings.vms.voluntary(),
             disk_storage=self._disk_storage,
+            unlocked=self._unlocked(),
             migration=MigrationConfig(
                 watched=kind_of(self._started.uri).aborts,
                 timeout_ms=self.settings.vms.migrate_timeout_s * 1000,
@@ -221,6 +222,11 @@ class VmEffects:
             activation=self.volumes is not None,
             witness_hold_ms=self.settings.fencing.witness_hold_ms if self.settings.fencing.witness == "ping" else 0,
         )
+
+    def _unlocked(self) -> frozenset[str]:
+        if self.hypervisor is None:
+            return frozenset()
+        return unlocked(kind_of(self._started.uri), self._started.shared_storage, self.hypervisor.pools)
 
     async def open(self) -> list[Event]:
         """Open all effects, and return the first events for the core. Raises EffectError.

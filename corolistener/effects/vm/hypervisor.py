@@ -100,7 +100,7 @@ class Hypervisor:
         self._why = "it has not been reached yet"
         self._ends = self._driver.ends(lambda: asyncio.get_running_loop().time())
         self._files, self._jobs = DefinitionFiles(), JobFiles()
-        self._pools: dict[str, str] = {}
+        self.pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
         self._announced = Announced(observe)
         self._upkeep = Upkeep(me, told, self._spawn)
@@ -214,9 +214,9 @@ class Hypervisor:
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
         paths, active = await within(LOOK_S, lambda: find_pools(lines, self._settings.shared_storage))
-        known, self._pools = self._pools, {**self._pools, **paths}
-        self._storages.pools = self._pools
-        if known != self._pools:
+        known, self.pools = self.pools, {**self.pools, **paths}
+        self._storages.pools = self.pools
+        if known != self.pools:
             for name in self._sights:
                 self._look_at(name)
         return active
@@ -449,7 +449,7 @@ class Hypervisor:
 
     @property
     def _rules(self) -> Rules:
-        return Rules(self._settings, self._me, self._pools, self._driver)
+        return Rules(self._settings, self._me, self.pools, self._driver)
 
     # -- actions
 

@@ -19,6 +19,7 @@ class Kind:
     - `own_files`: True if it has certificates and a user of its own, which qemu.conf configures.
     - `tunnels`: True if `migrate_tls` sends the memory through the connection of `migrate_uri`.
     - `locks`: True if it locks the image files of a VM.
+    - `conf`: libvirt's settings file for it.
     - `aborts`: True if it reports the progress of a migration, and can abort it.
     - `boot_line`: a command that prints the hypervisor's boot options, if they must fix the host's memory.
     """
@@ -29,6 +30,7 @@ class Kind:
     own_files: bool = False
     tunnels: bool = False
     locks: bool = True
+    conf: str = "/etc/libvirt/qemu.conf"
     aborts: bool = True
     boot_line: tuple[str, ...] = ()
 
@@ -50,6 +52,7 @@ XEN = Kind(
     "xen+tls://{address}/system",
     tunnels=True,
     locks=False,
+    conf="/etc/libvirt/libxl.conf",
     aborts=False,
     boot_line=("xl", "info", "xen_commandline"),
 )

@@ -1,15 +1,22 @@
-"""Finds which configured shared storage contains a disk."""
+"""Finds which configured shared storage contains a disk, and which storages have locks between nodes."""
 
 import glob
 import os
+import re
 from collections.abc import Collection, Mapping
+from pathlib import Path
 from typing import NamedTuple
 
-from corolistener.host.storage_probe import volume_path
+from corolistener.effects.vm.settings import Kind
+from corolistener.host.storage_probe import mount_options, names_devices, volume_path
 
 LINKS_MOST = 8
 POOL = "pool:"
 NAMED = ("rbd", "iscsi", "volume")
+LVMLOCKD = "/run/lvm/lvmlockd.socket"
+MANAGER = re.compile(r"""^[ \t]*lock_manager[ \t]*=[ \t]*["'](?!nop["'])""", re.MULTILINE)
+LOCAL_LOCKS = frozenset({"nolock", "local_lock=all", "local_lock=posix"})
+"""The options of an NFS mount that keep QEMU's locks on this host (nfs(5))."""
 
 
 class Disk(NamedTuple):
@@ -67,3 +74,32 @@ def _on_device(device: str, storage: str) -> bool:
         return False
     entries = glob.glob(f"{glob.escape(storage)}/*") or [storage]
     return os.path.realpath(device) in map(os.path.realpath, entries)
+
+
+def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> frozenset[str]:
+    """Return the declared storages without locks between nodes (design.md#image-locks). In doubt, a storage locks.
+
+    Only local files are read, so nothing hangs with a storage.
+    """
+    if _has_manager(kind):
+        return frozenset()
+    places = {each: pools.get(each, each) for each in declared}
+    return frozenset(each for each, place in places.items() if not _locks(kind, place))
+
+
+def _has_manager(kind: Kind) -> bool:
+    """Return whether libvirt takes locks of its own, through virtlockd or sanlock."""
+    try:
+        return MANAGER.search(Path(kind.conf).read_text(errors="replace")) is not None
+    except OSError:
+        return False
+
+
+def _locks(kind: Kind, place: str) -> bool:
+    if names_devices(place):
+        return Path(LVMLOCKD).exists()  # QEMU locks the device node, which is local
+    if not kind.locks:
+        return False
+    if place.startswith("/"):
+        return LOCAL_LOCKS.isdisjoint(mount_options(place))
+    return place.startswith(POOL)  # its path is not known yet; the others are network protocols

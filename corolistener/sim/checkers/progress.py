@@ -6,6 +6,7 @@ a proof about a lost node, the deadline counts from the time at which that proof
 
 from collections.abc import Iterator
 
+from corolistener.core.fencing.endurance import WITH_AGENT_MS
 from corolistener.core.model.levels import KEEPER_SINCE
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
@@ -138,15 +139,19 @@ class ProgressChecker(Rule):
                 continue
             # Without a label, the node cannot tell the instance from a new VM of its user (safety rule 13).
             able = daemon is not None and daemon.responsive and controls_vms(world, node) and instance.generation
-            if not able or not vm_world.options.watchdog_ms or vm_world.options.weak:
+            if not able or not vm_world.options.watchdog_ms or vm_world.options.weak or at.path.troubled:
                 self.locked.pop(node, None)
                 yield None
                 continue
             if self.locked.get(node, (None, 0))[0] is not daemon:
                 self.locked[node] = daemon, now
             hindered = self.health.hindered[daemon] + RECOVERY_MS if daemon in self.health.hindered else 0
-            waits_ms = self.health.silent_ms(node) + vm_world.options.watchdog_ms + world.options.timing.margin_ms
-            yield max(self.locked[node][1] + waits_ms, hindered)
+            yield max(self.locked[node][1] + self._keeps_locks_ms(vm_world, node), hindered)
+
+    def _keeps_locks_ms(self, vm_world: VmWorld, node: NodeId) -> int:
+        options = vm_world.options
+        waits_ms = self.health.silent_ms(node) + options.watchdog_ms + self.world.options.timing.margin_ms
+        return waits_ms + WITH_AGENT_MS if options.agents else waits_ms
 
 
 def _should_run(vm_world: VmWorld, row: Placed) -> bool:

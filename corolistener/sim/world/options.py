@@ -82,6 +82,7 @@ class VmOptions:
             weak_watchdogs=self.weak_watchdogs,
             storage_ms=self.storage_ms,
             disk_storage=self.disk_storage,
+            unlocked=frozenset() if self.locks else self.storages,
             witness_hold_ms=self.witness_hold_ms,
             voluntary=self.voluntary,
             tolerate=self.tolerate,

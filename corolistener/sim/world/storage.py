@@ -34,6 +34,11 @@ class Path:
     noticed: str = ""
     changes: list[tuple[int, str]] = field(default_factory=list)
 
+    @property
+    def troubled(self) -> bool:
+        """True while the path has failed, or the daemon still believes that."""
+        return bool(self.state or self.noticed)
+
     def set(self, state: str, late_ms: int) -> None:
         """Change the state. The daemon notices that after `late_ms`."""
         if state == self.state:

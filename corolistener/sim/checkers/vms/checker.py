@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from corolistener.core.ledger import replication
+from corolistener.core.membership import waiver
 from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
@@ -68,6 +69,8 @@ class VmChecker(VmRule):
         self.looked_at, self.exemptions = -1, Exemptions()
         self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
+        self.waived_at: dict[NodeId, int] = {}
+        """The last time at which each node fed a watchdog on which no other node could rely."""
 
     def found(self, why: str | None) -> None:
         if self.wrong is None:
@@ -179,7 +182,8 @@ class VmChecker(VmRule):
         since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
         over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
         true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
-        if true and watchdog.armed and watchdog.works and now > over + watchdog.timeout_ms:
+        starved = max(over, self.waived_at.get(node, 0) + SLACK_MS)
+        if true and watchdog.armed and watchdog.works and now > starved + watchdog.timeout_ms:
             self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not reset the node")
         daemon = self.world.daemons.get(node)
         if daemon is not None and daemon.responsive and controls_vms(self.world, node):
@@ -232,6 +236,8 @@ class VmChecker(VmRule):
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
+            case FeedWatchdog(until=None) if not self._relied_on(machine.id):
+                self.waived_at[machine.id] = self.world.heap.now
             case FeedWatchdog(until=None) if machine.id not in self.records.away:  # skip a daemon that just resumed
                 for each in self.vm_world.executions.on(machine.id):
                     if self._needs_no_lease(each):
@@ -244,6 +250,12 @@ class VmChecker(VmRule):
                     )
                     if machine.id not in self.records.away and self.world.heap.now > told + NEWS_MS:
                         self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
+
+    def _relied_on(self, node: NodeId) -> bool:
+        """Return whether the timeout of this node's watchdog can be a proof: not with two_node, nor if its row has none."""
+        s = self.world.daemons[node].pump.core.state
+        row = s.replica.ledger.known.get(node)
+        return s.quorum.exclusive and (row is None or waiver.step_of(row) is waiver.Waiver.NONE)
 
     def _known_by_label_since(self, each: Interval) -> int:
         """Return when the label was written, if nothing else tells the node's daemon that the VM is managed; otherwise 0."""

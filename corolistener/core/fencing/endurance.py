@@ -1,0 +1,78 @@
+"""Which outages a node's VMs survive with their memory, and how long they wait after its death (fencing.md#timers).
+
+Both follow from the same timeout: the longer a node may be silent without harm, the later its silence is a proof.
+"""
+
+from dataclasses import dataclass, replace
+
+from corolistener.core.fencing import evidence
+from corolistener.core.model.config import ProofKind, Timing
+from corolistener.core.model.rows import Known
+
+WITH_AGENT_MS = 600_000
+"""How long a node keeps its image locks if the others can switch it off. They need its help only if the fence agent fails."""
+REJOIN_MS = 3000
+"""How much longer a node may be without a lease than without a network: links, ring and view must form again."""
+
+
+@dataclass(frozen=True, slots=True)
+class Means:
+    """What a cluster has to deal with the loss of one node.
+
+    - `known`: the node's announcement.
+    - `accepted`: the kinds of proof that are valid for the node (`kinds.accepted`).
+    - `exclusive`: False with two_node, where no timeout is a proof.
+    - `agent`: True if every other node can switch the node off.
+    - `locks`: True if a suspended VM may hold an image lock that other nodes would wait for.
+    - `heartbeat`: True if the cluster has a heartbeat disk.
+    """
+
+    timing: Timing
+    known: Known
+    accepted: tuple[ProofKind, ...]
+    exclusive: bool = True
+    agent: bool = False
+    locks: bool = True
+    heartbeat: bool = False
+
+
+def deadline_ms(means: Means) -> int | None:
+    """Return after how long the node's absence is a proof; None if no timeout is a proof."""
+    waits = [evidence.deadline_ms(kind, means.known, means.timing) for kind in means.accepted if means.exclusive]
+    return min((each for each in waits if each is not None), default=None)
+
+
+def least_ms(means: Means) -> int | None:
+    """Return the same, counted from the end of the node's lease."""
+    return deadline_ms(replace(means, known=replace(means.known, lease_ms=0)))
+
+
+def patience_ms(means: Means) -> int | None:
+    """Return how long the node keeps its image locks without a lease and without any news; None if it keeps them."""
+    least = least_ms(means)
+    return max(least, WITH_AGENT_MS) if least is not None and means.agent else least
+
+
+def network_ms(means: Means) -> int | None:
+    """Return the longest outage of the whole ring that the VMs survive; None if they survive any."""
+    patience = patience_ms(means)
+    if patience is None or not means.locks or means.heartbeat:
+        return None
+    return max(0, patience - REJOIN_MS)
+
+
+def with_storage_ms(means: Means) -> int | None:
+    """Return the same for an outage that includes the storage and the heartbeat disk.
+
+    QEMU cannot confirm a suspension while a write is pending. So a watchdog on which the others rely resets the node.
+    """
+    limits = [network_ms(replace(means, heartbeat=False))]
+    if means.known.watchdog_ms and least_ms(means) is not None:
+        limits.append(max(0, means.known.watchdog_ms - means.timing.heartbeat_ms - REJOIN_MS))
+    return min((each for each in limits if each is not None), default=None)
+
+
+def failover_ms(means: Means) -> int | None:
+    """Return the time from the node's death to the proof by a timeout; None if only an agent or an operator gives a proof."""
+    deadline = deadline_ms(means)
+    return None if deadline is None else means.timing.detection_ms + deadline
