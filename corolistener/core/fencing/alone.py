@@ -93,8 +93,10 @@ def _outvoted(s: FencingScope) -> str:
         return _unknown(s, needed, absent) if needed else ""
     if s.arbiter.beaten or recount.missed_recovery(s):
         return _unknown(s, absent)
-    if not recount.listens(s):
-        return ""
+    return _listening(s, absent) if recount.listens(s) else ""
+
+
+def _listening(s: FencingScope, absent: list[NodeId]) -> str:
     names = ", ".join(presence.called(s, node) for node in absent)
     until = "until its public link works" if s.uplink.dead else f"for {recount.listening_ms(s) // 1000} s"
     return f"this node has booted, and listens for {names} {until}; if it is off, `{_overrule(absent)}` ends that"

@@ -1,6 +1,6 @@
 """Decides which of the VMs that are placed on this node may start now: by start order, and within `parallel_starts`."""
 
-from collections.abc import Iterable, Mapping, Set
+from collections.abc import Iterable, Mapping
 
 from corolistener.core.fencing import start_grace
 from corolistener.core.ledger import replication
@@ -22,7 +22,9 @@ def startable(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozen
         return frozenset()
     retried = {name for name in ready if _out_of_turn(s, rows[name])}
     # VMs of other nodes matter only if VMs have different start orders.
-    idle, busy = _not_running(s, _unblocked(s, rows if s.replica.ledger.ordered else mine), start_grace.expected(s, now))
+    idle, busy = _not_running(s, _unblocked(s, rows if s.replica.ledger.ordered else mine))
+    for node in start_grace.expected(s, now):
+        idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _wanted(row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
 
@@ -48,11 +50,8 @@ def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
 
-def _not_running(s: VmsScope, names: Iterable[VmName], expected: Set[NodeId]) -> tuple[list[Placement], list[Placement]]:
-    """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs.
-
-    The VMs of the `expected` absent nodes count as waiting.
-    """
+def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:
+    """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
     failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
@@ -60,8 +59,6 @@ def _not_running(s: VmsScope, names: Iterable[VmName], expected: Set[NodeId]) ->
     idle, busy = list[Placement](), list[Placement]()
     for name in names:
         row = s.replica.ledger.placements[name]
-        if _wanted(row) and row.node in expected:
-            idle.append(Placement(row.vm, row.node))
         if not _wanted(row) or row.node not in able or (name, row.node) in failing:
             continue
         instance = _there(row, inventories)

@@ -67,6 +67,13 @@ class ArbiterChecker(Rule):
                 recovered = [health.recovered_at(each) for each in daemons]
                 self.able[ring] = daemons, max(since if known == daemons else world.heap.now, *failed, *recovered)
 
+    def _held_back(self, ring: Ring) -> bool:
+        """Return whether this half is out of sync, listens after a boot, or doubts its network (safety rules 30 and 41)."""
+        (daemons, since), health = self.able[ring], self.records.health
+        heard_at = health.heard_at(ring.nodes, since) if all(booted(each.machine) for each in daemons) else since
+        free_at = max(heard_at, health.online_at(ring.nodes))
+        return accounts.outvoted(self.world, ring.nodes) or self.world.heap.now <= free_at + TASK_MS
+
     def _idle(self, ring: Ring) -> str | None:
         """Return what the daemons of this ring have failed to do."""
         world, every = self.world, accounts.voters(self.world)
@@ -77,10 +84,10 @@ class ArbiterChecker(Rule):
             stuck = not free and self.records.health.can_commit()
             return "all nodes are members, but the disk would not let every half win" if stuck else None
         entitled = ring.nodes == self.winner or (free and 2 * every.votes(ring.nodes) == every.votes(every.nodes))
-        (daemons, since), health = self.able[ring], self.records.health
-        heard_at = health.heard_at(ring.nodes, since) if all(booted(each.machine) for each in daemons) else since
-        if accounts.outvoted(world, ring.nodes) or world.heap.now <= max(heard_at, health.online_at(ring.nodes)) + TASK_MS:
-            return None
-        if entitled and any(each.pump.core.state.lease.ends is None for each in daemons):
+        if (
+            entitled
+            and not self._held_back(ring)
+            and any(each.pump.core.state.lease.ends is None for each in self.able[ring][0])
+        ):
             return f"the nodes {list(ring.nodes)} have no lease, although no other half has won"
         return None

@@ -114,6 +114,8 @@ class Health:
 
     def online_at(self, nodes: Collection[NodeId]) -> int:
         """Return when these nodes no longer doubt their network (safety rule 41). It moves on while a link is dead."""
+        if accounts.kept(self.world, nodes):
+            return 0
         grace_ms = self.world.options.timing.start_grace_ms
         return max((self.unplugged[node] + grace_ms for node in nodes if node in self.unplugged), default=0)
 
@@ -261,13 +263,12 @@ class Health:
         options, lost = vm_world.options, self.ready_at() + self.silent_ms(node)
         if accounts.proof(ledger, node) is not None:
             return lost
-        online_at = 0 if accounts.kept(self.world, self.members) else self.online_at(self.members)
-        waited, found = max(lost + self.awaited_ms(node), online_at), []
+        waited, found = max(lost + self.awaited_ms(node), self.online_at(self.members)), []
         if known.watchdog_ms and _watchdog_counts(options, ledger, node) and not self.world.options.two_node:
-            found.append(max(lost + known.watchdog_ms + timing.margin_ms, waited))
-        found += [max(at, waited) for at in self._answered_at(ledger, node) if ProofKind.DISK in options.proofs]
+            found.append(lost + known.watchdog_ms + timing.margin_ms)
+        found += self._answered_at(ledger, node) if ProofKind.DISK in options.proofs else []
         if ProofKind.AGENT in options.proofs and options.agents:
             repaired = self.agent_failed[node] + AGENT_RECOVERY_MS if node in self.agent_failed else 0
             takes_ms = vm_world.nodes[node].agent.latency_ms or AGENT_MS[2]
             found.append(max(waited, repaired) + options.witness_hold_ms + takes_ms + timing.agent_ms)
-        return min(found, default=None)
+        return max(min(found), waited) if found else None

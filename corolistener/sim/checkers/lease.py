@@ -63,16 +63,16 @@ class LeaseChecker(Rule):
         )
         for node in self.world.machines:
             missing = tuple(s.me for s in there if node not in s.group.peers and node not in s.group.pending)
-            if accounts.most(missing, device, every) and not self._left_out(missing, node):
+            if self._excludes(missing, device, node):
                 self.without.setdefault(node, (self.world.heap.now, self._counted(node, there)))
             else:
                 self.without.pop(node, None)
 
-    def _left_out(self, nodes: tuple[NodeId, ...], by: NodeId) -> bool:
-        """Return whether these nodes are a half that `by` has gone on without. The device's vote then gives them nothing."""
-        daemon = self.world.daemons.get(by)
+    def _excludes(self, nodes: tuple[NodeId, ...], device: bool, node: NodeId) -> bool:
+        """Return whether these nodes are a quorum without `node`. A vote gives nothing to a half that it has left behind."""
+        daemon = self.world.daemons.get(node)
         out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT) if daemon is not None else frozenset()
-        return out.issuperset(nodes) and not accounts.kept(self.world, nodes)
+        return accounts.most(nodes, device and not out.issuperset(nodes), accounts.voters(self.world))
 
     def _counted(self, node: NodeId, there: list[State]) -> int:
         """Return the lease duration of `node` according to the newest ledger that any node in the set `there` has. If that
