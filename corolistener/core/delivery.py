@@ -176,6 +176,8 @@ def _of_presence(
         case Absent():
             reactions.take(s, view_changes.absent_delivered(s, message), now)
         case Farewell():
+            if message.reboots:
+                s.group.reboots(sender, now)
             reactions.take(s, view_changes.farewell_delivered(s, sender), now)
             if sender == s.me and s.mode is Mode.LEAVING:
                 s.role.said_farewell(now)

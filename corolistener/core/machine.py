@@ -248,8 +248,8 @@ class Core(Questions):
         """Handle a request that was made at this node."""
         s = self.state
         match event:
-            case LeaveAsked(host_stops):
-                departure.asked(s, now, host_stops)
+            case LeaveAsked():
+                departure.asked(s, event, now)
             case ChangeAsked():
                 change_requests.asked(s, event, now)
             case SettingsAsked():

@@ -69,11 +69,6 @@ class Questions:
         return leaving(self.state)
 
     @property
-    def stood_down(self) -> bool:
-        """Whether this node lets its VMs run without a lease, after `disarm`."""
-        return self.state.arming.spares
-
-    @property
     def holds_nothing(self) -> bool:
         """Whether it is certain that this node has released all duties of a master."""
         return self.state.duties.nothing_held

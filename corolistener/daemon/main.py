@@ -24,7 +24,7 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.vm_effects import WATCHDOG
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.log import Log
-from corolistener.daemon.process.restart_job import host_stops, restart_job
+from corolistener.daemon.process.restart_job import host_reboots, host_stops, restart_job, stop_jobs
 from corolistener.daemon.process.sdnotify import Notifier, take_kept
 from corolistener.daemon.programs.notifications import Notifications
 from corolistener.daemon.programs.services import Services
@@ -341,7 +341,9 @@ class _Shell:
 
     async def _end(self) -> None:
         """Leave the cluster gracefully. If the daemon is being restarted, exit without leaving: the next process takes over."""
-        if self._operators.prepared.is_set() or await asyncio.to_thread(restart_job):
+        prepared = self._operators.prepared.is_set()
+        jobs = {} if prepared else await asyncio.to_thread(stop_jobs)
+        if prepared or restart_job(jobs):
             await self._node.cover_restart()
             self.kept = True
             self._node.left.set()
@@ -352,7 +354,7 @@ class _Shell:
             # wait.
             self._shutdown.departing = False
         else:
-            self._node.take([LeaveAsked(self._node.core.stood_down and await asyncio.to_thread(host_stops))])
+            self._node.take([LeaveAsked(host_stops(jobs), host_reboots(jobs))])
 
     def _reopen(self) -> None:
         """Reopen the log after logrotate has moved the file. Nothing else is reloaded."""

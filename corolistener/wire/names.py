@@ -66,7 +66,7 @@ NAMES: dict[type, str] = {
     messages.Heartbeat: "ring count stored protocol duties",
     messages.Released: "line",
     messages.Absent: "ring node",
-    messages.Farewell: "",
+    messages.Farewell: "reboots?",
     messages.Verdict: "node incarnation",
     messages.Refused: "node request code why",
     messages.Offer: "config base cause nodes asked_by request harmless",

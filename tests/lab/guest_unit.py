@@ -13,7 +13,7 @@ from pathlib import Path
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
 from corolistener.daemon.process.log import Log
-from corolistener.daemon.process.restart_job import restart_job
+from corolistener.daemon.process.restart_job import restart_job, stop_jobs
 from corolistener.daemon.process.sdnotify import Notifier, take_kept
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile
@@ -53,7 +53,7 @@ async def life() -> None:
         tell("fed")
         notifier.feed()
         await asyncio.sleep(EVERY_S)
-    if await asyncio.to_thread(restart_job):
+    if restart_job(await asyncio.to_thread(stop_jobs)):
         tell("left to the next")
         return
     await dog.perform(DisarmWatchdog(Ticket(2)))

@@ -378,7 +378,7 @@ def _leave(s: MastershipScope, now: Instant) -> None:
         s.out.do(Leave())
     elif s.role.farewell_at is None:
         s.role.farewell_at = Instant(now + FAREWELL_MS)
-        s.out.do(Multicast(Farewell()))
+        s.out.do(Multicast(Farewell(s.departure.reboots)))
 
 
 def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

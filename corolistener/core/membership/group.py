@@ -65,6 +65,8 @@ class Group:
     ring_since: Instant = Instant(0)
     gone: dict[NodeId, str] = field(default_factory=dict)
     """Why each node last left the view, for operators."""
+    rebooting: dict[NodeId, Instant] = field(default_factory=dict)
+    """When each hypervisor left for a reboot, until it is a member again."""
     news: int = 0
     """A counter that increases when a member reports its VMs or its storage, a view is formed, or a member is readmitted."""
     _present: tuple[NodeId, ...] = ()
@@ -211,6 +213,11 @@ class Group:
         self.step()
         return True
 
+    def reboots(self, node: NodeId, now: Instant) -> None:
+        """Record that a member leaves for a reboot."""
+        if node in self.peers and self.peers[node].capacity is not None:
+            self.rebooting[node] = now
+
     def declared_absent(self, node: NodeId) -> bool:
         """Remove a silent node. Return False if it was neither in the view nor in `pending`."""
         if node in self.members and node != self.me:
@@ -310,6 +317,7 @@ class Group:
         self.pending = {node: self.pending.get(node, now) for node in formed.pending if node in self.ring_nodes}
         self.seen = dict.fromkeys(self.peers, now)
         self.declared.clear()
+        self.rebooting = {node: at for node, at in self.rebooting.items() if node not in self.peers}
         self.epoch = formed.epoch
         self.formed_once, self.recovery = True, max(self.recovery, formed.recovery)
         self.news += 1

@@ -286,9 +286,10 @@ class Configured:
 
 @dataclass(frozen=True, slots=True)
 class LeaveAsked:
-    """SIGTERM: leave the cluster gracefully and release everything. `host_stops`: the machine is being shut down."""
+    """SIGTERM: leave the cluster gracefully and release everything. The machine may be being shut down, or rebooted."""
 
     host_stops: bool = False
+    reboots: bool = False
 
 
 @dataclass(frozen=True, slots=True)

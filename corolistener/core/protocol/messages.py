@@ -189,6 +189,9 @@ class Absent:
 class Farewell:
     """The sender is leaving and has no duties and no running or incoming VMs. Other nodes can take over without waiting."""
 
+    reboots: bool = False
+    """True if the sender's host is being rebooted, and so is expected back."""
+
 
 @dataclass(frozen=True, slots=True)
 class Term:

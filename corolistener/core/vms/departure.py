@@ -6,6 +6,7 @@ from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
 from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.reasons import Reason
@@ -20,11 +21,12 @@ STAY_MS = SHUT_DOWN_MS + 30_000
 """The maximum time (ms) that a node delays its leave so that other leaving nodes can shut down their VMs."""
 
 
-def asked(s: VmsScope, now: Instant, host_stops: bool = False) -> None:
+def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     """Handle SIGTERM: leave once this node has no VMs and no other node needs its vote. A second SIGTERM skips the wait."""
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
-    s.departure.halting = s.departure.halting or (host_stops and s.arming.spares)
+    s.departure.halting = s.departure.halting or (event.host_stops and s.arming.spares)
+    s.departure.reboots = event.reboots
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
         s.departure.emptying = s.departure.ask_at = now
         s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)

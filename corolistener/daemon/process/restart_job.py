@@ -12,17 +12,24 @@ ALIVE_S, DEAD_S = 30.0, 2.0
 cluster and move its VMs. After the daemon's exit, the wait counts against restart_ms."""
 
 
-def restart_job() -> bool:
-    """Return whether systemd is restarting this unit. In that case, the next process starts at once and takes over.
-
-    Returns False if systemd did not start this process (no INVOCATION_ID), or if systemd does not answer.
-    """
-    return bool(os.environ.get("INVOCATION_ID")) and jobs(ALIVE_S).get(UNIT) == "restart"
+def stop_jobs() -> dict[str, str]:
+    """Return the jobs that tell why this unit is stopped; empty if systemd did not start this process, or does not answer."""
+    return jobs(ALIVE_S) if os.environ.get("INVOCATION_ID") else {}
 
 
-def host_stops() -> bool:
+def restart_job(waiting: Mapping[str, str]) -> bool:
+    """Return whether systemd is restarting this unit. In that case, the next process starts at once and takes over."""
+    return waiting.get(UNIT) == "restart"
+
+
+def host_stops(waiting: Mapping[str, str]) -> bool:
     """Return whether systemd is shutting the machine down."""
-    return bool(os.environ.get("INVOCATION_ID")) and jobs(ALIVE_S).get("shutdown.target") == "start"
+    return waiting.get("shutdown.target") == "start"
+
+
+def host_reboots(waiting: Mapping[str, str]) -> bool:
+    """Return whether the machine starts again after that."""
+    return "start" in (waiting.get("reboot.target"), waiting.get("kexec.target"))
 
 
 def followed(took_over: str) -> bool:

@@ -104,7 +104,7 @@ def _port_down(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 def _shuts_down(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Shut the host down as systemd does: the daemon leaves, corosync stops, and the power goes off.
 
-    The host boots when the fault ends, but not before it is off.
+    The host boots when the fault ends, but not before it is off. With the word `reboots`, the daemon knows that.
     """
     machine = world.machines[node]
     boot, daemon, again = machine.boot, world.daemons.get(node), False
@@ -131,7 +131,7 @@ def _shuts_down(world: World, node: NodeId, words: Sequence[str]) -> Undo | None
     def left(_: NodeId) -> None:
         world.heap.after(OFF_MS, off)
 
-    world.ask_to_leave(node, host_stops=True)
+    world.ask_to_leave(node, host_stops=True, reboots="reboots" in words)
     world.wait(lambda _: None if daemon is not None and daemon.alive else node, left)
     world.heap.after(STOP_MS, lambda: off() if daemon is not None and daemon.alive else None)
     return back

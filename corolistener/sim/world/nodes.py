@@ -446,10 +446,10 @@ class Nodes(ABC):
         if node in self.daemons and self.daemons[node].paused and not self.machines[node].frozen:
             self.daemons[node].resume()
 
-    def ask_to_leave(self, node: NodeId, host_stops: bool = False) -> None:
+    def ask_to_leave(self, node: NodeId, host_stops: bool = False, reboots: bool = False) -> None:
         if node in self.daemons:
             self.daemons[node].asked.append(self.heap.now)
-            self.daemons[node].take(LeaveAsked(host_stops))
+            self.daemons[node].take(LeaveAsked(host_stops, reboots))
 
     @property
     def wall_s(self) -> int:
