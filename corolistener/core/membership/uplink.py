@@ -1,7 +1,7 @@
 """Tracks whether this node's public link works. A node without a network must not conclude that the others are lost.
 
 A switch port that has its carrier again may not forward for half a minute, and the other ports may return later still. So the
-doubt lasts for `start_grace_ms` after the link is back, unless all nodes are heard before that (safety rule 41).
+doubt lasts for `Timing.doubt_ms` after the link is back, unless all nodes are heard before that (safety rule 41).
 """
 
 from corolistener.core.membership.scope import MembershipScope
@@ -34,12 +34,12 @@ def proceed(s: MembershipScope, now: Instant) -> list[Instant]:
     whole = all(entry.id in s.group.peers for entry in s.in_force.nodes)
     if whole and now >= back_at + timing.lease_ms:
         s.uplink.back_at = None
-    return [Instant(back_at + timing.lease_ms), Instant(back_at + timing.start_grace_ms)]
+    return [Instant(back_at + timing.lease_ms), Instant(back_at + timing.doubt_ms)]
 
 
 def doubted_ms(s: MembershipScope, now: Instant) -> int:
     """Return for how long at least the silence of other nodes may be this node's own fault; 0 if its network works."""
-    grace_ms = s.config.timing.start_grace_ms
+    doubt_ms = s.config.timing.doubt_ms
     if s.uplink.dead:
-        return max(grace_ms, 1)
-    return 0 if s.uplink.back_at is None else max(0, s.uplink.back_at + grace_ms - now)
+        return max(doubt_ms, 1)
+    return 0 if s.uplink.back_at is None else max(0, s.uplink.back_at + doubt_ms - now)

@@ -180,6 +180,12 @@ class Timing:
         return Backoff(first_ms or self.retry_first_ms, self.retry_most_ms).pause_ms(failures)
 
     @property
+    def doubt_ms(self) -> int:
+        """How long a node doubts its network after its public link is back. That is longer than `start_grace_ms`, because it
+        counts from the carrier, and the node's own port may not forward yet."""
+        return self.start_grace_ms * 5 // 4
+
+    @property
     def stalled_ms(self) -> int:
         """The ring counts as stalled if this node's heartbeat is not delivered within this time. A normal ring change takes
         less time, so it does not count as a stall."""

@@ -116,8 +116,8 @@ class Health:
         """Return when these nodes no longer doubt their network (safety rule 41). It moves on while a link is dead."""
         if accounts.kept(self.world, nodes):
             return 0
-        grace_ms = self.world.options.timing.start_grace_ms
-        return max((self.unplugged[node] + grace_ms for node in nodes if node in self.unplugged), default=0)
+        doubt_ms = self.world.options.timing.doubt_ms
+        return max((self.unplugged[node] + doubt_ms for node in nodes if node in self.unplugged), default=0)
 
     def recovered_at(self, daemon: Daemon) -> int:
         """Return the time from which no past fault of its machine delays this daemon."""
