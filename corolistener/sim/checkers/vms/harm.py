@@ -8,8 +8,11 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
 testing.md lists what counts as each of them.
 """
 
-from corolistener.core.model.config import OnShutdown, ProofKind
+from corolistener.core.fencing import endurance, kinds
+from corolistener.core.fencing.endurance import Means
+from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.reports import Pause
+from corolistener.core.model.rows import Known
 from corolistener.core.protocol.actions import Fence, MigrateVm, StopVm, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
@@ -17,12 +20,12 @@ from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.checkers.vms.sides import SLACK_MS, Sides
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.machine.machines import Machine
+from corolistener.sim.machine.shared_disk import Path
 from corolistener.sim.world import accounts
 from corolistener.sim.world.options import STORAGE
 
 EVERYWHERE = False
 LOOK_MS = 100
-WITH_AGENT_MS = 600_000
 NO_HEIR = "although no other side has a quorum, a network and the storage"
 
 
@@ -35,6 +38,8 @@ class HarmChecker(VmRule):
     - `fenced`: the nodes whose last fence was justified when its agent was started.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
+    - `unbeaten_at`: the last time at which some node did not write to a heartbeat disk.
+    - `daemons`: the last daemon of each node.
     - `served`: the node that last ran the service.
     """
 
@@ -48,6 +53,7 @@ class HarmChecker(VmRule):
         self.forfeit: set[Instance] = set()
         self.moving: set[VmName] = set()
         self.served: NodeId | None = None
+        self.unbeaten_at = 0
         self.daemons = dict(self.world.daemons)
 
     def look(self, able: dict[NodeId, State]) -> str | None:
@@ -65,6 +71,8 @@ class HarmChecker(VmRule):
         self.sides.look()
         self.daemons |= world.daemons
         self.moving = {name for name in self.moving if not self._arrived(name)}
+        if not all(map(self._beats, world.machines)):
+            self.unbeaten_at = now
         for node, machine in world.machines.items():
             if machine.service:
                 self.served = node
@@ -74,6 +82,10 @@ class HarmChecker(VmRule):
                 self.failed[node] = now
             if machine.powered and self._stalls(machine):
                 self.stalled[node] = now
+
+    def _beats(self, node: NodeId) -> bool:
+        lane, daemon = self.world.shared_disk, self.world.daemons.get(node)
+        return lane is not None and lane.paths[node] == Path() and daemon is not None and daemon.responsive
 
     def _arrived(self, name: VmName) -> bool:
         hypervisors = [at.hypervisor for at in self.vm_world.nodes.values()]
@@ -175,21 +187,26 @@ class HarmChecker(VmRule):
 
     def _timer_ended(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the node frees an image lock for which other nodes may be waiting, and cannot tell it so."""
-        options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
-        if not options.locks or not self._timeout_proves() or hypervisor.cut(instance.vm):
+        if self.vm_world.nodes[node].hypervisor.cut(instance.vm) and self.vm_world.nodes[node].path.noticed:
             return False
-        return self.sides.outage_ms(node) > (WITH_AGENT_MS if options.agents else options.watchdog_ms)
+        return self._outlasts(node, endurance.network_ms(self._means(node)))
 
-    def _timeout_proves(self) -> bool:
-        options = self.vm_world.options
-        if self.world.options.two_node:
-            return False
-        return ProofKind.SUSPEND in options.proofs or self._watchdog_proves()
+    def _outlasts(self, node: NodeId, survived_ms: int | None) -> bool:
+        return survived_ms is not None and self.sides.outage_ms(node) > survived_ms
 
-    def _watchdog_proves(self) -> bool:
-        options = self.vm_world.options
-        trusted = ProofKind.WATCHDOG in options.proofs and (options.weak_watchdogs or not options.weak)
-        return trusted and bool(options.watchdog_ms) and not self.world.options.two_node
+    def _means(self, node: NodeId) -> Means:
+        """Return the facts from which `check` calculates its times. The heartbeat counts if all nodes have beaten lately."""
+        world, options, vms = self.world, self.vm_world.options, self.vm_world.vm_config_of(node)
+        timing = world.options.timing
+        return Means(
+            timing,
+            Known(node, "", timing.lease_ms, timing.grace_ms, options.watchdog_ms),
+            kinds.accepted(vms, vms.weak),
+            exclusive=not world.options.two_node,
+            agent=bool(vms.fences),
+            locks=options.locks,
+            heartbeat=self.unbeaten_at < world.heap.now - self.sides.outage_ms(node),
+        )
 
     # Machines
 
@@ -219,4 +236,4 @@ class HarmChecker(VmRule):
         if any(self._taken_over(node, each) for each in hypervisor.instances.values()):
             return True
         writes = bool(hypervisor.writing) or STORAGE not in hypervisor.storages
-        return writes and self._watchdog_proves() and self.sides.outage_ms(node) > options.watchdog_ms
+        return writes and self._outlasts(node, endurance.with_storage_ms(self._means(node)))
