@@ -7,12 +7,12 @@ data from all nodes.
 from collections.abc import Callable
 
 from corolistener.core.fencing import alone, eviction
-from corolistener.core.ledger import member_reports, replica, replication
+from corolistener.core.ledger import member_reports, replica, replication, sync
 from corolistener.core.machine import Core
 from corolistener.core.mastership import possible_holders
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.lifecycle import MODES, Mode
-from corolistener.core.model.rows import Placed
+from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.protocol.actions import (
     Action,
     FeedWatchdog,
@@ -133,7 +133,8 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
     for action in actions:
         if isinstance(action, Multicast) and isinstance(action.message, Append):
             ledger, rows = s.replica.ledger, action.message.rows
-            if not s.role.acting or (ledger.panic is not None and (rows.placed or rows.proven or rows.forgotten)):
+            decides = s.role.acting or _resigns(s, rows)
+            if not decides or (ledger.panic is not None and (rows.placed or rows.proven or rows.forgotten)):
                 return f"the ledger is changed by node {s.me}: acting {s.role.acting}, panic {ledger.panic}"
             here = [node for node in (each.node for each in rows.proven) if presence.here(s, node)]
             if here:
@@ -141,6 +142,12 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
             if why := replica.unlawful(ledger, rows, lambda row, node: member_reports.released(s, row, node)):
                 return why
     return None
+
+
+def _resigns(s: State, rows: Rows) -> bool:
+    """Return whether a leaving master changes only which nodes are in sync (core/ledger/resignation)."""
+    only_sync = rows == Rows(extras=rows.extras) and all(each.kind in (sync.KIND, sync.NAMED) for each in rows.extras)
+    return s.mode is Mode.LEAVING and s.elected.master == s.me and only_sync
 
 
 def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:

@@ -83,7 +83,7 @@ def _one_reboots(dice: Random, nodes: Sequence[NodeId], now: int) -> Iterator[En
     down, other = dice.sample(nodes, 2)
     later_ms, reboot_ms = dice.choice((20_000, 40_000)), dice.choice(AWAY_MS[3:-2])
     yield Entry(now, dice.choice(("host-shuts-down", "power-off")), f"n{down}", (), later_ms + dice.randint(0, 2 * reboot_ms))
-    yield Entry(now + later_ms, "host-shuts-down", f"n{other}", (), reboot_ms)
+    yield Entry(now + later_ms, "host-shuts-down", f"n{other}", dice.choice(((), ("reboots",))), reboot_ms)
 
 
 EVENTS: tuple[Event, ...] = (
