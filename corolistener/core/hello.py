@@ -1,6 +1,6 @@
 """Builds the Hello that a node sends when a view is formed, with data from all packages of the core."""
 
-from corolistener.core.ledger import witnesses
+from corolistener.core.ledger import abstention, witnesses
 from corolistener.core.mastership import ability
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import HelloDue
@@ -69,6 +69,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         fences=s.config.vms.fences,
         agents_by_name=s.config.vms.agents_by_name,
         protocol=s.config.protocol,
+        abstains=abstention.announced(s),
         leaving=s.replica.resigns_until is not None,
         without=tuple(tuple(sorted(nodes)) for nodes in s.replica.without),
     )

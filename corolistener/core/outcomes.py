@@ -5,7 +5,7 @@ from collections.abc import Callable
 from corolistener.core.configuration import coordinator, reloads, shared_settings
 from corolistener.core.disk import beats
 from corolistener.core.fencing import agents, vm_witness
-from corolistener.core.ledger import writing
+from corolistener.core.ledger import abstention, writing
 from corolistener.core.mastership import delegation, locations, mastership, standby
 from corolistener.core.membership import connectivity
 from corolistener.core.operators import vm_requests
@@ -31,6 +31,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.CONNECTIVITY: connectivity.finished,
     Owner.DISK: beats.finished,
     Owner.REPLICA: writing.written,
+    Owner.ABSTENTION: abstention.finished,
     Owner.DEFINITIONS: _definitions,
     Owner.AGENTS: agents.fenced,
     Owner.VM_WITNESS: vm_witness.finished,

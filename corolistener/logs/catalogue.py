@@ -463,6 +463,12 @@ CATALOGUE: dict[str, Entry] = {
         "Free up space on that node, or repair its file system.",
         fields=("node", "why"),
     ),
+    "ledger-abstains": Entry(
+        WARNING,
+        "A member cannot store the ledger, so the other half commits without it. Its VMs run on, but it cannot take over.",
+        "Repair the state disk of that node.",
+        fields=("node",),
+    ),
     "ledger-not-stored": Entry(
         ERROR,
         "The ledger cannot be written to the disk of this node.",

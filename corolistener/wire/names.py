@@ -61,7 +61,7 @@ NAMES: dict[type, str] = {
         "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "
         "database master claims pending running protocol ledger lease_ms grace_ms watchdog_ms capacity inventory view met "
         "doubted heard weak relied_on stop_ms unattended first unable owner owned pid hypervisor later starting arrival "
-        "ring_wall_s fences agents_by_name health leaving? without?"
+        "ring_wall_s fences agents_by_name health leaving? without? abstains?"
     ),
     messages.Heartbeat: "ring count stored protocol duties",
     messages.Released: "line",
@@ -79,7 +79,7 @@ NAMES: dict[type, str] = {
     messages.SettingsOffer: "config base term",
     messages.SettingsVote: "config why",
     messages.SettingsReport: "uses why",
-    messages.Term: "line base opener rows whole proven?",
+    messages.Term: "line base opener rows whole proven? abstaining?",
     messages.Append: "at rows",
     messages.Confirm: "node boot by",
     messages.PingRequest: "node left_ms",

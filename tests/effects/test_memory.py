@@ -453,7 +453,7 @@ def test_the_port_tells_what_happened(tmp_path: Path) -> None:
     (tmp_path / NAME).write_bytes(b"rubbish" * 100)
 
     async def story() -> None:
-        memory = Memory(str(tmp_path), lambda path, why: told.append(path.name))
+        memory = Memory(str(tmp_path), str(tmp_path), lambda path, why: told.append(path.name))
         assert await memory.recall() == NOTHING
         assert (await memory.perform(record(at(1), FULL))).result is Result.DONE
         (tmp_path / NAME).unlink()

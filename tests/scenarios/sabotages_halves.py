@@ -1,11 +1,14 @@
 """Sabotages of the rule by which half of a cluster goes on alone."""
 
+from dataclasses import replace
 from typing import Any
 
+from corolistener.core.disk import arbiter
 from corolistener.core.fencing import alone
 from corolistener.core.ledger import replication, resignation, sync, witnesses
 
 _watch, _at_term, _stranded = sync.watch, sync.at_term, replication.stranded
+_recalled = replication.recalled
 
 
 def _never_lapses(s, now):
@@ -40,6 +43,13 @@ HALVES: dict[str, list[tuple[Any, str, Any]]] = {
     "a half opens a term that it cannot commit": [
         (replication, "stranded", lambda s: sync.current(s) and _stranded(s)),
         (witnesses, "obstacle", lambda s, enough, told: ""),
+    ],
+    "a new daemon forgets the abstention": [
+        (replication, "recalled", lambda s, event: _recalled(s, replace(event, abstains=False)))
+    ],
+    "an abstention leaves no mark on the disk": [
+        (arbiter, "_bar_itself", lambda s, now: None),
+        (arbiter, "bars_itself", lambda s: True),
     ],
     "half of the ledgers know everything": [(sync, "may_be_stale", lambda s: False)],
 }

@@ -40,7 +40,10 @@ def proceed(s: DiskScope, behind: Collection[NodeId], now: Instant) -> None:
         _enter(s, every(s) - side if half else NOBODY, now)
         if most:
             arbiter.master = s.elected.master or arbiter.master
-            _erase(s, side.difference(behind), now)
+            if s.replica.abstains:
+                _bar_itself(s, now)
+            else:
+                _erase(s, side.difference(behind), now)
         elif arbiter.undecided:
             _contend(s, side, now)
     _cast(s)
@@ -154,6 +157,8 @@ def marked_against(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[No
     rank, mark = max((each for each in marks if each[1] & side), default=((0, NodeId(0)), NOBODY))
     if rank <= ours:
         return ""
+    if mark == {rank[1]}:
+        return f"{_names(s, mark)} could not store the ledger, and the other nodes may have a newer one"
     return f"{_names(s, [rank[1]])} has won the vote without {_names(s, mark & side)}, and may have a newer ledger"
 
 
@@ -185,6 +190,20 @@ def holds_back(s: DiskScope, now: Instant) -> bool:
 def outbid(s: DiskScope, claims: dict[NodeId, Claim]) -> bool:
     """Return whether another node has a higher ballot. An ended ballot counts too, because its mark may still land."""
     return max(claims, key=lambda node: (claims[node].ballot, node)) != s.me
+
+
+def _bar_itself(s: DiskScope, now: Instant) -> None:
+    """Write a mark against this node, so that it cannot win after a boot with its old ledger (core/ledger/abstention)."""
+    claim = s.arbiter.claim or Claim()
+    if s.disk.life and s.me not in claim.mark:
+        ballot = 1 + max(each.ballot for each in (claim, *_claims(s).values()))
+        _write(s, Claim(ballot, (s.me,), ballot), now)
+
+
+def bars_itself(s: DiskScope) -> bool:
+    """Return whether no arbiter can let this node go on alone."""
+    claim = s.arbiter.claim
+    return not s.local_file.cluster.arbiter or (claim is not None and s.me in claim.mark and read_back(s))
 
 
 def _erase(s: DiskScope, in_sync: frozenset[NodeId], now: Instant) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from corolistener.core.fencing import kinds, proofs, start_grace
 from corolistener.core.fencing.scope import FencingScope
-from corolistener.core.ledger import replication, sync, witnesses
+from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.membership import presence, recount
 from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
@@ -20,8 +20,11 @@ OVERRULE = "corolistener recover --without"
 
 
 def leads(s: FencingScope, now: Instant) -> bool:
-    """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
-    running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
+    """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet.
+
+    A node that cannot store the ledger could use no proof.
+    """
+    running = s.lease.valid(now) and not state_disk.failing(s) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
     return running and s.elected.master == s.me and replication.stranded(s) and _complete(s) and sync.current(s) and voted(s)
 
 

@@ -10,6 +10,20 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
 @dataclass(slots=True)
+class Abstention:
+    """Whether this node has given up its right to go on alone (core/ledger/abstention).
+
+    `noted` is what the note in the run directory says, or None if that is unknown. The action `ticket` makes it say `noting`.
+    """
+
+    binds: bool = False
+    noted: bool | None = False
+    noting: bool = False
+    ticket: Ticket | None = None
+    retry_at: Instant = Instant(0)
+
+
+@dataclass(slots=True)
 class Replica:
     """This node's replica of the ledger.
 
@@ -74,9 +88,15 @@ class Replica:
     """Why the last write has failed."""
     probed: str = ""
     """The problem that the probe of the state directory has found, or ''."""
+    abstention: Abstention = field(default_factory=Abstention)
     retest: bool = False
     """True if the ledger must be written although it has not changed (core/ledger/state_disk)."""
     retry_at: Instant = Instant(0)
+
+    @property
+    def abstains(self) -> bool:
+        """True if the other nodes may have taken this node out of sync, whatever this ledger says."""
+        return self.abstention.binds
 
     @property
     def behind(self) -> bool:

@@ -10,7 +10,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import recovered, sync, witnesses, writing
+from corolistener.core.ledger import abstention, recovered, sync, witnesses, writing
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
@@ -33,6 +33,7 @@ def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.version = s.replica.stored = event.version
     s.replica.blank = event.version == Version()
     s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
+    s.replica.abstention.binds = s.replica.abstention.noted = event.abstains
     sync.track(s)
     if event.doubt:
         s.out.note(NoteCode.LEDGER_WENT_BACK, node=s.me, why=event.doubt)
@@ -174,6 +175,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     present = _voided(s)
     rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=recovered.sync_rows(s, message, order))
     replica.take(_owned(s, rows, message.opener))
+    replica.take(abstention.taken_out(s, message.abstaining))
     sync.track(s)
     if replica.doubt:
         replica.doubt, replica.whole = "", True
@@ -286,6 +288,7 @@ def may_propose(s: LedgerScope) -> bool:
 def keep(s: LedgerScope, now: Instant) -> None:
     """Maintain the replica: open a term if necessary, exchange VM definitions, and write pending changes to disk."""
     sync.watch(s, now)
+    abstention.proceed(s, enough, told, now)
     _open(s, now)
     _exchange_definitions(s, now)
     writing.proceed(s, now)
@@ -328,7 +331,8 @@ def open_term(s: LedgerScope, proven: tuple[Proven, ...] = ()) -> None:
     replica, whole = s.replica, _differ(s, witnesses.versions(s))
     replica.opening = s.group.epoch
     rows = _owned(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
-    s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven)))
+    abstaining = abstention.to_take_out(s, enough, told)
+    s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven, abstaining)))
 
 
 def _differ(s: LedgerScope, versions: dict[NodeId, Version]) -> bool:

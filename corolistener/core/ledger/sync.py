@@ -119,6 +119,8 @@ def listed(s: LedgerScope, node: NodeId, boot: str) -> bool:
 
 def current(s: LedgerScope) -> bool:
     """Return whether this node knows that no other part of the cluster has gone on without it."""
+    if s.replica.abstains:
+        return False
     if s.arbiter.won and s.quorum.exclusive and s.quorum.holds(s.group.present) and not s.replica.doubt:
         return True
     intact = listed(s, s.me, s.config.boot) and not s.replica.doubt and not beats.promised(s)
@@ -164,11 +166,12 @@ def at_term(s: LedgerScope, without: Iterable[NodeId]) -> tuple[Extra, ...]:
     changes = dict.fromkeys(without, OUT)
     for node in s.group.present:
         text = _text(s.replica.ledger, node)
-        if text == OUT and s.group.peers[node].leaving and s.group.level >= RESIGN_SINCE:
+        peer = s.group.peers[node]
+        if text == OUT and (peer.leaving or peer.abstains) and s.group.level >= RESIGN_SINCE:
             continue
         if text == OUT and node not in named(s.replica.ledger):
             changes[node] = RETURNING
-        elif s.group.peers[node].leaving and text not in ("", RETURNING):
+        elif peer.leaving and text not in ("", RETURNING):
             changes[node] = ""
     return tuple(row(node, text) for node, text in sorted(changes.items()))
 

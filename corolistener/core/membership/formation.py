@@ -52,6 +52,7 @@ class Peer:
     health: Health = Health()
     leaving: bool = False
     without: tuple[tuple[NodeId, ...], ...] = ()
+    abstains: bool = False
 
 
 NOWHERE = Epoch()
@@ -81,6 +82,7 @@ def peer_of(node: NodeId, hello: Hello, disallowed: bool, doubt: str = "", behin
         health=hello.health,
         leaving=hello.leaving,
         without=hello.without,
+        abstains=hello.abstains,
         fences=hello.fences,
         agents_by_name=hello.agents_by_name,
         inventory=hello.inventory,

@@ -148,12 +148,12 @@ def _weigh_all(s: MembershipScope) -> Facts:
 
 
 def _without(s: MembershipScope) -> tuple[frozenset[NodeId], ...]:
-    """Return the nodes that are not in sync, by the newest trusted ledger in the view."""
+    """Return the nodes that are not in sync, by the newest trusted ledger in the view. An abstaining node may be one."""
     version, without = (Version(), ()) if s.replica.doubt else (s.replica.version, s.replica.without)
     for peer in s.group.peers.values():
         if peer.protocol >= RESIGN_SINCE and not peer.doubt and peer.ledger > version:
             version, without = peer.ledger, tuple(map(frozenset, peer.without))
-    return without
+    return without or ((frozenset({s.me}),) if s.replica.abstains else ())
 
 
 def votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:

@@ -54,3 +54,5 @@ REPLICAS_SINCE = 5
 """The first level whose election knows which members have a database server (core/mastership/database_hosts)."""
 RESIGN_SINCE = 5
 """The first level at which the nodes in sync are the quorum, and a leaving node hands its vote back (safety rule 42)."""
+ABSTAINING_SINCE = 5
+"""The first level at which a term takes out of sync a member that cannot store the ledger (core/ledger/abstention)."""

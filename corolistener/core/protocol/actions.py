@@ -225,6 +225,14 @@ class Record:
 
 
 @dataclass(frozen=True, slots=True)
+class NoteAbstention:
+    """Make or remove the note that tells the later daemons of this boot that this node abstains. Lane `store`."""
+
+    ticket: Ticket
+    abstains: bool
+
+
+@dataclass(frozen=True, slots=True)
 class StartVm:
     """Create a suspended instance of a VM and label it with its generation. Keep an existing instance. Lane `vm:NAME`."""
 
@@ -617,6 +625,7 @@ TicketedAction = (
     | StageSettings
     | InstallSettings
     | Record
+    | NoteAbstention
     | StartVm
     | ResumeVm
     | SuspendVm

@@ -315,12 +315,14 @@ class LedgerRecalled:
 
     - `heard`: for each other node, the newest ledger version that the node had reported as stored.
     - `doubt`: why the file is not what this node last wrote (it was restored, or copied from another machine), or ''.
+    - `abstains`: True if an earlier daemon of this boot has left the note of `NoteAbstention`.
     """
 
     version: Version = Version()
     rows: Rows = Rows()
     heard: tuple[tuple[NodeId, Version], ...] = ()
     doubt: str = ""
+    abstains: bool = False
 
 
 @dataclass(frozen=True, slots=True)

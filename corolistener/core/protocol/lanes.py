@@ -25,6 +25,7 @@ from corolistener.core.protocol.actions import (
     MarkVm,
     MendConfig,
     MigrateVm,
+    NoteAbstention,
     PingVms,
     PrepareConfig,
     ReadConfig,
@@ -89,7 +90,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "config"
         case StageSettings() | InstallSettings():
             return "settings"
-        case Record() | KeepDefinitions() | ReadDefinition():
+        case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition():
             return "store"
         case (
             StartVm()

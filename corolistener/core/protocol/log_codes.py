@@ -124,6 +124,7 @@ class NoteCode(Enum):
     WITHOUT = "recovered-without"
     LEDGER_FORCED = "ledger-forced-open"
     STATE_DISK_FAILED = "state-disk-failed"
+    ABSTAINS = "ledger-abstains"
     NOT_RECORDED = "ledger-not-stored"
     VM_STARTED = "vm-started"
     VM_RESUMED = "vm-resumed"

@@ -115,6 +115,8 @@ class Hello:
     leaving: bool = False
     without: tuple[tuple[NodeId, ...], ...] = ()
     """The nodes whose votes do not count by the sender's ledger (`Quorum.without`)."""
+    abstains: bool = False
+    """True if the sender cannot store the ledger, and may be taken out of sync (core/ledger/abstention)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,6 +209,8 @@ class Term:
     rows: Rows
     whole: bool
     proven: tuple[Proven, ...] = ()
+    abstaining: tuple[NodeId, ...] = ()
+    """The members that the term takes out of sync (core/ledger/abstention)."""
 
 
 @dataclass(frozen=True, slots=True)

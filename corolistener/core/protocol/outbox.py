@@ -14,6 +14,7 @@ class Owner(Enum):
     CONNECTIVITY = "connectivity"
     DISK = "disk"
     REPLICA = "replica"
+    ABSTENTION = "abstention"
     DEFINITIONS = "definitions"
     AGENTS = "agents"
     VM_WITNESS = "vm-witness"

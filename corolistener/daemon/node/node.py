@@ -101,7 +101,7 @@ class Node:
         self.membership = Membership(self.take, self._timers_told, log)
         self.config_file = ConfigFile(settings.cluster.corosync_conf, me, self.membership, cluster.id)
         self.config_file.asking = self.asking
-        self.memory = Memory(settings.paths.state, self._put_aside)
+        self.memory = Memory(settings.paths.state, settings.paths.run, self._put_aside)
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
         self.keeper = Keeper(settings.paths.run, self.observe)
         heartbeat = partial(Heartbeat, run=settings.paths.run, cluster=lambda: self.core.files().own, master=self._acting)

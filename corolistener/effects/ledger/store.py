@@ -5,34 +5,53 @@ overwrite a newer write. After a failure or a timeout, the next write stores the
 """
 
 import asyncio
+import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
-from corolistener.core.protocol.actions import Record
+from corolistener.core.protocol.actions import NoteAbstention, Record
 from corolistener.core.protocol.events import LedgerRecalled, Outcome, Result
 from corolistener.effects.ledger.sqlite import LedgerFile
+from corolistener.errors import EffectError
+from corolistener.host import files
 
 T = TypeVar("T")
 Aside = Callable[[Path, str], None]
+NOTE = "abstains"
+"""An empty file in the run directory (core/ledger/abstention)."""
 
 
 class Memory:
     """Stores the ledger in a directory. The callback `aside` gets the new path of a rejected ledger file, and the reason."""
 
-    def __init__(self, directory: str, aside: Aside) -> None:
+    def __init__(self, directory: str, run: str, aside: Aside) -> None:
+        self._note = Path(run, NOTE)
         self._file, self._aside = LedgerFile(Path(directory)), aside
         self._thread = ThreadPoolExecutor(1, "memory")
 
     async def recall(self) -> LedgerRecalled:
         """Load the ledger from disk. Raises ConfigError or EffectError if it cannot be read (see `LedgerFile.recall`)."""
-        return await self._in_thread(self._file.recall)
+        return await self._in_thread(lambda: replace(self._file.recall(), abstains=os.path.lexists(self._note)))
 
-    async def perform(self, action: Record) -> Outcome:
+    async def perform(self, action: Record | NoteAbstention) -> Outcome:
         """Carry out one action of lane `store`. Raises EffectError with the system's error message."""
-        await self._in_thread(lambda: self._file.write(action))
+        if isinstance(action, NoteAbstention):
+            self._abstain(action.abstains)  # not in the thread, which may hang on the disk
+        else:
+            await self._in_thread(lambda: self._file.write(action))
         return Outcome(Result.DONE)
+
+    def _abstain(self, abstains: bool) -> None:
+        try:
+            if abstains:
+                self._note.touch(0o600)
+            else:
+                self._note.unlink(missing_ok=True)
+        except OSError as error:
+            raise EffectError("NoteAbstention", files.words(error, self._note)) from None
 
     async def close(self) -> None:
         """Complete the current write, then close the file and stop the thread."""

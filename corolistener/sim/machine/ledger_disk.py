@@ -27,6 +27,7 @@ class Memory:
 
     - `full`: True if writes fail.
     - `on_reserve`: True if the disk is full, but the ledger still has its reserve.
+    - `abstains`: the note in the run directory, which a boot removes.
     - `heard`: the newest version that each other node had announced at the time of the last write.
     - `doubt`: why the file is not trusted, or ''. Set if the daemon can detect that the file was replaced (see
       effects/ledger/sqlite).
@@ -38,6 +39,7 @@ class Memory:
     ledger: Ledger = field(default_factory=Ledger)
     full: bool = False
     on_reserve: bool = False
+    abstains: bool = False
     definitions: dict[tuple[VmName, str], bytes] = field(default_factory=dict)
     heard: dict[NodeId, Version] = field(default_factory=dict)
     doubt: str = ""
@@ -75,4 +77,4 @@ class Memory:
 
     def recalled(self) -> LedgerRecalled:
         """Return the event that passes the stored ledger to a starting daemon."""
-        return LedgerRecalled(self.version, self.ledger.rows(), tuple(sorted(self.heard.items())), self.doubt)
+        return LedgerRecalled(self.version, self.ledger.rows(), tuple(sorted(self.heard.items())), self.doubt, self.abstains)

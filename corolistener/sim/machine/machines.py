@@ -14,6 +14,7 @@ from corolistener.core.protocol.actions import (
     KillNode,
     KillService,
     Lock,
+    NoteAbstention,
     PrepareConfig,
     ReadConfig,
     ReadDefinition,
@@ -129,6 +130,7 @@ class Machine:
     def power_off(self) -> None:
         """Cut the power. The contents of memory and of /tmp are lost."""
         self.powered = self.booting = self.address = self.service = self.primary = False
+        self.memory.abstains = False
         self.locks.clear()
         self.hung.clear()
         self.ailments.died.clear()
@@ -204,7 +206,7 @@ def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> 
             machine.locks = machine.locks | {lock} if takes else machine.locks - {lock}
         case TakeDatabase() | FollowDatabase() | StartService() | StopService() | KillService():
             return _serve(machine, action)
-        case Record() | KeepDefinitions() | ReadDefinition():
+        case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition():
             return _store(machine, action)
         case ReloadConfig():
             return _reload(machine, action, reload)
@@ -248,8 +250,11 @@ def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartServic
     return Outcome(Result.DONE)
 
 
-def _store(machine: Machine, action: Record | KeepDefinitions | ReadDefinition) -> Outcome:
+def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions | ReadDefinition) -> Outcome:
     memory = machine.memory
+    if isinstance(action, NoteAbstention):
+        memory.abstains = action.abstains
+        return Outcome(Result.DONE)
     if isinstance(action, ReadDefinition):
         found = memory.definitions.get((action.name, action.definition))
         return Outcome(Result.DONE, text=found) if found is not None else Outcome(Result.FAILED, "no such definition")
@@ -298,6 +303,7 @@ LATENCY_MS: dict[type[object], tuple[int, int, int]] = {
     StopService: (200, 20, 900),
     KillService: (30, 5, 300),
     Record: (4, 1, 120),
+    NoteAbstention: (1, 0, 5),
     KeepDefinitions: (4, 1, 120),
     ReadDefinition: (1, 1, 10),
     ReloadConfig: (40, 5, 300),

@@ -1,0 +1,100 @@
+"""Takes a member that cannot store the ledger out of sync, if half of a cluster could not commit without it (safety rule 44).
+
+The member *abstains*: it stays a member and keeps its VMs, but gives up its right to go on alone. Its disk cannot record that,
+and may say for ever that it is in sync. So it leaves a note for each later daemon that could believe the disk:
+
+| daemon | note |
+|---|---|
+| of this boot | a file in the run directory (`NoteAbstention`) |
+| of a later boot | none, because its row names another boot; with the arbiter, a mark against itself (core/disk/arbiter) |
+
+Only then does its Hello say so, and the term of that view takes it out of sync. It returns like any other node.
+"""
+
+from collections.abc import Collection
+
+from corolistener.core.disk import arbiter
+from corolistener.core.ledger import adopted, state_disk, sync
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.ledger.witnesses import Enough
+from corolistener.core.model.levels import ABSTAINING_SINCE
+from corolistener.core.model.rows import Rows
+from corolistener.core.protocol.actions import NoteAbstention
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.ids import Instant, NodeId, Ticket
+
+PROBED_FAILURES = 6
+"""This many failed writes take longer than the other members need to probe their disks, and to report a problem."""
+
+
+def proceed(s: LedgerScope, enough: Enough, told: Enough, now: Instant) -> None:
+    """Begin or end this node's abstention. `enough` and `told` are those of core/ledger/replication."""
+    mine, peer = s.replica.abstention, s.group.peers.get(s.me)
+    if peer is None or not s.group.settled:
+        return
+    if state_disk.failing(s):
+        if not mine.binds and _suffice(s, _storing(s), enough, told):
+            mine.binds = True
+    elif mine.binds and _withdrawn(s):
+        mine.binds = False
+    if mine.noted != mine.binds and mine.ticket is None and now >= mine.retry_at:
+        mine.ticket, mine.noted = s.out.ticket(Owner.ABSTENTION), None
+        mine.noting = mine.binds
+        s.out.do(NoteAbstention(mine.ticket, mine.binds))
+    if peer.abstains != announced(s) and s.group.sent is None:
+        s.out.hello = True
+
+
+def finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Handle the outcome of `NoteAbstention`. Return False after a failure, so that the caller logs it."""
+    mine = s.replica.abstention
+    mine.ticket = None
+    if outcome.result is Result.DONE:
+        mine.noted = mine.noting
+    else:
+        mine.retry_at = Instant(now + s.config.timing.retry_most_ms)
+    return outcome.result is Result.DONE
+
+
+def announced(s: LedgerScope) -> bool:
+    """Return whether this node's Hello may say that it abstains."""
+    mine = s.replica.abstention
+    return bool(mine.binds and mine.noted) and state_disk.failing(s) and arbiter.bars_itself(s)
+
+
+def _withdrawn(s: LedgerScope) -> bool:
+    """Return whether this node has stored every term that its abstention can have caused."""
+    silent = not s.group.peers[s.me].abstains and s.group.sent is None and not s.out.hello
+    return silent and s.replica.committed >= 0 and adopted.has_term(s, s.me)
+
+
+def _storing(s: LedgerScope) -> set[NodeId]:
+    """Return the other members whose disks work. If all disks have failed, no node should give up its rights."""
+    replica = s.replica
+    stored = {node for node in s.group.present if node != s.me and replica.open and replica.acks.get(node) == replica.version}
+    if replica.stored != replica.version:
+        return stored
+    return stored - state_disk.unwritable(s).keys() if replica.failures >= PROBED_FAILURES else set()
+
+
+def _suffice(s: LedgerScope, nodes: Collection[NodeId], enough: Enough, told: Enough) -> bool:
+    """Return whether these members are a half that is in sync, and that could commit only if the other members abstained."""
+    if s.group.level < ABSTAINING_SINCE or not sync.halves(s) or sync.missing(s):
+        return False
+    rest = set(nodes) - sync.marked(s.replica.ledger, sync.OUT, sync.RETURNING)
+    return told(s, rest) and not enough(s, rest)
+
+
+def to_take_out(s: LedgerScope, enough: Enough, told: Enough) -> tuple[NodeId, ...]:
+    """Return the members that the term which this node opens takes out of sync."""
+    nodes = tuple(node for node in s.group.present if s.group.peers[node].abstains)
+    return nodes if nodes and _suffice(s, set(s.group.present).difference(nodes), enough, told) else ()
+
+
+def taken_out(s: LedgerScope, nodes: Collection[NodeId]) -> Rows:
+    """Return and log the change with which a term takes these members out of sync."""
+    for node in nodes:
+        s.out.note(NoteCode.ABSTAINS, node=node)
+    return Rows(extras=tuple(sync.row(node, sync.OUT) for node in nodes))
