@@ -4,7 +4,7 @@
  * itself in any half at any moment, whatever the others see. A daemon may die at any moment, and its write may land later.
  *
  * Checked: two different halves never hold the vote together; a half goes on only with the newest ledger; and a node that
- * alone has the newest ledger is never refused, not even after a boot.
+ * alone has the newest ledger is never refused, not even after a boot. A half that has resigned does not bid (leaving.pml).
  */
 // holds: -DNODES=2 -DBALLOTS=4 -DCRASHES=2 -DMERGES=0
 // holds: -DNODES=2 -DBALLOTS=4 -DCRASHES=1 -DMERGES=1

@@ -1,12 +1,18 @@
 /* The rule by which one node of two goes on alone (core/ledger/sync.py, core/fencing/alone.py; safety rule 25).
  *
- * Checked: every commit descends from all earlier commits, so the ledger's history never splits.
+ * Checked: every commit descends from all earlier commits, so the ledger's history never splits. And while a node goes on alone,
+ * with or without the device's vote, the other takes nothing.
  * Faults: cuts, also between the two deliveries of one message; power losses; restarts of a daemon; writes that lag.
  * With DEVICE, a quorum device votes for one node at a time and may change sides. Without it, two_node is set.
  * Time is left out: a timeout is a proof only after the lost node has noticed its lapse. The simulator checks that order.
+ * With RECOVER, an operator recovers a node once. The named node meets it before its listening ends, as safety.md assumes.
+ * leaving.pml has the node that hands its vote back.
  */
 // holds: -DSEQ=4
 // holds: -DSEQ=4 -DDEVICE
+// holds: -DSEQ=3 -DDEVICE -DRECOVER
+// fails: -DSEQ=3 -DDEVICE -DRECOVER -DNO_LISTENING
+// fails: -DSEQ=4 -DDEVICE -DSTALE_TAKES
 // fails: -DSEQ=4 -DBOOT_IGNORED
 // fails: -DSEQ=4 -DNO_RETURNING
 // fails: -DSEQ=4 -DNO_RESIGNING
@@ -31,17 +37,24 @@ Ledger l[4];        /* 0 and 1 are in memory, 2 and 3 on the disks */
 #define NEWER(a, b) (a.term > b.term || (a.term == b.term && a.index > b.index))
 
 bit up[2], open[2], committed[2], proof[2], unproven[2], leaving[2], lapsed[2], view, vote;
+bit listens[2], named[2], recovered;
 byte ring[2];       /* corosync's ring sequence, which survives a boot */
 hidden byte k, from, next;
 
 #ifdef DEVICE
-#define QUORATE (view || vote == i)
+#define QUORATE (view || (ALONE -> !listens[i] : vote == i && l[i].row[i] < OUT))
 #define CURRENT (l[i].row[i] == BOOT && unproven[i])
 #else
-#define QUORATE true
+#define QUORATE (view || (ALONE -> !listens[i] : l[i].row[i] < OUT))
 #define CURRENT (l[i].row[i] == BOOT && !leaving[i])
 #endif
 #define ALONE (l[i].row[o] == OUT)
+#ifdef STALE_TAKES
+#define TAKES (up[i] && !view && QUORATE)
+#else
+#define TAKES (up[i] && !view && QUORATE && (ALONE || CURRENT))
+#endif
+#define OTHER_GOES_ON (up[o] && !listens[o] && l[o].row[i] == OUT)
 #define STORED (SAME(DISK(i), l[i]) && (ALONE || (view && SAME(DISK(o), l[i]))))
 
 inline copy(a, b) {
@@ -57,11 +70,18 @@ inline part() {
 
 inline daemon_ends(n) {
     part(); copy(l[n], DISK(n));
-    open[n] = 0; committed[n] = 0; proof[n] = 0; unproven[n] = 0; leaving[n] = 0
+    open[n] = 0; committed[n] = 0; proof[n] = 0; unproven[n] = 0; leaving[n] = 0;
+#ifndef NO_LISTENING
+    listens[n] = listens[n] || named[n];    /* its disk still has a former boot */
+#endif
+    skip
 }
 
 inline power_off(n) {
     daemon_ends(n); up[n] = 0;
+#if defined(RECOVER) && !defined(NO_LISTENING)
+    listens[n] = 1;
+#endif
 #ifndef BOOT_IGNORED
     for (k : 0 .. 3) { l[k].row[n] = (l[k].row[n] == BOOT -> NONE : l[k].row[n]) }
 #endif
@@ -74,7 +94,7 @@ inline open_alone(n) {
 
 /* Node n delivers the term of a view of both. */
 inline begin(n) {
-    l[n].term = next; l[n].index = 0; open[n] = 1; committed[n] = 0; proof[n] = 0; lapsed[n] = 0;
+    l[n].term = next; l[n].index = 0; open[n] = 1; committed[n] = 0; proof[n] = 0; lapsed[n] = 0; listens[n] = 0;
     for (k : 0 .. 1) {
         if
 #ifdef NO_RETURNING
@@ -133,6 +153,16 @@ proctype node(bit i) {
     }
 
     /* The node is alone. */
+    :: assert(!(TAKES && OTHER_GOES_ON))
+#ifdef RECOVER
+    :: d_step { up[i] && listens[i] && !named[i] -> listens[i] = 0 }
+    :: d_step { named[i] && DISK(i).whole -> named[i] = 0 }
+    :: d_step {
+        up[i] && !up[o] && !ALONE && !recovered && ring[i] < SEQ && ring[o] < SEQ ->
+        recovered = 1; named[o] = 1; listens[i] = 0; ring[i] = (ring[0] > ring[1] -> ring[0] : ring[1]);
+        open_alone(i); l[i].row[i] = NONE; l[i].row[o] = OUT; l[i].whole = 1; copy(DISK(i), l[i]); l[o].whole = 0; DISK(o).whole = 0
+    }
+#endif
     :: d_step { up[i] && !view && !open[i] && QUORATE && ALONE && ring[i] < SEQ -> open_alone(i) }
     :: d_step { up[i] && !view && !ALONE && QUORATE && CURRENT -> power_off(o); proof[i] = 1 }
     :: d_step {
