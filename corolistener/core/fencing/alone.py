@@ -49,7 +49,7 @@ def _complete(s: FencingScope) -> bool:
 
 def proceed(s: FencingScope, now: Instant) -> None:
     """Open a term without the missing nodes once each is proven to run nothing. Until then, log what is missing."""
-    if why := _outvoted(s):
+    if now >= _met_at(s) and (why := _outvoted(s)):
         s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
     if not replication.stranded(s) or _newcomers(s) or any(presence.here(s, node) for node in sync.missing(s)):
         return
@@ -57,6 +57,11 @@ def proceed(s: FencingScope, now: Instant) -> None:
         _go_on(s, now)
     elif s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided and (why := barred(s)):
         s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
+
+
+def _met_at(s: FencingScope) -> Instant:
+    """Return when a node that has just started would have met the others. Until then, their absence is not worth a log line."""
+    return Instant(s.group.ring_since + s.config.timing.lease_ms)
 
 
 def _go_on(s: FencingScope, now: Instant) -> None:
@@ -93,7 +98,7 @@ def _outvoted(s: FencingScope) -> str:
     absent = sorted({entry.id for entry in s.in_force.nodes} - set(s.group.present))
     if not s.quorum.holds(s.group.present):
         needed = [node for node in absent if node not in s.quorum.without[-1]]
-        return _unknown(s, needed, absent) if needed else ""
+        return _unknown(s, needed, absent)
     if s.arbiter.beaten or recount.missed_recovery(s):
         return _unknown(s, absent)
     return _listening(s, absent) if recount.listens(s) else ""
@@ -113,6 +118,8 @@ def barred(s: FencingScope) -> str:
 
 
 def _unknown(s: FencingScope, nodes: list[NodeId], absent: Sequence[NodeId] = ()) -> str:
+    if not nodes:
+        return ""
     names = ", ".join(presence.called(s, node) for node in nodes)
     return f"{names} may have gone on alone; start it, or if it is off and stays off, run `{_overrule(absent or nodes)}`"
 
@@ -163,5 +170,6 @@ def fences_at(s: FencingScope, node: NodeId) -> Instant:
 
 
 def deadline(s: FencingScope) -> list[Instant | None]:
-    """Return when a missing node may be fenced, and when a timeout about it counts."""
-    return [at for node in s.fencing.gone if sync.halves(s) for at in (fences_at(s, node), _given_up_at(s, node))]
+    """Return when a missing node may be fenced, when a timeout about it counts, and when to log the lack of a quorum."""
+    found = [at for node in s.fencing.gone if sync.halves(s) for at in (fences_at(s, node), _given_up_at(s, node))]
+    return [*found, _met_at(s)] if s.quorum.without else found

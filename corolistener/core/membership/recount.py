@@ -103,7 +103,7 @@ def _catch_up(s: MembershipScope, now: Instant) -> None:
         return
     if s.replica.overruled and there > quorum.offered:
         s.out.do(TellExpected(s.out.ticket(), there, lowers=True))
-    elif quorum.without and not s.replica.overruled and there >= quorum.needed:
+    elif quorum.without and not quorum.exclusive:
         s.out.do(CancelWaitForAll(s.out.ticket()))
     else:
         return

@@ -232,7 +232,8 @@ def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: in
     for each in planned.owed:
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
         # A VM that cannot be migrated gets no back-off, so that it moves as soon as its node reports that it can.
-        if not inputs.immovable(s, rows[each.vm.name]):
+        # Neither does a VM that no node has refused: a node that takes VMs may be booting.
+        if each.refusals and not inputs.immovable(s, rows[each.vm.name]):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
         each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)
