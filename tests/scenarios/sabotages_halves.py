@@ -4,8 +4,9 @@ from dataclasses import replace
 from typing import Any
 
 from corolistener.core.disk import arbiter
-from corolistener.core.fencing import alone
+from corolistener.core.fencing import alone, start_grace
 from corolistener.core.ledger import replication, resignation, sync, witnesses
+from corolistener.core.membership import uplink, view_changes
 
 _watch, _at_term, _stranded = sync.watch, sync.at_term, replication.stranded
 _recalled = replication.recalled
@@ -52,4 +53,12 @@ HALVES: dict[str, list[tuple[Any, str, Any]]] = {
         (arbiter, "bars_itself", lambda s: True),
     ],
     "half of the ledgers know everything": [(sync, "may_be_stale", lambda s: False)],
+    "a quorum that returns fences at once": [(start_grace, "watch", lambda s, now: None)],
+    "a half without a network fences": [(uplink, "doubted_ms", lambda s, now: 0)],
+    "a half that may be outdated takes the service": [(alone, "stale", lambda s: False)],
+    "a leaving node keeps its vote": [(resignation, "_strands", lambda s: False)],
+    "a node that is out of sync confirms leases": [
+        (view_changes, "confirms", lambda s: True),
+        (view_changes, "_without", lambda s: s.replica.without),
+    ],
 }

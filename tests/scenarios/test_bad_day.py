@@ -127,18 +127,20 @@ def test_device_or_disk_is_away_while_a_node_is_off(kind, means, order):
 
 
 @clusters()
-@pytest.mark.parametrize("boots", ["in-turn", "backwards"])
-def test_hosts_shut_down_and_boot_in_turn(kind, means, boots):
+@pytest.mark.parametrize("master", ["first", "last"])
+def test_hosts_shut_down_and_boot_in_turn(kind, means, master):
+    """The master always boots first."""
     site = Site(kind, means)
-    site.shut_down(*site.nodes[1:])
+    last = 1 if master == "last" else site.nodes[-1]
+    site.shut_down(*(node for node in site.nodes if node != last))
     site.play("advance 40s")
-    assert site.where() == [[1]] * len(site.nodes)
-    assert not site.paused(1)
-    site.shut_down(1)
+    assert site.where() == [[last]] * len(site.nodes)
+    assert not site.paused(last)
+    site.shut_down(last)
     site.play("advance 60s")
     assert not any(machine.powered for machine in site.world.machines.values())
     off_at = site.world.heap.now
-    for node in site.nodes if boots == "in-turn" else reversed(site.nodes):
+    for node in site.nodes:
         site.boot(node)
         site.play("advance 20s")
     starts = [what.vm.name for at, _, what in site.world.told if at > off_at and type(what).__name__ == "StartVm"]
