@@ -249,7 +249,7 @@ def _owed(debt: Debt, quorate: bool) -> str:
     """
     proof = f"proven: {render.word(render.PROOF, debt['proof'])}" if debt["proof"] else "no proof yet that it runs nothing"
     if debt["agent_waits_ms"]:
-        proof = f"not seen since the cluster started; its fence agent will run in {render.duration(debt['agent_waits_ms'])}"
+        proof = f"it gets {render.duration(debt['agent_waits_ms'])} more to appear, after a start or an outage of the network"
     if "proof_ms" in debt:
         proof += f"; a timeout proves it in {render.duration(debt['proof_ms'])}"
     if debt.get("agent_said"):

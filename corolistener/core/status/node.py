@@ -81,8 +81,7 @@ class Debt:
 
     - `vms`: the number of VMs that are placed on the node and should run.
     - `proof`: the kind of proof that the node runs nothing; '' if there is no proof yet.
-    - `agent_waits_ms`: the remaining delay before fencing. The delay applies if no member has seen the node since the cluster
-      started.
+    - `agent_waits_ms`: the remaining grace period of the node (core/fencing/start_grace).
     - `agent_said`: why a fence agent could not switch the node off, or ''.
     - `witness`, `witness_ms`: why the VM witness holds back the fence agents, and for how long at most; else '' and 0.
     - `proof_ms`: the time until a timeout is a proof; None if there is a proof, or if no timeout will give one.

@@ -108,7 +108,7 @@ class Debt(TypedDict):
     node: Annotated[int, "Id of the lost node."]
     vms: Annotated[int, "Number of VMs on the lost node that should be running."]
     proof: Annotated[str | None, "The proof that the node runs nothing. Null until there is one.", "text.render.PROOF"]
-    agent_waits_ms: Annotated[int, "Time left before the node's fence agent runs, in milliseconds."]
+    agent_waits_ms: Annotated[int, "Time left before the node is fenced or a timeout counts, in milliseconds."]
     agent_said: NotRequired[Annotated[str, "Why a fence agent could not switch the node off. Missing if none has failed."]]
     witness: NotRequired[Annotated[str, "Why the VM witness holds back the fence agent. Missing if it does not."]]
     witness_ms: NotRequired[Annotated[int, "With `witness`: the longest time for which it still does, in milliseconds."]]

@@ -30,7 +30,7 @@ def test_a_node_that_boots_later_is_not_switched_off_in_its_boot() -> None:
 
         first = wait_for(lambda: len(waits()) == 2 and waits(), "both say that they wait for n3")
         assert all(0 < each <= 1000 * GRACE_S for each in first)
-        assert "its fence agent will run in" in n2.cli("status").stdout
+        assert "more to appear" in n2.cli("status").stdout
         wait_for(lambda: noted(n1, "node-awaited", node=3) or noted(n2, "node-awaited", node=3), "the master's log as well")
         stays(lambda: not made.power.count("off", 3) and not made.witness.running_on("web"), "nobody touches n3", 4)
         assert max(waits()) < min(first), "it is a countdown"
