@@ -126,6 +126,11 @@ def unready(s: DiskScope) -> str:
     return _no_path(s) or unknown(s, claims) or (f"{_names(s, marked)} is not yet in sync" if marked else "")
 
 
+def unclaimed(s: DiskScope) -> bool:
+    """Return whether the last reading lacked a node's claim, so that no half can win."""
+    return bool(unknown(s, _claims(s)))
+
+
 def _no_path(s: DiskScope) -> str:
     if s.config.disk is None:
         return "the settings of this node have no [disk] device"

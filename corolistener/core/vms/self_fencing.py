@@ -5,6 +5,10 @@ node hands over its duties, has its other VMs migrated, and declares itself abse
 needs a proof, and its watchdog starves, because the instance is not confirmed suspended.
 """
 
+from collections.abc import Collection
+from dataclasses import replace
+
+from corolistener.core.disk import arbiter
 from corolistener.core.fencing import proofs
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
@@ -63,13 +67,24 @@ def obstacle(s: VmsScope, node: NodeId) -> str:
     others, accepted = [each for each in s.group.present if each != node], proofs.accepted(s, node)
     if s.replica.ledger.panic is not None:
         return arming.halted(s.replica.ledger.panic)[0]
-    if not s.quorum.holds(others):
+    if not _would_go_on(s, others):
         return "the other members would have no quorum"
     if ProofKind.SUSPEND in accepted:
         return "the proof `suspend` would restart the VM while the node still runs"
     by_agent = all(node in (s.group.peers[each].fences or ()) for each in others)
     by_watchdog = ProofKind.WATCHDOG in accepted and s.quorum.exclusive and proofs.announced(s, node).watchdog_ms
     return "" if by_agent or by_watchdog else "the node has neither a fence agent nor a reliable watchdog"
+
+
+def _would_go_on(s: VmsScope, others: Collection[NodeId]) -> bool:
+    """Return whether these members would have a quorum by themselves. A half gets the disk's vote only when it is alone.
+
+    This node's own path to the disk does not matter, and may have failed with the storage.
+    """
+    if s.quorum.holds(others):
+        return True
+    bids = s.arbitrated and any(s.disk.works.get(node) for node in others) and not arbiter.unclaimed(s)
+    return bids and replace(s.quorum, left_out=arbiter.every(s).difference(others)).holds(others)
 
 
 def _drain(s: VmsScope, now: Instant) -> None:
@@ -105,7 +120,7 @@ def _stay_aside(s: VmsScope, since: Instant, now: Instant) -> None:
     """Stay out of the view until the node is reset. Rejoin if that is no longer needed, or cannot happen."""
     mine, others = s.storages, {*s.group.present, *s.group.pending} - {s.me}
     needed = any(each.killed_at is not None for each in s.instances.vms.values())
-    s.standing.step_aside(needed and s.quorum.holds(others) and now < since + ASIDE_MS)
+    s.standing.step_aside(needed and _would_go_on(s, others) and now < since + ASIDE_MS)
     if not s.standing.aside:
         mine.aside_since = mine.fencing_since = None
         mine.retry_at = Instant(now + ASIDE_MS * (now >= since + ASIDE_MS))

@@ -72,7 +72,8 @@ class StorageChecker(VmRule):
             return f"node {node} has itself fenced, although the proof `suspend` does not wait for its reset"
         s, hypervisor = self.world.daemons[node].pump.core.state, self.vm_world.nodes[node].hypervisor
         others = [each for each in s.group.present if each != node and not self._aside(each)]
-        if not s.quorum.holds(others):
+        may_win = s.arbitrated and 2 * len(others) == len(s.in_force.nodes)  # a half gets the vote when it is alone
+        if not (s.quorum.holds(others) or may_win):
             return f"node {node} has itself fenced, and the others lose their quorum"
         healthy = [name for name, each in hypervisor.instances.items() if each.running and not hypervisor.cut(each.vm)]
         if self._calm() and (healthy or self.world.machines[node].service):
