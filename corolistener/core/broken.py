@@ -72,6 +72,7 @@ class Broken:
 
     - `hypervisor`: True if the node can have VMs.
     - `known`: True if the hypervisor answers and has listed its instances.
+    - `heartbeat_ms`: the time between two feeds of the watchdog.
     - `placed`: the UUID of each VM in the ledger.
     - `worthless_ms`: how long the other daemons must have a quorum, without a gap, before they may restart this node's
       suspended VMs elsewhere; None if they never may. After that time the suspended memory counts as outdated. This node then

@@ -346,7 +346,7 @@ class Core(Questions):
             hypervisor=s.config.vms.hypervisor or s.me in s.replica.ledger.at,
             known=s.instances.known,
             watchdog_ms=0 if unfed else s.watchdog.timeout_ms,
-            heartbeat_ms=timing.heartbeat_ms,
+            heartbeat_ms=timing.feed_ms(s.watchdog.timeout_ms),
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None else None,
             unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.locks(row.vm)},

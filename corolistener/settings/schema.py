@@ -8,7 +8,7 @@ import re
 import sys
 import sysconfig
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Annotated, Any, Literal, NamedTuple
 
@@ -415,6 +415,10 @@ class Settings:
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
         """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""
         return token_ms + consensus_ms + device_ms + 2 * self.fencing.heartbeat_ms + LEASE_SLACK_MS
+
+    def with_least_lease(self) -> "Settings":
+        """Return these settings without `lease_ms`, so that the lease follows corosync's timers."""
+        return replace(self, fencing=replace(self.fencing, lease_ms=None))
 
     def timing(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> Timing:
         """Derive the core's timeouts from corosync's timers (runtime.config.totem.*, and sync_timeout of a quorum device).

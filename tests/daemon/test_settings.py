@@ -428,3 +428,8 @@ def test_memory_is_encrypted_on_its_way_unless_somebody_says_otherwise(write) ->
     assert schema.load(write("")).vms.migrate_tls is True
     assert schema.load(write("[vms]\nmigrate_tls = false\n")).vms.migrate_tls is False
     assert "expected true or false, found 'no'" in whys(write("[vms]\nmigrate_tls = 'no'\n"))[0]
+
+
+def test_a_lease_that_is_raised_keeps_the_other_durations() -> None:
+    given = schema.Settings(fencing=schema.Fencing(lease_ms=1000, slave_delay_s=17, grace_ms=300))
+    assert given.with_least_lease().timing(1650, 1980) == Timing(lease_ms=5130, slave_delay_ms=17_000, grace_ms=300)

@@ -200,11 +200,15 @@ def recalled(s: MembershipScope) -> None:
 def shorten(s: MembershipScope, lease_ms: int) -> None:
     """Apply a shorter lease duration at once, even to the current lease. The other nodes will soon rely on the new value.
 
+    They learn it in a later view that has this node, and count from a later loss. So the current lease may keep half of the new
+    duration, in which the next heartbeats are confirmed.
+
     A longer duration takes effect only after the ledger contains it (`_belong`).
     """
     if lease_ms < s.lease.duration_ms:
         if s.lease.ends is not None:
-            s.lease.ends = Instant(s.lease.ends - (s.lease.duration_ms - lease_ms))
+            kept = min(s.lease.ends, s.pace.last_step + lease_ms // 2)
+            s.lease.ends = Instant(max(kept, s.lease.ends - (s.lease.duration_ms - lease_ms)))
         s.lease.duration_ms = lease_ms
 
 
@@ -324,7 +328,7 @@ def _hello(s: MembershipScope) -> Facts:
 def beat(s: MembershipScope, now: Instant) -> None:
     """Send a heartbeat when it is due, and renew the lease."""
     timing = s.config.timing
-    count = s.lease.send(now, timing.heartbeat_ms) if confirms(s) else None
+    count = s.lease.send(now, timing.send_ms) if confirms(s) else None
     if count is not None:
         s.out.do(Multicast(Heartbeat(s.group.ring, count, s.replica.stored, s.config.protocol, s.duties.report)))
     if s.lease.stirred and s.quorate and s.me in s.group.peers and not s.standing.lease_expired:

@@ -140,6 +140,10 @@ class Serving:
         return self.restart_ms + (0 if self.killable else self.stop_ms)
 
 
+SEND_MOST_MS = 1000
+"""The longest time between two heartbeats. A longer `heartbeat_ms` only lengthens the lease."""
+FEED_MOST_MS = 500
+"""The longest time between two feeds. A restart of the daemon has the rest of the watchdog's timeout."""
 LEASE_SLACK_MS = 500
 """The shortest lease is the time for one membership change, two heartbeats, and this margin (docs/safety.md, "The numbers")."""
 
@@ -190,6 +194,15 @@ class Timing:
         """The ring counts as stalled if this node's heartbeat is not delivered within this time. A normal ring change takes
         less time, so it does not count as a stall."""
         return self.lease_ms * 3 // 4
+
+    @property
+    def send_ms(self) -> int:
+        """The time between two heartbeats. They renew the leases of other nodes, whose settings may differ or change."""
+        return min(self.heartbeat_ms, SEND_MOST_MS)
+
+    def feed_ms(self, watchdog_ms: int) -> int:
+        """Return the time between two feeds of a watchdog with this timeout. No setting may let it expire on a healthy node."""
+        return min(self.heartbeat_ms, FEED_MOST_MS, watchdog_ms // 4 or FEED_MOST_MS)
 
     @property
     def detection_ms(self) -> int:

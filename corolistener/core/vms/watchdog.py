@@ -19,7 +19,7 @@ def feed(s: VmsScope, now: Instant) -> None:
     """Feed the watchdog if this node has a lease and is admitted, or if nothing runs here that other nodes may start."""
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
-    s.watchdog.feed_at = Instant(now + s.config.timing.heartbeat_ms)
+    s.watchdog.feed_at = Instant(now + s.config.timing.feed_ms(s.watchdog.timeout_ms))
     leased = admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held or all_exempt(s, now))
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
     if _starves(s, until is not None, now):

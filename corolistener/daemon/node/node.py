@@ -420,17 +420,7 @@ class Node:
             return self.settings.timing(*self.timers)
         except ConfigError as error:
             self.log.say("lease-too-short", why=error)
-            fencing = self.settings.fencing
-            return Timing(
-                heartbeat_ms=fencing.heartbeat_ms,
-                lease_ms=self.settings.least_lease_ms(*self.timers),
-                grace_ms=fencing.grace_ms,
-                restart_ms=fencing.restart_ms,
-                hello_ms=fencing.hello_ms,
-                reconcile_ms=fencing.reconcile_ms,
-                margin_ms=fencing.margin_ms,
-                start_grace_ms=int(fencing.start_grace_s * 1000),
-            )
+            return self.settings.with_least_lease().timing(*self.timers)
 
     def _timers_told(self, timers: Timers) -> None:
         if timers == self.timers:
