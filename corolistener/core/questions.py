@@ -5,6 +5,7 @@ from collections.abc import Collection, Mapping
 
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
+from corolistener.core.fencing.endurance import Endurance
 from corolistener.core.mastership import delegation, health
 from corolistener.core.membership import connectivity
 from corolistener.core.model.config import ConfigId
@@ -28,6 +29,7 @@ from corolistener.core.status.failover import Bearable, Gap, survey
 from corolistener.core.status.files import Files, files_of
 from corolistener.core.status.forecast import Forecast, forecast_of
 from corolistener.core.status.node import Status, status_of
+from corolistener.core.status.outages import endured
 from corolistener.core.status.outlook import Outlook, outlook_of
 from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_the_way
 from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
@@ -196,6 +198,10 @@ class Questions:
     def failover(self) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
         """Return the losses that the cluster should survive, each with what would prevent its failover."""
         return survey(self.state)
+
+    def endurance(self) -> Endurance | None:
+        """Return which outages the VMs survive, and how long a failover takes; None if the members cannot tell."""
+        return endured(self.state)
 
     def layout(self) -> tuple[Layout, Bearable, int]:
         """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""

@@ -50,10 +50,10 @@ def names_devices(path: str) -> bool:
     return path.startswith("/dev/") and not path.startswith("/dev/shm")
 
 
-def mount_options(path: str) -> list[str]:
-    """Return the options of the file system that contains a path. Links are not followed, because the storage may hang."""
-    options = {row[4].rstrip("/"): row[-1] for row in _rows(MOUNTS)}
-    return options.get(_deepest([f"{point}/" for point in options], path), "").split(",")
+def mount_of(path: str) -> tuple[str, list[str]]:
+    """Return the type and the options of the file system that contains a path. Links are not followed: the storage may hang."""
+    mounts = {row[4].rstrip("/"): (row[row.index("-") + 1], row[-1].split(",")) for row in _rows(MOUNTS)}
+    return mounts.get(_deepest([f"{point}/" for point in mounts], path), ("", []))
 
 
 def _kind(path: str) -> int:

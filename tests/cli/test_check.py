@@ -3,6 +3,7 @@
 import json
 import os
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,7 @@ from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.corosync.errors import LibraryUnavailable
-from corolistener.settings.schema import Agent, Cluster, Fencing, Locks, Service, Settings, Vms
+from corolistener.settings.schema import Agent, Cluster, Disk, Fencing, Locks, Paths, Service, Settings, Vms
 
 from .conftest import Type
 
@@ -161,20 +162,33 @@ def test_the_sums_with_the_files_timers() -> None:
     assert next(ring.times(found())).text.startswith("5130 ms (token 1650 + consensus 1980")
 
 
+SHARE = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/srv/vms",)))
+AGENT = Agent((1,), "fence_ipmilan")
+
+
 @pytest.mark.parametrize(
-    ("fencing", "said"),
+    ("changes", "network", "both", "failover"),
     [
-        (Fencing(), "of more than 13 s, all VMs are rebooted (grace 2000 + watchdog 10000 + margin 1000)"),
-        (Fencing(watchdog_timeout_ms=60_500), "of more than 63.5 s, all VMs are rebooted"),
-        (Fencing(proofs=(ProofKind.SUSPEND,)), "of more than 3 s, all VMs are rebooted (grace 2000 + margin 1000)"),
-        (Fencing(watchdog="off"), "VMs continue without a reboot"),
-        (Fencing(proofs=(ProofKind.AGENT,)), "VMs continue without a reboot"),
+        ({}, "up to 10 s", "up to 6.5 s", "after 21.7 s"),
+        ({"fencing": Fencing(watchdog_timeout_ms=120_000)}, "up to 120 s", "up to 116.5 s", "after 131.7 s"),
+        ({"fencing": Fencing(proofs=(ProofKind.SUSPEND,))}, "up to 0 s", "up to 0 s", "after 11.7 s"),
+        ({"agents": (AGENT,)}, "up to 597 s", "up to 6.5 s", "off, or else after 21.7 s"),
+        ({"disk": Disk("/dev/sdx")}, "any length", "up to 6.5 s", "after 21.7 s"),
+        ({"vms": Vms(uri="qemu:///system", shared_storage=("rbd",))}, "any length", "up to 6.5 s", "after 21.7 s"),
+        ({"fencing": Fencing(watchdog="off")}, "any length", "any length", "an operator confirms"),
+        ({"fencing": Fencing(proofs=(ProofKind.AGENT,)), "agents": (AGENT,)}, "any length", "any length", "switched it off"),
     ],
 )
-def test_how_long_an_outage_for_all_may_be(fencing: Fencing, said: str) -> None:
-    settings = Settings(fencing=fencing, vms=Vms(uri="qemu:///system"))
-    assert said in [finding.text for finding in ring.times(found(settings))][-1]
-    assert said not in " ".join(finding.text for finding in ring.times(found(Settings(fencing=fencing))))
+def test_the_outage_that_vms_survive_and_the_failover(changes: dict[str, Any], network: str, both: str, failover: str) -> None:
+    findings = ring.times(found(replace(SHARE, paths=Paths(run="/nonexistent"), **changes)))
+    survived, restarted, *exception = [each.text for each in findings if each.topic == "outage"]
+    assert f"of the network of {network}, and of network and storage together of {both} (" in survived
+    assert f"{failover} (by this node's settings)" in restarted
+    assert bool(exception) == (network != "any length" and "agents" not in changes)
+
+
+def test_a_node_without_vms_says_nothing_about_outages() -> None:
+    assert "outage" not in [each.topic for each in ring.times(found(Settings()))]
 
 
 def test_a_lease_that_is_too_short_is_an_error() -> None:

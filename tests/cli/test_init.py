@@ -17,6 +17,8 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems
 from corolistener.errors import RequestRefused
+from corolistener.host import storage_probe, storage_routes
+from corolistener.host.local_node import devices_with
 from corolistener.settings import schema
 from corolistener.wire.pull import PORT
 
@@ -173,3 +175,52 @@ def test_the_answers_become_the_shared_settings(tmp_path: Path) -> None:
     path.write_text('[cloud]\nip = "192.0.2.11"\n')
     with pytest.raises(RequestRefused, match=r"has another cloud\.ip, and is not overwritten"):
         steps.shared_text(args, wanted)
+
+
+@pytest.fixture
+def machine(root: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Give the machine two NFS shares, one from the ring's network and one from another, and an empty sysfs."""
+    (root / "mounts").write_text(
+        "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
+        f"40 22 0:40 / /srv/near rw - nfs4 nas:/a rw,clientaddr=127.0.0.1,addr={own_address()}\n"
+        f"41 22 0:41 / /srv/far rw shared:3 - nfs4 nas:/b rw,clientaddr={own_address()},addr=127.0.0.1\n"
+    )
+    (root / "near.xml").write_text("<pool type='dir'><target><path>/srv/near/images</path></target></pool>")
+    (root / "far.xml").write_text("<pool type='rbd'><source><host name='127.0.0.1'/></source></pool>")
+    monkeypatch.setattr(storage_probe, "MOUNTS", str(root / "mounts"))
+    monkeypatch.setattr(storage_routes, "POOLS", root)
+    monkeypatch.setattr(storage_routes, "CLASSES", root / "class")
+    return root / "class"
+
+
+@pytest.mark.parametrize(
+    ("storage", "long"),
+    [
+        ("/srv/near/vms", True),
+        ("/srv/far,/srv/near", True),
+        ("pool:near", True),
+        ("rbd", True),
+        ("/srv/far", False),
+        ("pool:far", False),
+        ("/srv/local", False),
+        ("/dev/vg0", False),
+    ],
+)
+def test_the_watchdog_outlasts_a_switch_that_carries_the_storage(typed: Type, machine: Path, storage: str, long: bool) -> None:
+    got = typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", storage, "--dry-run")
+    assert (got.status, "watchdog_timeout_ms 120000" in got.out) == (0, long)
+
+
+def test_block_devices_share_the_link_of_their_iscsi_target(machine: Path) -> None:
+    (connection := machine / "iscsi_connection/connection1:0").mkdir(parents=True)
+    (connection / "persistent_address").write_text("127.0.0.1\n")
+    assert not storage_routes.shares_link(["/dev/vg0"], own_address())
+    (ring,) = devices_with(own_address())
+    (machine / f"net/lo/lower_{ring}").mkdir(parents=True)  # as a VLAN on the ring's card
+    assert storage_routes.shares_link(["/dev/vg0"], own_address())
+
+
+def test_init_states_what_the_watchdog_timeout_means(typed: Type, machine: Path) -> None:
+    got = typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", "/srv/near", "--dry-run")
+    assert "network of up to 120 s, and of network and storage together of up to 116.5 s\n" in got.out
+    assert "the VMs of a dead node are restarted after 128.9 s\n" in got.out

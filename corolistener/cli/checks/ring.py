@@ -6,8 +6,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from corolistener.cli.checks import outages
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
-from corolistener.core.model.config import ProofKind
 from corolistener.core.protocol import commands
 from corolistener.coroconf import restart
 from corolistener.coroconf.validate_totem import crypto
@@ -20,7 +20,6 @@ from corolistener.effects.peer import old_nodes
 from corolistener.effects.peer.pull import TOO_OLD, Pull, PullResult, compare
 from corolistener.errors import ConfigError
 from corolistener.host.resolver import address_of, unresolved
-from corolistener.settings.schema import Settings
 from corolistener.text import render
 
 PATIENCE_S = 0.8
@@ -169,19 +168,8 @@ def times(found: Found) -> Iterator[Finding]:
     terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
     yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:
-        yield Finding(OK, "lease", _outage(settings))
-
-
-def _outage(settings: Settings) -> str:
-    """Return a sentence that tells the user how long a network outage can last before the VMs are rebooted."""
-    fencing = settings.fencing
-    terms = {"grace": fencing.grace_ms, "margin": fencing.margin_ms}
-    if ProofKind.SUSPEND not in fencing.proofs:
-        if ProofKind.WATCHDOG not in fencing.proofs or fencing.watchdog == "off":
-            return "VMs continue without a reboot after a network outage of any length"
-        terms = {"grace": fencing.grace_ms, "watchdog": fencing.watchdog_timeout_ms, "margin": fencing.margin_ms}
-    shown = " + ".join(f"{name} {ms}" for name, ms in terms.items())
-    return f"after an outage of the whole network of more than {sum(terms.values()) / 1000:g} s, all VMs are rebooted ({shown})"
+        facts = found.facts
+        yield from outages.findings(settings, timing, facts is not None and facts.two_node and len(facts.nodes) == 2)
 
 
 def _timers(found: Found) -> tuple[int, int, str]:

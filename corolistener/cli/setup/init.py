@@ -8,9 +8,12 @@ import argparse
 import ipaddress
 import socket
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from corolistener.cli.checks import outages
+from corolistener.cli.checks.ring import CONSENSUS_PERCENT
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.setup import disk, steps
 from corolistener.confchange.apply import config_id
@@ -27,10 +30,12 @@ from corolistener.host import systemd
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import answered, devices_with, node_here, own_addresses
 from corolistener.host.resolver import resolved
+from corolistener.host.storage_routes import shares_link
 from corolistener.settings.schema import Settings, shipped
 
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
 CLUSTER = "VMmanager"
+WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
 
 
 def arguments(parser: Parser) -> None:
@@ -70,18 +75,46 @@ def run(args: argparse.Namespace) -> int:
     if present is not None:
         return _again(args, found, present)
     steps.corosync_version()
-    wanted = _wanted(args)
+    wanted = _with_watchdog(_wanted(args), found)
     text = first_file(
         Path(shipped(TIMERS[wanted.timers])).read_bytes(), wanted.cluster, socket.gethostname(), wanted.addresses, str(conf)
     )
     new_settings = steps.shared_text(args, wanted.settings)
-    plan = _plan(args, conf, wanted, found)
+    plan = [*_plan(args, conf, wanted, found), *_outages(wanted, found, read_facts(parse(text)))]
     with disk.for_init(args) as formatting:
         if not steps.confirmed(args, [*([disk.plan(formatting)] if formatting else []), *plan]):
             return 0 if args.dry_run else 1
         replaced = (steps.settings_file(args), shared_of(steps.settings_file(args)), keys.AUTHKEY, conf)
         steps.carry_out(args, lambda: _write(args, conf, text, new_settings, formatting), replaced)
     return _finish(args, read_facts(parse(text)))
+
+
+def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
+    """Add a watchdog timeout that outlasts the reboot of a switch, if that takes ring and storage together.
+
+    A node is reset in such an outage, because it cannot confirm the suspension of its VMs. A timeout of the user's stays.
+    """
+    storages = wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)
+    if ".".join(WATCHDOG) in found.lines or len(wanted.addresses) > 1 or not shares_link(storages, wanted.addresses[0]):
+        return wanted
+    return wanted._replace(settings={**wanted.settings, WATCHDOG: ONE_LINK_MS})
+
+
+def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
+    """Return the part of the plan that says what the watchdog's timeout means for VMs."""
+    given, token_ms = wanted.settings, facts.effective_token_ms
+    if ("vms", "uri") not in given:
+        return []
+    settings = replace(
+        found.with_least_lease(),
+        vms=replace(found.vms, uri=given["vms", "uri"], shared_storage=tuple(given["vms", "shared_storage"])),
+        disk=replace(found.disk, device=given.get(("disk", "device"), found.disk.device)),
+    )
+    timeout_ms = given.get(WATCHDOG, found.fencing.watchdog_timeout_ms)
+    settings = replace(settings, fencing=replace(settings.fencing, watchdog_timeout_ms=timeout_ms))
+    figures = outages.expected(settings, settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100))
+    why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
+    return [f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}", *(f"  {it}" for it in outages.sentences(figures))]
 
 
 def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:

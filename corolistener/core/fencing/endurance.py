@@ -3,6 +3,7 @@
 Both follow from the same timeout: the longer a node may be silent without harm, the later its silence is a proof.
 """
 
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from corolistener.core.fencing import evidence
@@ -39,7 +40,7 @@ class Means:
 def deadline_ms(means: Means) -> int | None:
     """Return after how long the node's absence is a proof; None if no timeout is a proof."""
     waits = [evidence.deadline_ms(kind, means.known, means.timing) for kind in means.accepted if means.exclusive]
-    return min((each for each in waits if each is not None), default=None)
+    return _shortest(waits)
 
 
 def least_ms(means: Means) -> int | None:
@@ -67,12 +68,38 @@ def with_storage_ms(means: Means) -> int | None:
     QEMU cannot confirm a suspension while a write is pending. So a watchdog on which the others rely resets the node.
     """
     limits = [network_ms(replace(means, heartbeat=False))]
-    if means.known.watchdog_ms and least_ms(means) is not None:
-        limits.append(max(0, means.known.watchdog_ms - means.timing.heartbeat_ms - REJOIN_MS))
-    return min((each for each in limits if each is not None), default=None)
+    watchdog_ms = means.known.watchdog_ms
+    if watchdog_ms and least_ms(means) is not None:
+        limits.append(max(0, watchdog_ms - means.timing.feed_ms(watchdog_ms) - REJOIN_MS))
+    return _shortest(limits)
 
 
 def failover_ms(means: Means) -> int | None:
     """Return the time from the node's death to the proof by a timeout; None if only an agent or an operator gives a proof."""
     deadline = deadline_ms(means)
     return None if deadline is None else means.timing.detection_ms + deadline
+
+
+@dataclass(frozen=True, slots=True)
+class Endurance:
+    """The results of the functions above for the worst node. `agents`: True if every node can be switched off."""
+
+    network_ms: int | None
+    with_storage_ms: int | None
+    failover_ms: int | None
+    agents: bool
+
+
+def of(nodes: Sequence[Means]) -> Endurance:
+    """Return what a cluster of these nodes endures."""
+    failovers = [failover_ms(each) for each in nodes]
+    return Endurance(
+        network_ms=_shortest(map(network_ms, nodes)),
+        with_storage_ms=_shortest(map(with_storage_ms, nodes)),
+        failover_ms=None if None in failovers else max(filter(None, failovers), default=None),
+        agents=all(each.agent for each in nodes),
+    )
+
+
+def _shortest(durations: Iterable[int | None]) -> int | None:
+    return min((each for each in durations if each is not None), default=None)

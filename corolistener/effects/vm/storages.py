@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from corolistener.effects.vm.settings import Kind
-from corolistener.host.storage_probe import mount_options, names_devices, volume_path
+from corolistener.host.storage_probe import mount_of, names_devices, volume_path
 
 LINKS_MOST = 8
 POOL = "pool:"
@@ -101,5 +101,6 @@ def _locks(kind: Kind, place: str) -> bool:
     if not kind.locks:
         return False
     if place.startswith("/"):
-        return LOCAL_LOCKS.isdisjoint(mount_options(place))
+        _, options = mount_of(place)
+        return LOCAL_LOCKS.isdisjoint(options)
     return place.startswith(POOL)  # its path is not known yet; the others are network protocols

@@ -249,10 +249,20 @@ class Loss(TypedDict):
     gaps: Annotated[list[Gap], "What would prevent or spoil the failover."]
 
 
+class Endurance(TypedDict):
+    """Which outages the VMs survive with their memory, and how long they wait after the death of their node."""
+
+    network_ms: Annotated[int | None, "The longest outage of the ring's network. Null: any."]
+    with_storage_ms: Annotated[int | None, "The longest outage of network and storage together. Null: any."]
+    failover_ms: Annotated[int | None, "The time from a node's death to the proof by a timeout. Null: no timeout is a proof."]
+    agents: Annotated[bool, "Whether each node with VMs can be switched off by every other member."]
+
+
 class Failover(TypedDict):
     """The answer to `failover`."""
 
     losses: Annotated[list[Loss], "Empty without a quorum, an open ledger, or a second member."]
+    endurance: Annotated[Endurance | None, "Null without a member that has a hypervisor, or without a second member."]
 
 
 class Layout(TypedDict):

@@ -238,7 +238,16 @@ def balance_frame(core: Questions, most: int) -> answers.Balance:
 
 def failover_frame(core: Questions) -> answers.Failover:
     """Return the answer to `failover`."""
-    return {"losses": [{"lose": list(lost), "gaps": _gaps(gaps)} for lost, gaps in core.failover()]}
+    losses: list[answers.Loss] = [{"lose": list(lost), "gaps": _gaps(gaps)} for lost, gaps in core.failover()]
+    if (figures := core.endurance()) is None:
+        return {"losses": losses, "endurance": None}
+    endurance = answers.Endurance(
+        network_ms=figures.network_ms,
+        with_storage_ms=figures.with_storage_ms,
+        failover_ms=figures.failover_ms,
+        agents=figures.agents,
+    )
+    return {"losses": losses, "endurance": endurance}
 
 
 def _gaps(gaps: tuple[Gap, ...]) -> list[answers.Gap]:

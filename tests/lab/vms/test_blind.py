@@ -122,7 +122,7 @@ def test_the_network_of_all_nodes_is_off_for_a_while() -> None:
         n1, _, n3 = made.cluster.nodes
         for name, node in (("web", n1), ("db", n3)):
             made.start(name, node)
-        assert "outage of the whole network of more than 90.8 s, all VMs are rebooted" in n1.cli("check", check=False).stdout
+        assert "through an outage of the network of any length" in n1.cli("check", check=False).stdout
         made.cluster.cut()
         for name in ("web", "db"):
             made.witness.await_still(name)
@@ -138,7 +138,7 @@ def test_the_network_of_all_nodes_is_off_for_longer_than_the_deadline() -> None:
         n1, _, n3 = made.cluster.nodes
         for name, node in (("web", n1), ("db", n3)):
             made.start(name, node)
-        assert "outage of the whole network of more than 4.8 s, all VMs are rebooted" in n1.cli("check", check=False).stdout
+        assert "through an outage of the network of up to 1.8 s" in n1.cli("check", check=False).stdout
         made.cluster.cut()
         wait_for(lambda: not n1.hypervisor.processes() and not n3.hypervisor.processes(), "what was suspended is destroyed")
         made.cluster.heal()

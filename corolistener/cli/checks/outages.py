@@ -1,0 +1,81 @@
+"""States which outages the VMs survive, and how long the failover of a dead node takes (docs/fencing.md#timers)."""
+
+from collections.abc import Iterator
+
+from corolistener.cli.checks.findings import NOTE, OK, Finding
+from corolistener.client import ClientError, connect_to_read
+from corolistener.core.fencing import endurance, kinds
+from corolistener.core.model.config import ProofKind, Timing, VmConfig
+from corolistener.core.model.rows import NO_NODE, Known
+from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.storages import unlocked
+from corolistener.errors import RequestRefused
+from corolistener.settings.schema import Settings
+from corolistener.wire.answers.vms import Failover
+
+TOPIC = "outage"
+DAEMON_S = 0.5
+EXCEPTION = (
+    "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"
+    " such as the reboot of a switch, boots all VMs: add fence agents or a heartbeat disk"
+)
+
+
+def findings(settings: Settings, timing: Timing, two_node: bool) -> Iterator[Finding]:
+    """Report the figures of the running cluster, or else those that follow from this node's settings."""
+    told = _told(settings)
+    figures = told or expected(settings, timing, two_node)
+    yield from (Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)") for text in sentences(figures))
+    if figures.network_ms is not None and not figures.agents:
+        yield Finding(NOTE, TOPIC, EXCEPTION)
+
+
+def _told(settings: Settings) -> endurance.Endurance | None:
+    try:
+        with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
+            answer: Failover = daemon.request("failover", {})
+    except (ClientError, RequestRefused):  # another check reports a silent daemon
+        return None
+    if (told := answer.get("endurance")) is None:  # an older daemon lacks the key
+        return None
+    return endurance.Endurance(told["network_ms"], told["with_storage_ms"], told["failover_ms"], told["agents"])
+
+
+def expected(settings: Settings, timing: Timing, two_node: bool = False) -> endurance.Endurance:
+    """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off."""
+    fencing, storages = settings.fencing, settings.vms.shared_storage
+    watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
+    means = endurance.Means(
+        timing,
+        Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms),
+        kinds.accepted(VmConfig(proofs=fencing.proofs), weak=""),
+        exclusive=not two_node,
+        agent=bool(settings.agents) and ProofKind.AGENT in fencing.proofs,
+        locks=not storages or not unlocked(kind_of(settings.vms.uri), storages, {}).issuperset(storages),
+        heartbeat=settings.disk.device is not None,
+    )
+    return endurance.of([means])
+
+
+def sentences(figures: endurance.Endurance) -> list[str]:
+    """Return the figures for operators."""
+    network, both = _length(figures.network_ms), _length(figures.with_storage_ms)
+    return [
+        f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}",
+        f"the VMs of a dead node are restarted {_failover(figures)}",
+    ]
+
+
+def _length(ms: int | None) -> str:
+    return "of any length" if ms is None else f"of up to {_seconds(ms)}"
+
+
+def _failover(figures: endurance.Endurance) -> str:
+    if figures.failover_ms is None:
+        return "when its fence agent has switched it off" if figures.agents else "after its fence agent or an operator confirms"
+    after = f"after {_seconds(figures.failover_ms)}"
+    return f"when its fence agent has switched it off, or else {after}" if figures.agents else after
+
+
+def _seconds(ms: int) -> str:
+    return f"{ms // 100 / 10:g} s"

@@ -1,0 +1,29 @@
+"""Which outages this cluster survives, and how fast it fails over, by what its members have announced."""
+
+from corolistener.core.fencing import endurance, kinds
+from corolistener.core.model.config import ProofKind
+from corolistener.core.status.failover import fences
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import NodeId
+
+
+def endured(s: StatusScope) -> endurance.Endurance | None:
+    """Return the figures of the worst member that can run VMs; None without such a member, or without a second member."""
+    hosts = [node for node in s.group.present if s.group.peers[node].hypervisor and node in s.replica.ledger.known]
+    return endurance.of([_means(s, node) for node in hosts]) if hosts and len(s.group.present) > 1 else None
+
+
+def _means(s: StatusScope, node: NodeId) -> endurance.Means:
+    vms, known = s.config.vms, s.replica.ledger.known[node]
+    accepted = kinds.accepted(vms, known.weak)
+    agent = ProofKind.AGENT in accepted and all(node in fences(s, other) for other in s.group.present if other != node)
+    return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, _locks(s), s.config.disk is not None)
+
+
+def _locks(s: StatusScope) -> bool:
+    """Return whether a VM of the cluster, or a storage on which the next one may be, has locks between nodes."""
+    vms = s.config.vms
+    storages = vms.capacity.storages if vms.capacity is not None else frozenset()
+    if not storages or not storages <= vms.unlocked:
+        return True
+    return any(vms.locks(row.vm) for row in s.replica.ledger.placements.values())

@@ -1,0 +1,91 @@
+"""Finds out whether a shared storage is reached through the same network card as the ring. Sends nothing, and blocks."""
+
+import contextlib
+import re
+import socket
+from collections.abc import Iterable
+from pathlib import Path
+from xml.etree import ElementTree
+
+from corolistener.host import storage_probe
+from corolistener.host.local_node import DISCARD, devices_with, own_addresses
+from corolistener.host.resolver import resolved
+
+CLASSES, POOLS = Path("/sys/class"), Path("/etc/libvirt/storage")
+ON_DEVICES = ("gfs2", "ocfs2")
+ON_A_NETWORK = re.compile(r"nfs4?|cifs|smb3|ceph|fuse(\..*)?")
+
+
+def shares_link(storages: Iterable[str], ring_address: str) -> bool:
+    """Return whether one of these storages fails together with the ring's link.
+
+    If the server of a network storage is unknown, that is certain only on a machine without another network.
+    """
+    ring = _cards(ring_address)
+    for storage in storages:
+        servers = _servers(storage)
+        if servers is None:
+            others = (each for each in own_addresses() if not (each.is_loopback or each.is_link_local))
+            if all(_cards(str(each)) <= ring or not _wired(_cards(str(each))) for each in others):
+                return True
+        elif any(ring & _cards(_source(str(each))) for found in resolved(servers).values() for each in found):
+            return True
+    return False
+
+
+def _servers(storage: str) -> list[str] | None:
+    """Return the servers of a storage: [] if it needs no network, and None if they are unknown."""
+    if storage.startswith("pool:"):
+        return _pool_servers(storage.removeprefix("pool:"))
+    if not storage.startswith("/"):
+        return None
+    kind, options = storage_probe.mount_of(storage)
+    if storage_probe.names_devices(storage) or kind in ON_DEVICES:
+        return _targets()
+    addresses = [each.removeprefix("addr=") for each in options if each.startswith("addr=")]
+    return addresses or (None if ON_A_NETWORK.fullmatch(kind) else [])
+
+
+def _pool_servers(name: str) -> list[str] | None:
+    try:
+        pool = ElementTree.parse(POOLS / f"{name}.xml")
+    except (OSError, ValueError, ElementTree.ParseError):
+        return None
+    hosts, path = [each.get("name", "") for each in pool.iterfind("source/host")], pool.findtext("target/path", "")
+    return hosts or (_servers(path) if path.startswith("/") else None)
+
+
+def _targets() -> list[str]:
+    """Return the addresses of all iSCSI and NVMe/TCP targets. Any shared block device may lie on them."""
+    found = []
+    with contextlib.suppress(OSError):
+        found += [each.read_text().strip() for each in CLASSES.glob("iscsi_connection/*/persistent_address")]
+    with contextlib.suppress(OSError):
+        controllers = (each for each in CLASSES.glob("nvme/*") if (each / "transport").read_text().strip() == "tcp")
+        found += [at for each in controllers for at in re.findall(r"\btraddr=([^,\s]+)", (each / "address").read_text())]
+    return found
+
+
+def _source(server: str) -> str:
+    """Return the local address from which the kernel would reach this server; '' if it has no route."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in server else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.connect((server, DISCARD))  # for UDP, this only looks the route up
+            return str(probe.getsockname()[0]).partition("%")[0]
+    except OSError:
+        return ""
+
+
+def _cards(address: str) -> set[str]:
+    """Return the lowest devices below a local address: the ports of its bridge, VLAN or bond."""
+    return {card for device in (devices_with(address) if address else ()) for card in _lowest(device)}
+
+
+def _lowest(device: str) -> set[str]:
+    below = [each.name.removeprefix("lower_") for each in (CLASSES / "net" / device).glob("lower_*")]
+    return {card for each in below for card in _lowest(each)} or {device}
+
+
+def _wired(cards: Iterable[str]) -> bool:
+    """Return whether one of these devices is hardware. libvirt's own bridge, for example, leads to no storage."""
+    return any((CLASSES / "net" / each / "device").exists() for each in cards)
