@@ -12,13 +12,13 @@ from .runs import passes_aimed
 ALWAYS, FRESH = range(5), 25
 
 
-@pytest.mark.parametrize("aim", [aim for aim in aimed.AIMS if aim != "site"])
+@pytest.mark.parametrize("aim", aimed.AIMS)
 def test_always(aim: str) -> None:
     for seed in ALWAYS:
         passes_aimed(aim, seed)
 
 
-@pytest.mark.parametrize("aim", [aim for aim in aimed.AIMS if aim != "site"])
+@pytest.mark.parametrize("aim", aimed.AIMS)
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
     plan, teller = aimed.draw(aim, 1), script.Teller()
     for block in script.parse(plan.story(aim)).blocks:

@@ -9,7 +9,10 @@ from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 LOSSES = ("power-off", "power-off", "cut", "cut", "daemon-stopped", "daemon-stays-away", "corosync-hangs", "daemon-paused")
 LOST_MS = (1500, 4500, 8000, 12_000, 17_000, 22_000, 26_000, 35_000)
 """The durations of a loss: around the token timeout, the slave's delay, an agent's time and the watchdog's deadline."""
-MEANWHILE = ("daemon-killed", "daemon-restarted", "daemon-crashes", "power-off", "cut", "daemon-stopped", "operator-confirms")
+MEANWHILE = (
+    *("daemon-killed", "daemon-restarted", "daemon-crashes", "power-off", "cut", "daemon-stopped", "operator-confirms"),
+    "memory-full",
+)
 MOMENTS = (None, None, "entries-on-the-wire", "recording")
 
 

@@ -18,13 +18,13 @@ from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.checkers.vms.sides import SLACK_MS, Sides
+from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.shared_disk import Path
 from corolistener.sim.world import accounts
 from corolistener.sim.world.options import STORAGE
 
-EVERYWHERE = False
 LOOK_MS = 100
 NO_HEIR = "although no other side has a quorum, a network and the storage"
 
@@ -33,6 +33,7 @@ class HarmChecker(VmRule):
     """Judges each destruction of an instance, and each loss of power that the cluster causes.
 
     - `replaceable`: for each node, the last time at which another side could have run its VMs.
+    - `succeeded`: the same for the service, which needs no storage.
     - `failed`: for each node, the last time at which its hypervisor, or the core of its daemon, had a fault.
     - `stalled`: the same for a fault of its daemon, its corosync or its service.
     - `fenced`: the nodes whose last fence was justified when its agent was started.
@@ -46,7 +47,9 @@ class HarmChecker(VmRule):
     def __init__(self, records: Records) -> None:
         super().__init__(records)
         self.sides, self.next_at = Sides(self.world), 0
+        self.rings: list[Ring] = []
         self.replaceable: dict[NodeId, int] = {}
+        self.succeeded: dict[NodeId, int] = {}
         self.failed: dict[NodeId, int] = {}
         self.stalled: dict[NodeId, int] = {}
         self.fenced: set[NodeId] = set()
@@ -57,13 +60,11 @@ class HarmChecker(VmRule):
         self.daemons = dict(self.world.daemons)
 
     def look(self, able: dict[NodeId, State]) -> str | None:
-        if self.world.heap.now >= self.next_at:
+        rings = [corosync.ring for corosync in self.world.totem.nodes.values()]
+        if self.world.heap.now >= self.next_at or rings != self.rings:  # a ring may last only a moment
+            self.rings = rings
             self._record()
         return None
-
-    def _on(self) -> bool:
-        site = any(what.startswith(("port-down", "host-shuts-down")) for _, what in self.world.struck)
-        return self.world.xapi is None and (site or EVERYWHERE)
 
     def _record(self) -> None:
         world, now = self.world, self.world.heap.now
@@ -78,6 +79,8 @@ class HarmChecker(VmRule):
                 self.served = node
             if self._replaceable(node):
                 self.replaceable[node] = now
+            if node == self.served and not self.sides.includes(node) and self.sides.heirs(node):
+                self.succeeded[node] = now
             if machine.powered and self._fails(machine):
                 self.failed[node] = now
             if machine.powered and self._stalls(machine):
@@ -90,7 +93,7 @@ class HarmChecker(VmRule):
     def _arrived(self, name: VmName) -> bool:
         hypervisors = [at.hypervisor for at in self.vm_world.nodes.values()]
         running = [each.instances[name].running for each in hypervisors if name in each.instances]
-        return running == [True] and not any(each.jobs.get(name) for each in hypervisors)
+        return running == [True] and name not in self.vm_world.newest().moving
 
     def _replaceable(self, node: NodeId) -> bool:
         """Return whether the node has lost its quorum or its storage, and other nodes have both."""
@@ -120,9 +123,9 @@ class HarmChecker(VmRule):
         elif isinstance(action, Fence):
             self._record()
             self.fenced.discard(action.node)
-            if self._power_may_go(action.node):
+            if self._power_may_go(action.node) or self._just_back(action.node):
                 self.fenced.add(action.node)
-        elif isinstance(action, StopVm) and self._on():
+        elif isinstance(action, StopVm) and self.world.xapi is None:
             return self._destroys(machine.id, action.name)
         return None
 
@@ -156,6 +159,8 @@ class HarmChecker(VmRule):
             return True
         if instance.pause is Pause.PANICKED or (instance.ending and node not in self.sides.deserted):
             return True
+        if self.world.named and not instance.running:
+            return True  # `recover --without`: the named nodes may have run the VM
         return self.failed.get(node, -1) >= self._stopped_at(instance) - SLACK_MS or self._made_to_leave(node)
 
     def _stopped_at(self, instance: Instance) -> int:
@@ -172,14 +177,13 @@ class HarmChecker(VmRule):
 
     def _taken_over(self, node: NodeId, instance: Instance) -> bool:
         """Return whether another side can run the VM, or has begun to take it over when it could."""
-        replaceable_at = self.replaceable.get(node, -1)
-        if replaceable_at == self.world.heap.now:
+        if self._lately(self.replaceable, node):
             return True
         ledger, timing = self.vm_world.newest(), self.world.options.timing
         row = ledger.row_of(instance.vm)
         moved = row is not None and (row.node != node or row.to or row.generation != instance.generation)
         begun = moved or accounts.proof(ledger, node) is not None or self._poisoned(node)
-        return bool(begun) and replaceable_at >= self._stopped_at(instance) - timing.lease_ms
+        return bool(begun) and self.replaceable.get(node, -1) >= self._stopped_at(instance) - timing.lease_ms
 
     def _poisoned(self, node: NodeId) -> bool:
         lane = self.world.shared_disk
@@ -211,7 +215,7 @@ class HarmChecker(VmRule):
     # Machines
 
     def loses_power(self, node: NodeId, how: str) -> str | None:
-        if not self._on():
+        if self.world.xapi is not None:
             return None
         self._record()
         if "shut down" in how:
@@ -223,9 +227,15 @@ class HarmChecker(VmRule):
         return f"node {node} loses its power ({how}), {NO_HEIR}"
 
     def _power_may_go(self, node: NodeId) -> bool:
-        if node in self.vm_world.to_fence or self.replaceable.get(node) == self.world.heap.now:
-            return True
-        return node == self.served and not self.sides.includes(node) and bool(self.sides.heirs(node))
+        return node in self.vm_world.to_fence or self._lately(self.replaceable, node) or self._lately(self.succeeded, node)
+
+    def _just_back(self, node: NodeId) -> bool:
+        """Return whether the node has only just returned to a side, whose master may still see it as lost."""
+        return self._lately(self.sides.lacked, node) and self.sides.includes(node) and bool(self.sides.heirs(node))
+
+    def _lately(self, times: dict[NodeId, int], node: NodeId) -> bool:
+        """Return whether the node's time is so recent that a daemon may not know of a change since then."""
+        return node in times and self.world.heap.now <= times[node] + SLACK_MS
 
     def _must_bite(self, node: NodeId) -> bool:
         """Return whether a fault of the node has starved its watchdog, or a write that would land over another instance's."""

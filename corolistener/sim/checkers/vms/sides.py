@@ -65,12 +65,11 @@ class Sides:
         world, first = self.world, next(iter(group), None)
         if first is None:
             return False
-        if accounts.durable(world, group, first):
+        if accounts.recovered(world, group, first):
             return True
-        voted = accounts.most(
-            tuple(group), world.totem.arbiter.votes_for(world.totem.nodes[first].ring), accounts.voters(world)
-        )
-        return world.totem.quorate(first) and (voted or accounts.two_node(world))
+        device = world.totem.arbiter.votes_for(world.totem.nodes[first].ring)
+        votes = accounts.most(tuple(group), device, accounts.voters(world)) or accounts.durable(world, group, first)
+        return world.totem.quorate(first) and (votes or accounts.two_node(world))
 
     def _changed(self, found: list[Side]) -> None:
         world, now, timing = self.world, self.world.heap.now, self.world.options.timing
