@@ -12,8 +12,8 @@ from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MaintenanceRequest
 from corolistener.core.vms import rogues, unlisted
+from corolistener.core.vms.emptying import EMPTYING_MS
 from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance
-from corolistener.core.vms.reconciler import EMPTYING_MS
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
 
