@@ -4,7 +4,7 @@ import pytest
 
 from lab.hypervisor import domain_xml
 from lab.stories import noted, status
-from lab.vm_stories import vms
+from lab.vm_stories import WATCHDOG_MS, vms
 from lab.waiting import stays, wait_for
 
 
@@ -50,3 +50,26 @@ def test_an_operator_who_is_too_quick_is_believed_when_the_node_has_suspended() 
         n3.resume_corosync()
         wait_for(lambda: "raw" not in n3.hypervisor.processes(), "the stale instance is destroyed")
         assert made.runs_on("raw", home) is home
+
+
+@pytest.mark.long
+def test_a_weak_watchdog_resets_no_node_for_its_vms() -> None:
+    """n3 is cut off, and cannot suspend its VM. No node relies on its watchdog, which its next daemon knows too (rule 43)."""
+    with vms(dogs=True, virtual=[1, 2, 3], fencing={"agent": None}) as made:
+        n1, _, n3 = made.cluster.nodes
+        made.start("web", n3)
+        assert "network of any length, and of network and storage together of any length" in n1.cli("check", check=False).stdout
+        assert [node["watchdog_ms"] for node in status(n1)["nodes"]] == [WATCHDOG_MS] * 3
+        n3.hypervisor.pause()
+        n3.cut()
+        wait_for(lambda: noted(n3, "lease-ended"), "n3 has lost its lease")
+        stays(lambda: n3.on, "its watchdog is fed", WATCHDOG_MS / 1000 + 2)
+        n3.hypervisor.resume()
+        made.witness.await_still("web")
+        n3.hypervisor.stop()
+        n3.kill_daemon()
+        stays(lambda: n3.on, "the next daemon feeds it without a hypervisor", WATCHDOG_MS / 1000 + 2)
+        n3.hypervisor.start()
+        made.cluster.heal()
+        assert made.runs_on("web", n3) is n3
+        assert made.witness.starts("web") == 1
