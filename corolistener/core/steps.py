@@ -10,7 +10,7 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, start_grace, vm_witness
-from corolistener.core.ledger import recovered, replication, resignation, sync
+from corolistener.core.ledger import abstention, recovered, replication, resignation, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -142,7 +142,7 @@ def _announcements(s: State, now: Instant) -> Deadlines:
 def _ledger(s: State, now: Instant) -> Deadlines:
     """Replicate the ledger. This step runs before the VM step, so that new placements are written to disk early."""
     replication.keep(s, now)
-    return *replication.deadline(s), *s.definitions.deadline()
+    return *replication.deadline(s), *abstention.deadline(s), *s.definitions.deadline()
 
 
 def _vms(s: State, now: Instant) -> Deadlines:

@@ -3,7 +3,7 @@
 from corolistener.core.fencing import alone, proofs, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
-from corolistener.core.ledger import replication, settings_row
+from corolistener.core.ledger import replication, settings_row, sync
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.rows import Proven
@@ -23,6 +23,8 @@ def proceed(s: FencingScope, now: Instant) -> None:
     cancel_for_returned(s)
     if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
+    elif sync.halves(s) and not s.quorate:
+        return  # the master keeps its lease until the new ring has been counted, but may be the half that loses
     elif s.replica.ledger.panic is None and not settings_row.outdated(s):
         fence_lost(s, now)
 

@@ -47,6 +47,13 @@ def proceed(s: LedgerScope, enough: Enough, told: Enough, now: Instant) -> None:
         s.out.hello = True
 
 
+def deadline(s: LedgerScope) -> list[Instant]:
+    """Return when to look again while an abstention begins or ends. It waits for beats and heartbeats, which cause no pass."""
+    mine, peer = s.replica.abstention, s.group.peers.get(s.me)
+    changing = mine.binds and peer is not None and not (peer.abstains and state_disk.failing(s))
+    return [mine.retry_at, Instant(s.pace.last_step + s.config.timing.heartbeat_ms)] if changing else [mine.retry_at]
+
+
 def finished(s: LedgerScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Handle the outcome of `NoteAbstention`. Return False after a failure, so that the caller logs it."""
     mine = s.replica.abstention
