@@ -17,7 +17,8 @@ KINDS = {
     "disk": "nodes 2 device=1 disk arbiter lease_ms=7130",
 }
 FENCING = {"agents": "agents watchdog=off", "watchdogs": "", "both": "agents"}
-QUICK = {("three", "watchdogs", 1), ("two_node", "agents", 2), ("device", "both", 1), ("disk", "watchdogs", 2)}
+QUICK = {("device", "watchdogs", 2), ("disk", "both", 1)}
+"""The gate runs these. The stories in state-disk have the other kinds."""
 
 
 class Setup(NamedTuple):
@@ -114,6 +115,7 @@ def test_no_node_gives_up_its_rights_if_all_disks_fail(scene: Scene) -> None:
     nodes = [f"n{node}" for node in scene.teller.w.machines]
     said = scene.play(*(f"memory {node} full" for node in nodes), "advance 20s", "vm crash web on WELL", "advance 5s")
     assert (scene.runs("web"), scene.runs("own")) == ([scene.well], [scene.sick])
+    assert "StopService" not in said
     said += scene.play("daemon-kill WELL", "daemon-start WELL", "advance 20s")
     assert (scene.runs("web"), scene.runs("own")) == ([scene.well], [scene.sick])
     assert "NoteAbstention" not in said

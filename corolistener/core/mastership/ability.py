@@ -90,7 +90,13 @@ def proceed(s: MastershipScope, now: Instant) -> None:
 
 
 def _machine_due(s: MastershipScope) -> Instant | None:
-    """Return when the latest probe changes this node's eligibility as master, unless a later probe has another result."""
+    """Return when the latest probe changes this node's eligibility as master, unless a later probe has another result.
+
+    If the state disks of all members fail, the master stays. It would otherwise hand over to the member that reports last.
+    """
+    everywhere = len(state_disk.unwritable(s)) == len(s.group.present) > 1
+    if everywhere and s.elected.master == s.me and s.ability.machine.found:
+        return None
     return _due(s.ability.machine, UNABLE_MS, ABLE_AGAIN_MS)
 
 

@@ -84,7 +84,10 @@ class Probes:
 
 
 def _probed(needs: Needs) -> Probed:
-    return Probed(problems(needs), state_disk(needs.state) if needs.state else "")
+    found, disk = problems(needs), state_disk(needs.state) if needs.state else ""
+    if disk and f"state directory {disk}" not in found:
+        found += (f"state directory {disk}",)
+    return Probed(found, disk)
 
 
 def state_disk(path: str) -> str:
@@ -130,7 +133,7 @@ def _no_unit(unit: str) -> str:
 def _unwritable(what: str, path: str) -> str:
     """Try to create a file in the directory. Returns the error message, or '' on success.
 
-    A full disk is no reason to replace the master, because an empty lock file can still be created there.
+    A full disk is not reported, because an empty lock file can still be created there. `state_disk` tests for room.
     """
     try:
         with tempfile.NamedTemporaryFile(dir=path, prefix=".corolistener-probe-"):

@@ -147,7 +147,7 @@ class Machine:
         """Return the reasons why this machine cannot act as master."""
         device, hook = self.device or not addressed, self.hook
         found = (
-            ("read-only file system", self.read_only),
+            (self.state_disk, bool(self.state_disk)),
             ("no device", not device),
             ("no hook", not hook),
             ("no keeper", not self.keeper),
