@@ -22,7 +22,7 @@ def settings(dice: Random) -> tuple[str, ...]:
 
 def entries(dice: Random, nodes: Sequence[NodeId], created: int, now: int) -> Iterator[Entry]:
     """Yield VMs that users start without regard to their rules, and then requests and faults one after another."""
-    hosts = dice.sample([*nodes] * 3, dice.randint(3, 7))
+    hosts = dice.sample([*nodes] * 3, dice.randint(3, min(7, 3 * len(nodes))))
     for number, node in enumerate(hosts, 1):
         size = f"memory={dice.choice((1, 2, 4, 5))}G"
         yield Entry(created, "vm-created", f"n{node}", (f"v{number}", size, *_policy(dice, nodes)))
