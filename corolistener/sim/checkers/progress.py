@@ -16,6 +16,7 @@ from corolistener.sim.checkers.health import RECOVERY_MS, controls_vms
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.checkers.vms import capacity, identity
 from corolistener.sim.machine.instances import BULKY, image_of
+from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.vms import VmWorld
 
 LOOK_MS = 250
@@ -65,6 +66,8 @@ class ProgressChecker(Rule):
             self.retried_at = self.world.heap.now + self.world.options.timing.retry_most_ms
             return  # sim/checkers/duties has the deadlines of repairs
         if self.world.databases is not None and self.world.databases.may_wait(health.members):
+            return
+        if self.world.options.serving.promotes and not any(map(_has_replica, health.members.values())):
             return
         times = [self._released_at(node) for node in self.world.machines if not health.works(node)]
         if None not in times:
@@ -152,6 +155,11 @@ class ProgressChecker(Rule):
         options = vm_world.options
         waits_ms = self.health.silent_ms(node) + options.watchdog_ms + self.world.options.timing.margin_ms
         return waits_ms + WITH_AGENT_MS if options.agents else waits_ms
+
+
+def _has_replica(daemon: Daemon) -> bool:
+    entry = daemon.machine.disk.load()[0].node(daemon.machine.id)
+    return daemon.machine.postgresql and entry is not None and entry.replicated
 
 
 def _should_run(vm_world: VmWorld, row: Placed) -> bool:

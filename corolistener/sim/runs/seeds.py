@@ -189,7 +189,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
     )
     return replace(
-        _with_disk(_with_list_changes(plan, names, now_first), names, now_first),
+        _with_replica(_with_disk(_with_list_changes(plan, names, now_first), names, now_first), names),
         outage=Random(f"outage {seed}").choice(OUTAGES),
     )
 
@@ -229,6 +229,14 @@ def _with_disk(plan: Plan, nodes: list[NodeId], now: int) -> Plan:
     if faults is None:
         return plan
     return replace(plan, options=replace(plan.options, disk=DiskConfig()), entries=(*plan.entries, *faults))
+
+
+def _with_replica(plan: Plan, nodes: list[NodeId]) -> Plan:
+    """Give a cluster with a database a replica on a node that stays. Without one, the service rightly never starts."""
+    staying = [node for node in nodes if node not in (*plan.absent, *plan.later)]
+    if not plan.options.serving.promotes or any(plan.replication[node - 1] != "off" for node in staying):
+        return plan
+    return replace(plan, replication=tuple("on" if node == staying[0] else plan.replication[node - 1] for node in nodes))
 
 
 def _with_list_changes(plan: Plan, nodes: list[NodeId], now: int) -> Plan:

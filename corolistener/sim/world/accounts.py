@@ -28,6 +28,10 @@ class Voters(NamedTuple):
         """Return the total votes of these nodes."""
         return len(nodes) + sum(votes - 1 for node, votes in self.unequal if node in nodes) if self.unequal else len(nodes)
 
+    def voting(self, nodes: Collection[NodeId]) -> set[NodeId]:
+        """Return those of these nodes that have a vote."""
+        return {node for node in nodes if (node, 0) not in self.unequal}
+
     def majority(self, nodes: Collection[NodeId], among: Set[NodeId]) -> bool:
         """Return whether `nodes` have more than half of the votes of `among`. The quorum device does not count."""
         return 2 * self.votes(among & set(nodes)) > self.votes(among)
@@ -100,9 +104,9 @@ def durable(world: Nodes, disks: Collection[NodeId], asked: NodeId) -> bool:
         return False
     ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
     known, every, behind = set(ledger.known), voters(world), sync.marked(ledger, sync.OUT, sync.RETURNING)
-    if behind and known - behind <= set(disks):
+    files = {_valid(every, _listed(world.machines[node].disk.text, world.options.quorum)) for node in (asked, *disks)}
+    if behind and any(set() < file.voting(known - behind) <= set(disks) for file in files):
         return True
-    files = (_valid(every, _listed(world.machines[node].disk.text, world.options.quorum)) for node in (asked, *disks))
     return any(file.majority(disks, known) and file.majority(disks, known | file.nodes) for file in files)
 
 
@@ -116,7 +120,8 @@ def can_commit(world: Nodes, disks: Collection[NodeId]) -> bool:
         return False
     ledger = max((world.machines[node].memory for node in disks), key=lambda memory: memory.version).ledger
     out, behind = sync.marked(ledger, sync.OUT), sync.marked(ledger, sync.OUT, sync.RETURNING)
-    needed = (set(ledger.known) - behind, set(ledger.known) - out) if behind else ()
+    voting = voters(world).voting(ledger.known)
+    needed = (voting - behind, voting - out) if behind else ()
     return all(nodes <= set(disks) or kept(world, nodes & set(disks)) for nodes in needed)
 
 
@@ -158,7 +163,8 @@ def recovered(world: Nodes, nodes: Collection[NodeId], asked: NodeId) -> bool:
     if daemon is None or not daemon.pump.core.state.replica.ledger.extras:
         return False
     out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT)
-    return bool(out) and asked not in out and voters(world).nodes - out <= set(nodes)
+    every = voters(world)
+    return bool(out) and asked not in out and every.voting(every.nodes - out) <= set(nodes)
 
 
 def outvoted(world: Nodes, nodes: Collection[NodeId]) -> bool:
@@ -168,7 +174,7 @@ def outvoted(world: Nodes, nodes: Collection[NodeId]) -> bool:
         return False
     behind = sync.marked(max(replicas, key=lambda replica: replica.version).ledger, sync.OUT, sync.RETURNING)
     every = voters(world)
-    in_sync = every.nodes - behind
+    in_sync = every.voting(every.nodes - behind)
     return bool(behind) and not in_sync <= set(nodes) and 2 * every.votes(in_sync & set(nodes)) < every.votes(every.nodes)
 
 
