@@ -14,6 +14,7 @@ STORIES = {
         "ability an_heir_that_cannot_write_is_passed_over",
     ],
     "cloud IP": ["world somebody_removes_the_address an_ipv6_cloud_ip"],
+    "corosync's synchronisation": ["synchronisation"],
     "watching": ["watched a_service_is_restarted_twice_and_then_moves one_of_two_ring_links_is_down"],
     "quorum": ["claims the_smaller_part_of_a_cold_start_does_nothing"],
     "service": ["service_bounds without_good_settings_the_daemon_lets_go_and_says_so"],
@@ -45,6 +46,7 @@ STORIES = {
         "vms without_a_proof_nothing_starts_until_an_operator_confirms",
     ],
     "heartbeat disk": ["disk a_node_that_is_cut_off_gives_its_vm_up_through_the_disk"],
+    "an ordinary bad day": ["bad_day the_only_cable_of_a_node_is_pulled"],
     "two nodes": ["two_nodes the_master_dies"],
     "lease": ["vms a_link_is_cut_and_the_lost_side_suspends_before_the_others_start"],
     "requests about VMs": [
