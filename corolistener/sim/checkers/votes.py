@@ -6,7 +6,7 @@ The votes are taken from the corosync.conf files on the disks. The checkers comp
 from itertools import combinations
 
 from corolistener.core.model.config import ConfigId
-from corolistener.core.protocol.actions import InstallConfig, TicketedAction
+from corolistener.core.protocol.actions import CastVote, InstallConfig, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, Rule
@@ -26,6 +26,7 @@ class ClaimChecker(Rule):
 
     - `most`: for each node, the last time at which it was in an intact ring with more than half of all votes.
     - `intact`: for each ring, the last time at which it was intact. A quorum device may vote for it after that.
+    - `casting`: for each node, the last vote that its daemon has cast for the disk. corosync learns of it a little later.
     - `both`: for each pair of nodes that both act as master, the time at which the overlap began.
     - `had`: for each node, its daemon and the ring in which that daemon was last quorate.
     - `stuck`: for each node, the time at which votequorum began to require too many votes. Set only if the node's ring was
@@ -36,12 +37,29 @@ class ClaimChecker(Rule):
         super().__init__(records)
         self.most: dict[NodeId, int] = {}
         self.intact: dict[Ring, int] = {}
+        self.casting: dict[NodeId, tuple[Daemon, CastVote]] = {}
         self.both: dict[tuple[NodeId, NodeId], int] = {}
         self.had: dict[NodeId, tuple[Daemon, Ring]] = {}
         self.stuck: dict[NodeId, int] = {}
 
     def look(self, able: dict[NodeId, State]) -> str | None:
         return self._small_claim(able) or self._two_masters(able) or self._lost_count()
+
+    def begins(self, machine: Machine, action: TicketedAction) -> str | None:
+        if isinstance(action, CastVote):
+            self.casting[machine.id] = self.world.daemons[machine.id], action
+        return None
+
+    def _has_won(self, node: NodeId) -> bool:
+        """Return whether the node's daemon votes for its ring. sim/checkers/arbiter checks that only one half does."""
+        daemon, vote = self.casting.get(node, (None, None))
+        corosync = self.world.totem.nodes.get(node)
+        return (
+            daemon is self.world.daemons[node]
+            and vote is not None
+            and corosync is not None
+            and vote.votes_for(corosync.ring.nodes)
+        )
 
     def after(self, machine: Machine, action: TicketedAction, before: ConfigId) -> str | None:
         """Check that the first node to install a new corosync.conf does not take the quorum from its working majority."""
@@ -98,7 +116,7 @@ class ClaimChecker(Rule):
         for node, daemon in self.world.daemons.items():
             if self.world.machines[node].suspended or two_node:
                 self.most[node] = now
-            elif accounts.has_votes(self.world, node, every):
+            elif accounts.has_votes(self.world, node, every) or self._has_won(node):
                 self.most[node] = max(self.most.get(node, 0), self.intact.get(self.world.totem.nodes[node].ring, 0))
             lease_ms = daemon.pump.core.state.lease.duration_ms
             ends = daemon.pump.core.state.lease.ends
