@@ -52,7 +52,7 @@ from corolistener.core.vms import (
     watchdog,
 )
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
-from corolistener.core.vms.emptying import EMPTYING_MS, stopping
+from corolistener.core.vms.departure import EMPTYING_MS, stopping
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope

@@ -18,7 +18,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Absent, RequestForwarded
 from corolistener.core.protocol.requests import MaintenanceRequest
 from corolistener.core.vms import outages
-from corolistener.core.vms.emptying import EMPTYING_MS
+from corolistener.core.vms.departure import EMPTYING_MS
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
