@@ -6,7 +6,7 @@ from typing import NamedTuple
 import pytest
 
 from corolistener.core.ledger import sync
-from corolistener.core.status import failover
+from corolistener.core.status import failover, vms
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
 
@@ -120,3 +120,14 @@ def test_no_node_gives_up_its_rights_if_all_disks_fail(scene: Scene) -> None:
     assert (scene.runs("web"), scene.runs("own")) == ([scene.well], [scene.sick])
     assert "NoteAbstention" not in said
     assert "SuspendVm" not in said
+
+
+def test_a_vm_that_waits_for_a_commit_names_the_disk() -> None:
+    scene = Scene(Setup("three", "agents", 2))
+    scene.play("vm create far on n3", "advance 1s", "fault read-only SICK", "advance 3s")
+    assert scene.gaps(NodeId(3)) == (failover.Gap(failover.Lack.STATE_DISK, (scene.sick,)),)
+    scene.play("kill n3", "advance 20s")
+    state = scene.teller.w.daemons[scene.well].pump.core.state
+    (far,), _ = vms.vms_of(state, vms.Selection(frozenset({VmName("far")})))
+    assert not scene.runs("far")
+    assert far.advice == "n2 cannot write to its disk (read-only file system)"

@@ -228,7 +228,8 @@ def _blocked(s: StatusScope, row: Placed, state: str) -> str:
 
 def _disks(s: StatusScope, why: str, state: str) -> str:
     """Return the failed state disks, if the VM waits for a commit or for a node that takes it."""
-    return state_disk.described(s) if why in ("no-room", "soon", "manager") or state == "starting" else ""
+    uncommitted = (bool(why) or state == "starting") and s.replica.committed < s.replica.version.index
+    return state_disk.described(s) if uncommitted or why == "no-room" else ""
 
 
 def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:
