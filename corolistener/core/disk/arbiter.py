@@ -77,6 +77,8 @@ def _enter(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> None:
         arbiter.absent, arbiter.bid, arbiter.tries, arbiter.refusal = absent, NOBODY, 0, ""
         arbiter.beaten = False
         arbiter.bid_at = Instant(now + YIELD_MS * yields(s, absent))
+        if presence.lacks_storage(s):
+            arbiter.bid_at = Instant(arbiter.bid_at + 2 * YIELD_MS)
         if arbiter.undecided:
             beats.hurry(s, now)  # the loser must learn soon that it has lost
 

@@ -164,9 +164,16 @@ def _given_up_at(s: FencingScope, node: NodeId) -> Instant | None:
 
 
 def fences_at(s: FencingScope, node: NodeId) -> Instant:
-    """Return when a lost node may be fenced. With two_node, it may be fencing this node too, so the former master is first."""
-    races = not s.quorum.exclusive and node in s.holders.possible and node in s.fencing.gone
-    return Instant(s.fencing.gone[node] + s.config.timing.slave_delay_ms if races else 0)
+    """Return when a lost node may be fenced. With two_node, it may be fencing this node too, so the former master is first.
+
+    A node whose storage has failed is last.
+    """
+    if s.quorum.exclusive or node not in s.fencing.gone:
+        return Instant(0)
+    turn = 1 if node in s.holders.possible else 0
+    if presence.lacks_storage(s):
+        turn += 2
+    return Instant(s.fencing.gone[node] + turn * s.config.timing.slave_delay_ms)
 
 
 def deadline(s: FencingScope) -> list[Instant | None]:

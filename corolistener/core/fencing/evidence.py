@@ -75,7 +75,9 @@ class Fencing:
     cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
     spared_until: dict[NodeId, Instant] = field(default_factory=dict)
-    """The members at the last manual reload of corosync, each with the time until which only an operator may fence it."""
+    """Until when only an operator may fence each node: after a manual reload of corosync, or an outage of the storage."""
+    futile: set[NodeId] = field(default_factory=set)
+    """The lost nodes whose VMs no member could run, for lack of their storage."""
     tokens: dict[NodeId, str] = field(default_factory=dict)
     """For each lost node that this node has sent a poison request in its current absence: the request's token."""
     resets: dict[NodeId, tuple[str, Instant]] = field(default_factory=dict)
@@ -118,6 +120,9 @@ class Fencing:
         self.evidence.pop(node, None)
         self.tokens.pop(node, None)
         self.requested.discard(node)
+        if node in self.futile:
+            self.futile.remove(node)
+            del self.spared_until[node]
         self.awaited.pop(node, None)
 
     def blind(self) -> None:

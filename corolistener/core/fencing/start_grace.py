@@ -17,6 +17,7 @@ from corolistener.core.fencing.evidence import Awaited
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import uplink
+from corolistener.core.placement import storage
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
@@ -50,6 +51,7 @@ def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
     """Start or extend the startup grace period of each node in `owed` that no member has seen. Call only with a lease."""
     fencing, grace_ms = s.fencing, s.config.timing.start_grace_ms
     for node in owed:
+        _spare_if_futile(s, node, now)
         if node in fencing.met:
             continue
         awaited = fencing.awaited.get(node)
@@ -60,6 +62,19 @@ def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
             most = Instant(awaited.since + LIVES_MOST * grace_ms)
             awaited.until = max(awaited.until, min(most, Instant(now + grace_ms)))
         awaited.alive = alive
+
+
+def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:
+    """Spare a node while no member has the storage for its VMs, and for a grace period after that. Its port may be later."""
+    members, futile = s.group.present, s.fencing.futile
+    was = node in futile
+    futile.discard(node)
+    if node not in s.holders.unattended and all(storage.failures(s, member) for member in members):
+        vms = (row.vm for row in s.replica.ledger.on(node) if row.on)
+        if all(storage.lost(s, vm, member) for vm in vms for member in members):
+            futile.add(node)
+    if was or node in futile:
+        s.fencing.spare((node,), Instant(now + s.config.timing.start_grace_ms))
 
 
 def _alive(s: FencingScope, node: NodeId) -> bool:

@@ -13,6 +13,11 @@ def here(s: MembershipScope, node: NodeId) -> bool:
     return node in group.peers or node in group.pending or (node in group.here and node not in group.hung)
 
 
+def lacks_storage(s: MembershipScope) -> bool:
+    """Return whether a member has reported a failed storage. Such a half lets the other go first (safety rule 41)."""
+    return any(peer.health.storages for peer in s.group.peers.values())
+
+
 def called(s: MembershipScope, node: NodeId) -> str:
     """Return a node's name for operators. The fallback is the word `node` followed by the id."""
     entry = s.entry(node)
