@@ -187,6 +187,8 @@ class Health:
             or arming.notice_of(ledger.known[node])
         ):
             return []
+        if accounts.two_node(self.world) and daemon.pump.core.state.lease.ends is not None:
+            return []  # a single node keeps its lease, and a node with a lease obeys no request
         both, own = [daemon, *self.members.values()], daemon.pump.core.state.replica.ledger
         if not all(each in self.on_disk for each in both) or (own.cluster, own.owned) != (ledger.cluster, True):
             return []

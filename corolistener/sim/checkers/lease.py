@@ -72,7 +72,8 @@ class LeaseChecker(Rule):
         """Return whether these nodes are a quorum without `node`. A vote gives nothing to a half that it has left behind."""
         daemon = self.world.daemons.get(node)
         out = sync.marked(daemon.pump.core.state.replica.ledger, sync.OUT) if daemon is not None else frozenset()
-        return accounts.most(nodes, device and not out.issuperset(nodes), accounts.voters(self.world))
+        most = accounts.most(nodes, device and not out.issuperset(nodes), accounts.voters(self.world))
+        return most and not accounts.outvoted(self.world, nodes)
 
     def _counted(self, node: NodeId, there: list[State]) -> int:
         """Return the lease duration of `node` according to the newest ledger that any node in the set `there` has. If that
