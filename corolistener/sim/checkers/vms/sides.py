@@ -67,6 +67,8 @@ class Sides:
             return False
         if accounts.recovered(world, group, first):
             return True
+        if any(world.machines[node].memory.abstains for node in group) and not accounts.kept(world, group):
+            return False  # the other half may have gone on alone (safety rule 44)
         device = world.totem.arbiter.votes_for(world.totem.nodes[first].ring)
         votes = accounts.most(tuple(group), device, accounts.voters(world)) or accounts.durable(world, group, first)
         return world.totem.quorate(first) and (votes or accounts.two_node(world))
