@@ -1,11 +1,11 @@
-"""Checks that the cluster destroys no VM, and takes no node's power, unless that lets something run (fencing.md).
+"""Checks that the cluster destroys no VM, and takes no node's power, unless that lets something run.
 
 It judges by the simulated machines alone. Such a loss is a violation, unless one of these holds:
 - Another side had a quorum, a network and the storage. sim/checkers/progress then demands that this side runs the VM.
 - An operator, the VM's user, or a failure of the VM or its node caused it.
 - A timeout is a proof about the node, and the outage was longer than the time that `check` states.
 
-testing.md lists what counts as each of them.
+testing.md#harm lists what counts as each of them.
 """
 
 from corolistener.core.fencing import endurance, kinds
