@@ -70,15 +70,19 @@ class StorageChecker(VmRule):
             return f"node {node} has itself fenced, although no other node reaches the storage"
         if ProofKind.SUSPEND in self.vm_world.options.proofs:
             return f"node {node} has itself fenced, although the proof `suspend` does not wait for its reset"
-        s, hypervisor = self.world.daemons[node].pump.core.state, self.vm_world.nodes[node].hypervisor
-        others = [each for each in s.group.present if each != node and not self._aside(each)]
-        may_win = s.arbitrated and 2 * len(others) == len(s.in_force.nodes)  # a half gets the vote when it is alone
-        if not (s.quorum.holds(others) or may_win):
+        if not self._others_go_on(node):
             return f"node {node} has itself fenced, and the others lose their quorum"
+        hypervisor = self.vm_world.nodes[node].hypervisor
         healthy = [name for name, each in hypervisor.instances.items() if each.running and not hypervisor.cut(each.vm)]
         if self._calm() and (healthy or self.world.machines[node].service):
             return f"node {node} has itself fenced while it runs {', '.join(healthy) or 'the service'}"
         return None
+
+    def _others_go_on(self, node: NodeId) -> bool:
+        s = self.world.daemons[node].pump.core.state
+        others = [each for each in s.group.present if each != node and not self._aside(each)]
+        may_win = s.arbitrated and 2 * len(others) == len(s.in_force.nodes)  # a half gets the vote when it is alone
+        return s.quorum.holds(others) or may_win
 
     def _aside(self, node: NodeId) -> bool:
         return node in self.world.daemons and self.world.daemons[node].pump.core.state.standing.aside
