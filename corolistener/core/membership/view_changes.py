@@ -114,6 +114,8 @@ def weigh(s: MembershipScope) -> Facts:
         if was:
             yield from end_lease(s, Reason.QUORUM_LOST)
             yield QuorumLost(had=True)
+        elif quorum.without:
+            s.group.restart_clocks(s.pace.last_step)  # the members have sent no heartbeats (`confirms`)
 
 
 def _granted(s: MembershipScope, enough: bool) -> bool:
