@@ -124,13 +124,15 @@ class San:
 
     @contextlib.contextmanager
     def hanging(self, *nodes: Node) -> Iterator[None]:
+        """Let the paths of these nodes hang, that to the heartbeat disk too."""
+        disks = [each for each in (*self.luns.values(), nodes[0].cluster.disk) if each is not None]
         try:
-            for lun in self.luns.values():
-                lun.set(disk.Manner.HANGS, *nodes)
+            for each in disks:
+                each.set(disk.Manner.HANGS, *nodes)
             yield
         finally:
-            for lun in self.luns.values():
-                lun.set(disk.Manner.WORKS, *nodes)
+            for each in disks:
+                each.set(disk.Manner.WORKS, *nodes)
 
 
 def processes(*nodes: Node) -> dict[Node, dict[str, int]]:

@@ -80,6 +80,8 @@ def ring_and_storage_are_away(made: Vms, san: San, limit_s: float | None) -> Non
         pytest.param("three", {"watchdog_timeout_ms": 120_000}, 116.5, id="three-watchdog-of-init"),
         pytest.param("three", NO_TIMEOUTS, None, id="three-no-timeouts"),
         pytest.param("two-agents", {}, None, id="two-agents"),
+        pytest.param("two-disk", {"watchdog_timeout_ms": 120_000}, 116.5, id="two-disk"),
+        pytest.param("two-device", {"watchdog_timeout_ms": 120_000}, 116.5, id="two-device"),
     ],
 )
 def test_ring_and_storage_are_away_for_the_time_that_check_states(
