@@ -21,7 +21,9 @@ def resign(s: LedgerScope, now: Instant) -> bool:
     if replica.resigns_until is None:
         if not _matters(s):
             return True
-        replica.resigns_until, s.out.hello = Instant(now + s.config.timing.lease_ms), True
+        replica.resigns_until = Instant(now + s.config.timing.lease_ms)
+    if s.me not in s.group.peers or not s.group.peers[s.me].leaving:
+        s.out.hello = True  # again in each pass, because a view may form from an earlier Hello
     return _released(s) or len(s.group.present) < 2 or now >= replica.resigns_until
 
 
