@@ -123,7 +123,7 @@ class HarmChecker(VmRule):
         elif isinstance(action, Fence):
             self._record()
             self.fenced.discard(action.node)
-            if self._power_may_go(action.node) or self._just_back(action.node) or self._lately(self.stalled, action.node):
+            if self._power_may_go(action.node) or self._just_back(action.node):
                 self.fenced.add(action.node)
         elif isinstance(action, StopVm) and self.world.xapi is None:
             return self._destroys(machine.id, action.name)

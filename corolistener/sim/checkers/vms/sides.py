@@ -19,7 +19,7 @@ class Sides:
     """A side is the set of running daemons in an intact ring with a quorum. With two_node, there may be two.
 
     - `now`: the current sides. `since`: when they last changed.
-    - `quorate_at`: the last time at which a side existed.
+    - `quorate_at`: the last time at which a side existed, or a ring had the votes although daemons were missing.
     - `served`, `lacked`: for each node, the last time at which it was in a side, and at which it was in none.
     - `awaited`: the nodes that have been absent since a quorum returned, each with the end of its grace.
     - `unplugged`: for each node, the last time at which its public link was dead.
@@ -45,7 +45,7 @@ class Sides:
         if found != self.now:
             self._changed(found)
         self.lacked |= {node: now for node in world.machines if not self.includes(node)}
-        if found:
+        if found or any(accounts.in_most(world, node, accounts.voters(world)) for node in world.totem.nodes):
             self.quorate_at = now
         if now >= self.since + MET_MS:
             self.served |= {node: now for side in found for node in side}
