@@ -40,7 +40,7 @@ class Sides:
     def look(self) -> None:
         """Update all records."""
         world, now = self.world, self.world.heap.now
-        self.unplugged |= {node: now for node, machine in world.machines.items() if machine.ailments.unplugged}
+        self._note_links(now)
         found = self._find()
         if found != self.now:
             self._changed(found)
@@ -49,6 +49,14 @@ class Sides:
             self.quorate_at = now
         if now >= self.since + MET_MS:
             self.served |= {node: now for side in found for node in side}
+
+    def _note_links(self, now: int) -> None:
+        """Record the dead public links. Forget those that have worked for a lease, once all nodes are together again."""
+        world = self.world
+        self.unplugged |= {node: now for node, machine in world.machines.items() if machine.ailments.unplugged}
+        if any(len(side) == len(world.machines) for side in self.now):
+            proven_at = now - world.options.timing.lease_ms + SLACK_MS
+            self.unplugged = {node: at for node, at in self.unplugged.items() if at > proven_at}
 
     def _find(self) -> list[Side]:
         world = self.world
