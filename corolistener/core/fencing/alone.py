@@ -33,7 +33,7 @@ def stale(s: FencingScope) -> bool:
     if not sync.halves(s) or replication.enough(s, s.group.present) or _newcomers(s):
         return False
     forgot = bool(s.replica.doubt) or s.replica.version == witnesses.NOTHING
-    return forgot or sync.may_be_stale(s)
+    return (forgot and s.quorum.exclusive) or sync.may_be_stale(s)
 
 
 def voted(s: FencingScope) -> bool:
