@@ -44,6 +44,8 @@ from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.options import Options
 
 CONNECT_MS = (5, 1, 100)
+RESTART_MS = 1500
+"""After this time, systemd has pulled corosync.conf and started a corosync again that has exited."""
 STARTED_AGAIN_MS = (10_000, 1000, 30_000)
 ALWAYS_LOOKED_AT = 12
 """In clusters with at most this many nodes, the checkers run after every event."""
@@ -380,6 +382,7 @@ class Nodes(ABC):
     def _refused(self, node: NodeId) -> None:
         self.tell(node, "corosync exits: its config_version is lower than the others'")
         self._disconnected(node)
+        self.heap.after(RESTART_MS, lambda: self.start_corosync(node))
 
     def _disconnected(self, node: NodeId) -> None:
         daemon = self.daemons.get(node)
