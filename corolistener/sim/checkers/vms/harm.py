@@ -36,6 +36,7 @@ class HarmChecker(VmRule):
     - `succeeded`: the same for the service, which needs no storage.
     - `failed`: for each node, the last time at which its hypervisor, or the core of its daemon, had a fault.
     - `stalled`: the same for a fault of its daemon, its corosync or its service.
+    - `unflushed`: for each node, the last time at which it had pending writes or no storage, in too long an outage.
     - `fenced`: the nodes whose last fence was justified when its agent was started.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
@@ -52,6 +53,7 @@ class HarmChecker(VmRule):
         self.succeeded: dict[NodeId, int] = {}
         self.failed: dict[NodeId, int] = {}
         self.stalled: dict[NodeId, int] = {}
+        self.unflushed: dict[NodeId, int] = {}
         self.fenced: set[NodeId] = set()
         self.forfeit: set[Instance] = set()
         self.moving: set[VmName] = set()
@@ -85,6 +87,12 @@ class HarmChecker(VmRule):
                 self.failed[node] = now
             if machine.powered and self._stalls(machine):
                 self.stalled[node] = now
+            if self._writes(node) and self._outlasts(node, endurance.with_storage_ms(self._means(node))):
+                self.unflushed[node] = now
+
+    def _writes(self, node: NodeId) -> bool:
+        hypervisor = self.vm_world.nodes[node].hypervisor
+        return bool(hypervisor.writing) or STORAGE not in hypervisor.storages
 
     def _beats(self, node: NodeId) -> bool:
         lane, daemon = self.world.shared_disk, self.world.daemons.get(node)
@@ -245,5 +253,4 @@ class HarmChecker(VmRule):
             return True
         if any(self._taken_over(node, each) for each in hypervisor.instances.values()):
             return True
-        writes = bool(hypervisor.writing) or STORAGE not in hypervisor.storages
-        return writes and self._outlasts(node, endurance.with_storage_ms(self._means(node)))
+        return self.unflushed.get(node, -1) >= max(0, starved_at)  # the storage may have returned too late for a feed
