@@ -100,6 +100,16 @@ def test_ring_and_storage_are_away_together(kind, means):
     assert (site.reset(), site.kept()) == (set(), set(site.nodes))
 
 
+def test_a_host_shuts_down_before_it_has_noticed_that_the_storage_is_back():
+    site = Site("three", "agents")
+    site.play(*(f"fault port-down n{node} storage" for node in site.nodes), "advance 20s")
+    site.play("fault-ends port-down n1", "fault-ends port-down n2", "advance 20s", "fault-ends port-down n3", "advance 3s")
+    site.shut_down(3)
+    site.play("advance 40s")
+    assert site.where()[2] in ([1], [2])
+    assert site.vms.newest().placements["v3"].generation == 1
+
+
 @clusters(without=NO_FAILOVER)
 @pytest.mark.parametrize("master", [True, False])
 def test_the_only_cable_of_a_node_is_pulled(kind, means, master):

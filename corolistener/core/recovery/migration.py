@@ -17,6 +17,7 @@ from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes
 from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
 
 PARALLEL_MOVES = 2
@@ -173,7 +174,7 @@ def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Pl
     ledger = s.replica.ledger
     rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
     room = free_slots(s, [row for row in rows if row.to and row.node == node and not _killed(s, row)])
-    waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row)]
+    waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row, now)]
     return _off(s, waiting, room, now) if room > 0 and waiting else {}
 
 
@@ -188,9 +189,14 @@ def _killed(s: RecoveryScope, row: Placed) -> bool:
     return (not row.live and bool(storage.lost(s, row.vm, row.node))) or storage.hangs(s, row)
 
 
-def _ready(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether a drain can move the VM now. If not, log why."""
-    if why := busy(s, row):
+def _ready(s: RecoveryScope, row: Placed, now: Instant) -> bool:
+    """Return whether a drain can move the VM now. If not, log why.
+
+    After an outage, the storage may work again before the node has noticed it. A move would then kill a healthy guest.
+    """
+    returning = storage.hangs(s, row) and outages.reached_since(s, row.vm, row.node) is not None
+    waits = returning and not outages.overdue(s, row.vm, row.node, outages.NOTICE_MS, now)
+    if why := "its storage hangs, and may return soon" if waits else busy(s, row):
         s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
     return not why
 
