@@ -8,9 +8,10 @@ from typing import Any
 
 import pytest
 
-from corolistener.cli.checks import ring
+from corolistener.cli.checks import outages, ring
 from corolistener.cli.checks.findings import Finding, Ring, Votes
-from corolistener.core.model.config import ConfigId
+from corolistener.core.fencing.endurance import Endurance
+from corolistener.core.model.config import ConfigId, Timing
 from corolistener.effects.peer.pull import Answered, Pulled, PullResult
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Agent, Settings
@@ -126,3 +127,10 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     why = "refused: the question was not made with this node's key"
     [refused] = told(failures=(("10.0.0.4", why), ("10.0.0.8", "Connection refused")))
     assert (refused.level, refused.topic, why in refused.text) == ("warning", "key", True)
+
+
+@pytest.mark.parametrize("two_node", [True, False])
+def test_a_pair_with_agents_is_told_which_outage_it_does_not_survive(two_node, monkeypatch):
+    monkeypatch.setattr(outages, "_told", lambda _: Endurance(None, None, None, agents=True))
+    notes = [each.text for each in outages.findings(Settings(), Timing(), two_node) if each.level == "note"]
+    assert notes == [outages.PAIR] * two_node

@@ -19,6 +19,10 @@ EXCEPTION = (
     "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"
     " such as the reboot of a switch, boots all VMs: add fence agents or a heartbeat disk"
 )
+PAIR = (
+    "with two_node, an outage that spares the public links looks like the death of the other node, and one node is switched"
+    " off: give the ring a link through the public network, or add a quorum device"
+)
 
 
 def findings(settings: Settings, timing: Timing, two_node: bool) -> Iterator[Finding]:
@@ -28,6 +32,8 @@ def findings(settings: Settings, timing: Timing, two_node: bool) -> Iterator[Fin
     yield from (Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)") for text in sentences(figures))
     if figures.network_ms is not None and not figures.agents:
         yield Finding(NOTE, TOPIC, EXCEPTION)
+    if two_node and figures.agents:
+        yield Finding(NOTE, TOPIC, PAIR)
 
 
 def _told(settings: Settings) -> endurance.Endurance | None:
