@@ -35,6 +35,7 @@ settings.register_profile(
     print_blob=True,
 )
 settings.load_profile("patient")
+os.environ.setdefault("LAB_QEMU_USER", "libvirt-qemu")  # QEMU as root would hide every missing permission
 if not FRESH:
     os.environ.setdefault("PYTHONHASHSEED", "0")
     # Hypothesis also draws the constants of all imported modules, so its examples would depend on which tests ran before.

@@ -53,7 +53,7 @@ class Paths(fusepy.Operations):
 
     def getattr(self, path, fh=None):
         mode = stat.S_IFDIR if path == "/" else stat.S_IFREG
-        return {"st_mode": mode | 0o700, "st_nlink": 1, "st_size": os.fstat(self.file).st_size}
+        return {"st_mode": mode | 0o777, "st_nlink": 1, "st_size": os.fstat(self.file).st_size}
 
     def read(self, path, size, offset, fh):
         if self.outlast(path[1:], "hangs") == "fails":
@@ -70,4 +70,4 @@ class Paths(fusepy.Operations):
         return len(data)
 
 
-fusepy.FUSE(Paths(sys.argv[1]), sys.argv[2], foreground=True, direct_io=True, big_writes=True)
+fusepy.FUSE(Paths(sys.argv[1]), sys.argv[2], foreground=True, direct_io=True, big_writes=True, allow_other=True)

@@ -11,9 +11,11 @@
 
 libvirtd is a unit of the node like corosync. A QEMU process is not its child: it survives the end of libvirtd and dies with the
 node's power. virtlogd is not needed, because QEMU's output goes to a file.
+
+QEMU runs as the user that LAB_QEMU_USER names, by default as root. All tests use libvirt's own user (tests/conftest.py),
+so a file that QEMU writes must be given to that user: `give`.
 """
 
-import functools
 import os
 import re
 import shutil
@@ -39,10 +41,11 @@ NAMESPACE = uuid.UUID("5e0f6c2c-8d52-4f0a-9d1e-2b7c6a1f4e30")
 
 CAPABILITIES = "/var/cache/libvirt/qemu/capabilities"
 DRIVERS = "/etc/libvirt/drivers"  # only the QEMU driver: with the other six, libvirtd starts later and needs more memory
-# libvirtd looks up its default user before it reads that it must run as root. This machine may not have that user.
+QEMU_UID = 64055
+# libvirt's default user, with Debian's number. This machine may not have that user.
 USERS = {
-    "/etc/passwd": "libvirt-qemu:x:64055:64055::/var/lib/libvirt:/usr/sbin/nologin\n",
-    "/etc/group": "libvirt-qemu:x:64055:\n",
+    "/etc/passwd": f"libvirt-qemu:x:{QEMU_UID}:{QEMU_UID}::/var/lib/libvirt:/usr/sbin/nologin\n",
+    "/etc/group": f"libvirt-qemu:x:{QEMU_UID}:\n",
 }
 
 LIBVIRTD_CONF = """\
@@ -93,11 +96,22 @@ DISK = """\
     </disk>"""
 
 
-@functools.cache
+def user() -> str:
+    """Return the name of QEMU's user."""
+    return os.environ.get("LAB_QEMU_USER", "root")
+
+
 def hardware() -> bool:
     """Return whether the processor itself runs guests. If not, a guest boots in 3 s with /dev/kvm, in 0.1 s with TCG."""
     flags = re.search(r"^flags\s*:(.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    return Path("/dev/kvm").exists() and bool(flags and {"vmx", "svm"} & set(flags[1].split()))
+    opens = Path("/dev/kvm").exists() and (user() == "root" or Path("/dev/kvm").stat().st_mode & 0o006 == 0o006)
+    return opens and bool(flags and {"vmx", "svm"} & set(flags[1].split()))
+
+
+def give(path: Path) -> Path:
+    """Make QEMU's user the owner of a file, as an administrator must. Return the path."""
+    os.chown(path, QEMU_UID, QEMU_UID)
+    return path
 
 
 def cannot() -> str:
@@ -148,6 +162,7 @@ class Storage:
         if self.image(name).exists():
             raise LabError(f"{name} has an image already")  # a counter that starts again would look like a VM that runs twice
         self.image(name).write_bytes(guest.image())
+        give(self.image(name))
         return f"{SHARED}/{name}.img"
 
     def counts(self, name: str) -> guest.Counts:
@@ -170,10 +185,11 @@ class Hypervisor:
         self.node.share(storage.directory)
         identity = uuid.uuid5(NAMESPACE, f"node {self.node.directory}")
         self.node.path("/etc/libvirt/libvirtd.conf").write_text(LIBVIRTD_CONF.format(uuid=identity))
-        self.node.path("/etc/libvirt/qemu.conf").write_text(QEMU_CONF)
+        self.node.path("/etc/libvirt/qemu.conf").write_text(QEMU_CONF.replace('"root"', f'"{user()}"'))
+        give(storage.directory)
         for file, line in USERS.items():  # replaces the links to this machine's own files
             self.node.path(file).unlink()
-            self.node.path(file).write_text(Path(file).read_text() + line)
+            self.node.path(file).write_text(line + Path(file).read_text())
         drivers = self.node.path(DRIVERS)
         drivers.mkdir()
         for driver in Path("/usr/lib").glob("*/libvirt/connection-driver/libvirt_driver_qemu.so"):
@@ -194,6 +210,7 @@ class Hypervisor:
         if not (self.node.directory / "shared").exists():
             raise LabError(f"{self.node.name} has no storage for VMs: Cluster(hypervisor=True)")
         self.node.path(MONITORS).mkdir(exist_ok=True)
+        give(self.node.path(MONITORS))
         environment = {"LIBVIRT_DRIVER_DIR": DRIVERS}
         self.supervised = supervised
         restart = "always" if supervised else "no"
@@ -257,6 +274,16 @@ class Hypervisor:
         path = f"/tmp/{name}.xml"
         self.node.path(path).write_text(xml or domain_xml(name))
         self.virsh("define", path)
+
+    def reserve(self, path: str) -> str:
+        """Make an empty file for QEMU, and return its path. Without dynamic ownership, a file that libvirt makes is root's."""
+        self.node.run(["install", "-o", str(QEMU_UID), "-m", "600", "/dev/null", path])
+        return path
+
+    def snapshot(self, vm: str, name: str, *options: str, directory: str = SHARED) -> None:
+        """Take an external snapshot of a VM's first disk, into the file VM.NAME."""
+        file = self.reserve(f"{directory}/{vm}.{name}")
+        self.virsh("snapshot-create-as", vm, name, "--disk-only", "--diskspec", f"hda,file={file}", *options)
 
     def migrate(self, name: str, to: "Hypervisor") -> None:
         """Migrate a running VM live, together with its definition. Return when it runs on the other node.

@@ -108,8 +108,7 @@ def test_a_full_storage_is_an_io_error(qemu: Qemu) -> None:
         try:
             async with opened(qemu):
                 await qemu.see(vm, RUNNING)
-                disk = f"hda,file={small}/top.qcow2"
-                qemu.libvirtd.virsh("snapshot-create-as", vm.name, "top", "--disk-only", "--no-metadata", "--diskspec", disk)
+                qemu.libvirtd.snapshot(vm.name, "top", "--no-metadata", directory=small)
                 await eventually(lambda: pause(qemu, vm.name) is Pause.IO_ERROR)
                 done: Outcome = await qemu.resume(vm)
                 assert done.result is Result.DONE, "libvirt says that it worked"
@@ -136,7 +135,7 @@ def test_a_snapshot_of_disks_is_another_definition_though_libvirt_tells_nobody(
         async with opened(qemu):
             await qemu.see(vm, RUNNING)
             before = qemu.told.instances[vm.name].vm.definition
-            qemu.libvirtd.virsh("snapshot-create-as", vm.name, "top", "--disk-only", "--no-metadata")
+            qemu.libvirtd.snapshot(vm.name, "top", "--no-metadata")
             await eventually(lambda: qemu.told.instances[vm.name].vm.definition != before)
             assert f"{vm.name}.top".encode() in qemu.told.texts[vm.name, qemu.told.instances[vm.name].vm.definition]
 

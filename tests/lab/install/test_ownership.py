@@ -4,16 +4,14 @@ import sys
 
 import pytest
 
-from lab.hypervisor import domain_xml
+from lab.hypervisor import QEMU_UID
 from lab.machine import SHARED
 from lab.node import Node
 from lab.vm_stories import vms
 
-QEMU_UID = 64055
 SETUP = f"""from corolistener.cli.checks import ownership
 from corolistener.settings.schema import Settings, Vms
 assert ownership.turn_off(Settings(vms=Vms(uri="qemu:///system", shared_storage=("{SHARED}",))))"""
-USER = f"<seclabel type='static' model='dac' relabel='yes'><label>+{QEMU_UID}:+{QEMU_UID}</label></seclabel></domain>"
 
 
 @pytest.fixture(autouse=True)
@@ -33,9 +31,8 @@ def test_the_end_of_an_instance_takes_the_image_until_the_setup_has_run() -> Non
         for node in (n1, n2):
             conf = node.path("/etc/libvirt/qemu.conf")
             conf.write_text(conf.read_text().replace("dynamic_ownership = 0\n", ""))
-            node.path("/run/vm").chmod(0o1777)
             node.hypervisor.restart()
-            node.hypervisor.define("web", domain_xml("web").replace("</domain>", USER))
+            node.hypervisor.define("web")
 
         def owner_after_a_second_instance() -> int:
             n1.hypervisor.virsh("start", "web")

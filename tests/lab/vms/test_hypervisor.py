@@ -94,7 +94,8 @@ def test_a_vm_executes_stands_still_and_turns_itself_off(make_cluster):
     witness.assert_never_twice()
 
 
-def test_kvm(make_cluster):
+def test_kvm(make_cluster, monkeypatch):
+    monkeypatch.setenv("LAB_QEMU_USER", "root")  # this machine's /dev/kvm may be closed to other users
     if not os.path.exists("/dev/kvm"):
         pytest.skip("no /dev/kvm here")
     cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)

@@ -17,7 +17,7 @@ CALM = {"token": 3000, "coefficient": 0}
 SETTINGS = {"migrate_timeout_s": 20, "migrate_bandwidth_mib": 1, "migrate_network": f"{NETWORK6}:/64"}
 BUSY = "fb 31c0 8ed8 66bb00002000 6766ff03 6681c300100000 6681fb00005000 72ec f4 ebe3"
 """A boot sector that changes every page of 3 MiB at each tick of the timer. It relies on QEMU without KVM."""
-BACKUP = f"""<domainbackup mode='pull'><server transport='unix' socket='/run/backup.sock'/>
+BACKUP = f"""<domainbackup mode='pull'><server transport='unix' socket='/run/vm/backup.sock'/>
 <disks><disk name='hda' type='file'><scratch file='{SHARED}/scratch'/></disk></disks></domainbackup>"""
 
 
@@ -29,6 +29,7 @@ def can(machine_can: None) -> None:
 def start_busy(made: Vms, node: Node, *names: str) -> None:
     for name in names:
         sector = bytes.fromhex(BUSY).ljust(510, b"\0") + b"\x55\xaa"
+        made.cluster.storage.create_image(name)
         made.cluster.storage.image(name).write_bytes(sector.ljust(1 << 20, b"\0"))
         node.hypervisor.define(name, domain_xml(name, memory_mib=32, kvm=False))
         node.hypervisor.virsh("start", name)
@@ -58,6 +59,7 @@ def test_a_drain_ends_although_guests_are_too_busy() -> None:
         pids = n3.hypervisor.processes()
 
         (made.cluster.storage.directory / "backup.xml").write_text(BACKUP)
+        n3.hypervisor.reserve(f"{SHARED}/scratch")
         n3.hypervisor.virsh("backup-begin", "idle", f"{SHARED}/backup.xml")
         wait_for(lambda: "running a backup" in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the job is known")
         assert "domjobabort idle" in n1.cli("vm", "migrate", "idle", check=False).stderr
@@ -110,7 +112,7 @@ def test_a_drain_waits_for_a_block_job() -> None:
     with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
-        n3.hypervisor.virsh("snapshot-create-as", "web", "--disk-only", "--no-metadata")
+        n3.hypervisor.snapshot("web", "top", "--no-metadata")
         n3.hypervisor.virsh("blockpull", "web", "hda", "--bandwidth", "1", "--bytes")
         wait_for(lambda: "hda has a block job" in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the job is known")
         assert "blockjob --abort web hda" in n1.cli("drain", "n3", check=False).stderr

@@ -60,8 +60,7 @@ def test_a_full_storage_pauses_a_vm_and_it_is_resumed_later_each_time_until_ther
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
         with full_storage(made, n3, "web") as ballast:
-            disk = f"hda,file={SMALL}/web.qcow2"
-            n3.hypervisor.virsh("snapshot-create-as", "web", "top", "--disk-only", "--no-metadata", "--diskspec", disk)
+            n3.hypervisor.snapshot("web", "top", "--no-metadata", directory=SMALL)
             n3.run(["dd", "if=/dev/zero", f"of={SMALL}/rest", "bs=1k"], check=False)
             wait_for(lambda: noted(n3, "vm-paused", vm="web", times=TIMES), "it was paused so often", 300)
             resumes = len(noted(n3, "vm-resumed", vm="web"))
@@ -117,7 +116,7 @@ def test_a_snapshot_of_disks_is_known_to_all_at_once() -> None:
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
         before = known_as(n1, "web")
-        n3.hypervisor.virsh("snapshot-create-as", "web", "top", "--disk-only", "--no-metadata")
+        n3.hypervisor.snapshot("web", "top", "--no-metadata")
         wait_for(lambda: known_as(n1, "web") != before, "another definition")
         shelf = n1.path("/var/lib/corolistener/definitions/vm-web")
         wait_for(lambda: any("web.top" in text.read_text() for text in shelf.glob("*.xml")), "its text is on n1's disk")

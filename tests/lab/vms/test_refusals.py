@@ -28,7 +28,7 @@ def test_a_saved_memory_is_used_again_and_a_vm_with_snapshots_moves_when_they_ar
         made.cared_for("web")
         assert made.witness.starts("web") == starts, "it continues, and was not booted"
 
-        n3.hypervisor.virsh("snapshot-create-as", "web", "s1", "--disk-only")
+        n3.hypervisor.snapshot("web", "s1")
         wait_for(lambda: "snapshot" in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the master knows of it")
         assert "snapshot" in refused(n1, "vm", "migrate", "web", "--to", "n2")
         n1.cli("drain", "n3", "--no-wait")

@@ -63,7 +63,7 @@ def test_a_vm_continues_from_a_snapshot_that_is_older_than_its_last_start() -> N
         n1 = made.node(1)
         made.start("web", n1)
         virsh = n1.hypervisor.virsh
-        virsh("snapshot-create-as", "web", "top", "--disk-only", "--no-metadata")  # a raw image has no internal snapshots
+        n1.hypervisor.snapshot("web", "top", "--no-metadata")  # a raw image has no internal snapshots
         virsh("snapshot-create-as", "web", "old")
         n1.cli("vm", "stop", "web", "--force")
         n1.cli("vm", "start", "web")

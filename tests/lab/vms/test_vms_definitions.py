@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from lab import guest
-from lab.hypervisor import DISK, domain_xml
+from lab.hypervisor import DISK, domain_xml, give
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted, refused
@@ -40,7 +40,7 @@ def disks(node: Node, *options: str) -> list[str]:
 
 def copied(made: Vms, name: str) -> str:
     """Copy the first image of `web` within the shared storage, and return the path of the copy on the nodes."""
-    shutil.copy(made.cluster.storage.image("web"), made.cluster.storage.image(name))
+    give(shutil.copy(made.cluster.storage.image("web"), made.cluster.storage.image(name)))
     return f"{SHARED}/{name}.img"
 
 
@@ -68,7 +68,7 @@ def test_an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not() -> None:
         n1.cli("vm", "start", "web")
         assert disks(n3) == [second]
 
-        n3.hypervisor.virsh("snapshot-create-as", "web", "top", "--disk-only", "--no-metadata")
+        n3.hypervisor.snapshot("web", "top", "--no-metadata")
         overlay = disks(n3)[0]
         n1.cli("vm", "stop", "web", "--force")
         n3.hypervisor.virsh("setmaxmem", "web", "48M", "--config")  # libvirt sends no event for this
@@ -96,12 +96,12 @@ def test_a_vm_starts_from_a_snapshot_that_was_taken_while_it_was_stopped() -> No
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         n1.cli("vm", "stop", "web", "--force")
-        n3.hypervisor.virsh("snapshot-create-as", "web", "one", "--disk-only", "--no-metadata")
+        n3.hypervisor.snapshot("web", "one", "--no-metadata")
         n1.cli("vm", "start", "web")
         assert disks(n3) == [f"{SHARED}/web.one"]
 
         n1.cli("vm", "stop", "web", "--force")
-        n3.hypervisor.virsh("snapshot-create-as", "web", "two", "--disk-only")
+        n3.hypervisor.snapshot("web", "two")
         await_text(n1, "web.two")
         await_lost(n1, n3)
         n1.cli("vm", "start", "web", "--on", "n2")
@@ -126,7 +126,7 @@ def test_a_vm_on_a_local_disk_never_starts_from_the_shared_copy_unless_forced() 
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         n1.cli("vm", "stop", "web", "--force")
-        shutil.copy(made.cluster.storage.image("web"), n3.path(LOCAL))
+        give(shutil.copy(made.cluster.storage.image("web"), n3.path(LOCAL)))
         n3.hypervisor.define("web", domain_xml("web", LOCAL))
         wait_for(lambda: LOCAL in shown(n1)["bound"], "the cluster knows the local disk")
         assert LOCAL in refused(n1, "vm", "start", "web", "--on", "n2")
@@ -192,7 +192,7 @@ def test_a_transient_vm_migrates_and_fails_over() -> None:
         made.cared_for("web", "db")
         n1.cli("vm", "migrate", "db", "--to", "n2", timeout=300)
         assert "corocopy" not in n2.hypervisor.virsh("dumpxml", "db", "--inactive")
-        n3.hypervisor.virsh("snapshot-create-as", "web", "top", "--disk-only", "--no-metadata")
+        n3.hypervisor.snapshot("web", "top", "--no-metadata")
         await_text(n1, overlay := disks(n3)[0])
         n3.power_off()
         assert disks(made.runs_on("web", n1, n2)) == [overlay]

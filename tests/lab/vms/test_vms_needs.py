@@ -50,7 +50,7 @@ def test_a_drain_ends_if_the_hypervisor_would_refuse_the_migration() -> None:
     with vms() as made:
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
-        n3.hypervisor.virsh("snapshot-create-as", "web", "s1", "--disk-only")
+        n3.hypervisor.snapshot("web", "s1")
         why = "it cannot be migrated: libvirt cannot migrate a VM with snapshots"
         wait_for(lambda: why in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the plan knows it")
         assert why.removeprefix("it ") in refused(n1, "vm", "migrate", "web")
