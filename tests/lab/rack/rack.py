@@ -1,0 +1,193 @@
+"""Three nodes and a storage, made a cluster by `init` and `join`, with libvirt's defaults and one VM, `web`.
+
+    with Rack("nfs4") as rack:
+        rack.found()
+        rack.holder().power_off()
+
+The nodes run a copy of the checkout as it was when the rack was made.
+"""
+
+import compileall
+import json
+import re
+import shlex
+import shutil
+import sys
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, TypeVar
+
+from lab import cluster, guest
+from lab.cluster import Cluster
+from lab.machine import CHECKOUT, poll
+from lab.rack.computer import CONTROL, DISK, KERNEL, LIMIT_S, NETWORKS, Computer
+from lab.rack.storages import ADDRESS, KINDS
+from lab.rack.witness import Witness
+from lab.texts import CLOUD_IP
+
+T = TypeVar("T")
+
+INSTALL = f"""
+    cd {CHECKOUT}
+    ln -s $PWD/.venv/bin/corolistener /usr/local/sbin/
+    cp -r conf/corolistener.service conf/corolistener-keeper.service conf/corosync.service.d /etc/systemd/system
+    cp conf/tmpfiles.conf /etc/tmpfiles.d/corolistener.conf
+    mkdir /etc/corolistener
+    printf '[Service]\\nExecStart=sleep infinity\\n' >/etc/systemd/system/manager.service
+    systemctl enable --no-reload libvirtd.service
+    virsh domcapabilities --virttype qemu >/dev/null
+"""
+DOMAIN = """
+<domain type='qemu'>
+  <name>web</name>
+  <memory unit='MiB'>16</memory>
+  <os><type arch='x86_64' machine='pc'>hvm</type></os>
+  <features><acpi/></features>
+  <devices>{disk}<controller type='usb' model='none'/><memballoon model='none'/></devices>
+</domain>
+"""
+
+
+def cannot() -> str:
+    """Return in one line why no rack can run here; empty if one can."""
+    if not (DISK.exists() and KERNEL.exists()):
+        return f"no {DISK} or no {KERNEL}: run scripts/setup as root, on amd64"
+    return cluster.cannot() if Path("/dev/net/tun").exists() else "no /dev/net/tun"
+
+
+def on_all(computers: Iterable[Computer], action: Callable[[Computer], T]) -> list[T]:
+    """Do something on several computers at once."""
+    with ThreadPoolExecutor() as pool:
+        return list(pool.map(action, computers))
+
+
+class Rack:
+    """Nodes that have libvirt and the storage of this kind (KINDS), with the VM's disk on it. `found()` makes the cluster."""
+
+    def __init__(self, kind: str, nodes: int = 3) -> None:
+        self.kind, self._count = kind, nodes
+        self.lab = Cluster(nodes=0, conf="")
+        self.nodes: list[Computer] = []
+        self._witness: Witness | None = None
+
+    def __enter__(self) -> "Rack":
+        self.lab.up()
+        try:
+            self._furnish()
+            self._boot()
+        except BaseException:
+            self.__exit__()
+            raise
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self._witness is not None:
+            self._witness.stop()
+        self.lab.down()
+
+    def _furnish(self) -> None:
+        """Make the switches, and the files that all computers read."""
+        for network in NETWORKS[1:]:
+            self.lab.ip(f"link add {network.bridge} up type bridge forward_delay 0")
+        self.lab.ip(f"address add {CONTROL.prefix}.1/24 dev {CONTROL.bridge}")
+        directory = self.lab.directory
+        compileall.compile_dir(CHECKOUT / "corolistener", quiet=1)
+        for name in ("corolistener", "conf", "vmmgr_hooks"):
+            shutil.copytree(CHECKOUT / name, directory / "product" / name)
+        (directory / "product/.venv").mkdir()
+        shutil.copy(Path(__file__).with_name("boot.sh"), directory)
+        facts = {"checkout": CHECKOUT, "venv": Path(sys.prefix).resolve(), "kernel": KERNEL.resolve()}
+        facts |= {f"net{place}": network.prefix for place, network in enumerate(NETWORKS)}
+        (directory / "facts").write_text("".join(f"{name}={shlex.quote(str(value))}\n" for name, value in facts.items()))
+        (directory / "guest.img").write_bytes(guest.image())
+        self.nodes = [Computer(self.lab, f"n{number}", number + 100) for number in range(1, self._count + 1)]
+        names = "".join(f"{each.address()} {each.name}\n" for each in self.nodes)
+        (directory / "hosts").write_text(f"127.0.0.1 localhost\n{ADDRESS} server\n{names}")
+
+    def _boot(self) -> None:
+        self.storage = KINDS[self.kind](self.lab)
+        for node in self.nodes:
+            node.power_up()
+        self.storage.start()
+        on_all(self.nodes, Computer.await_up)
+        on_all(self.nodes, lambda node: node.sh(INSTALL + self.storage.attach))
+        self.nodes[0].sh(self.storage.create)
+        self.nodes[0].write("/root/web.xml", DOMAIN.format(disk=self.storage.disk))
+        self._witness = Witness(self.storage.reader())
+
+    @property
+    def witness(self) -> Witness:
+        """Return the witness of the VM's disk."""
+        assert self._witness is not None
+        return self._witness
+
+    def found(self) -> None:
+        """Make the cluster as install.md says, with the watchdog as its proof. Return when the VM writes."""
+        first, *others = self.nodes
+        said = first.sh(
+            f"corolistener init --yes --address {first.address()} --cloud-ip {CLOUD_IP}/24 --unit manager.service "
+            f"--vms qemu:///system {self.storage.init}"
+        )
+        invitation = re.search(r"^  (corolistener join .+)\n.*: (\w+)$", said, re.MULTILINE)
+        assert invitation, said
+        for node in others:
+            node.sh(f"echo {invitation[2]} | {invitation[1]}")
+        first.sh(f"corolistener settings set fencing.weak_watchdogs=true {self.storage.settings}")
+        on_all(self.nodes, lambda node: node.sh("systemctl restart corolistener; sync"))
+        first.sh("virsh define /root/web.xml; virsh start web")
+        self.settle()
+
+    # -- observation
+
+    def ask(self, command: str, *without: Computer) -> Any:
+        """Return the JSON of a command, from the first node that answers and is not in `without`; {} if no daemon answers."""
+        for node in self.nodes:
+            if node not in without and node.answers():
+                return json.loads(node.sh(f"corolistener {command} --json 2>/dev/null", check=False) or "{}")
+        return {}
+
+    def members(self) -> int:
+        """Return how many members the cluster has."""
+        return sum(node["member"] for node in self.ask("status").get("nodes", []))
+
+    def holder(self, *without: Computer) -> Computer | None:
+        """Return the node on which the cluster says that the VM runs."""
+        running = [vm["node"] for vm in self.ask("vm list", *without).get("vms", []) if vm["state"] == "running"]
+        return next((node for node in self.nodes if node.name in running), None)
+
+    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 2) -> T:
+        """Return the first truthy value of `condition`. Raise AssertionError with the nodes' logs after `limit_s` s."""
+        if value := poll(condition, limit_s, every_s):
+            return value
+        raise AssertionError(f"not within {limit_s} s: {what}\n{self.tails()}")
+
+    def writes(self, limit_s: float = LIMIT_S) -> None:
+        """Wait until the guest has written for another second."""
+        seen = len(self.witness.writes)
+        self.wait_for(lambda: len(self.witness.writes) > seen + 8, "the guest writes", limit_s, 0.1)
+
+    def settle(self) -> Computer:
+        """Wait until all nodes are members and the VM writes. Return its node."""
+        on_all(self.nodes, Computer.await_up)
+        self.wait_for(lambda: self.members() == len(self.nodes), "all nodes are members")
+        holder = self.wait_for(self.holder, "the VM runs")
+        self.writes()
+        return holder
+
+    def repair(self) -> Computer:
+        """Give every node its power and its links, and wait until all that it had queued is sent. Return the VM's node."""
+        for node in self.nodes:
+            node.heal()
+            if not node.on:
+                node.power_up()
+        for node in self.nodes:
+            self.wait_for(lambda node=node: node.succeeds(self.storage.reach), f"{node.name} reaches the storage")
+        return self.settle()
+
+    def tails(self) -> str:
+        """Return the end of every node's journal, or of its console if it does not answer."""
+        journal = "journalctl --no-pager -n 40 -u corolistener -u libvirtd"
+        return "\n".join(
+            f"--- {node.name}\n{node.sh(journal) if node.answers() else node.console()[-2000:]}" for node in self.nodes
+        )
