@@ -3,7 +3,6 @@
 import argparse
 import code
 import shlex
-import signal
 
 from lab.rack.computer import RING, STORAGE
 from lab.rack.rack import Rack
@@ -13,7 +12,6 @@ parser = argparse.ArgumentParser(prog="python -m lab.rack", description=__doc__)
 parser.add_argument("kind", choices=KINDS)
 parser.add_argument("--nodes", type=int, default=3)
 options = parser.parse_args()
-signal.signal(signal.SIGTERM, lambda *_: parser.exit(1))
 
 with Rack(options.kind, options.nodes) as rack:
     names = {each.name: each for each in rack.nodes}

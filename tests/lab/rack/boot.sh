@@ -34,7 +34,8 @@ END
 fi
 
 # User-Mode Linux's own /dev/watchdog needs a program outside. Its default is nowayout, unlike that of Debian's usual kernel.
-modprobe softdog nowayout=0
+# A panic resets the computer at once. The kernel's own restart would keep the network's ports open.
+modprobe softdog nowayout=0 soft_panic=1
 ln -sf /dev/watchdog[0-9] /dev/watchdog
 
 ip -batch - <<END

@@ -8,10 +8,11 @@ The nodes run a copy of the checkout as it was when the rack was made.
 """
 
 import compileall
+import contextlib
 import json
-import re
 import shlex
 import shutil
+import subprocess
 import sys
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
@@ -20,7 +21,8 @@ from typing import Any, TypeVar
 
 from lab import cluster, guest
 from lab.cluster import Cluster
-from lab.machine import CHECKOUT, poll
+from lab.install.test_install import invitation, with_values
+from lab.machine import CHECKOUT, LabError, poll
 from lab.rack.computer import CONTROL, DISK, KERNEL, LIMIT_S, NETWORKS, Computer
 from lab.rack.storages import ADDRESS, KINDS
 from lab.rack.witness import Witness
@@ -38,6 +40,8 @@ INSTALL = f"""
     systemctl enable --no-reload libvirtd.service
     virsh domcapabilities --virttype qemu >/dev/null
 """
+SETTINGS = {"weak_watchdogs": True, "watchdog_timeout_ms": 30_000, "restart_ms": 5000}
+"""The kernel's software watchdog is the proof. A daemon needs longer to start here than the default timeout."""
 DOMAIN = """
 <domain type='qemu'>
   <name>web</name>
@@ -125,17 +129,17 @@ class Rack:
     def found(self) -> None:
         """Make the cluster as install.md says, with the watchdog as its proof. Return when the VM writes."""
         first, *others = self.nodes
+        example = self.lab.directory / "product/conf/corolistener.toml"  # `init` takes the first settings from it
+        example.write_text(with_values(example.read_text(), **SETTINGS, **self.storage.settings))
         said = first.sh(
             f"corolistener init --yes --address {first.address()} --cloud-ip {CLOUD_IP}/24 --unit manager.service "
             f"--vms qemu:///system {self.storage.init}"
         )
-        invitation = re.search(r"^  (corolistener join .+)\n.*: (\w+)$", said, re.MULTILINE)
-        assert invitation, said
+        words, token = invitation(said)
         for node in others:
-            node.sh(f"echo {invitation[2]} | {invitation[1]}")
-        first.sh(f"corolistener settings set fencing.weak_watchdogs=true {self.storage.settings}")
-        on_all(self.nodes, lambda node: node.sh("systemctl restart corolistener; sync"))
+            node.sh(f"echo {token.strip()} | {shlex.join(words)}")
         first.sh("virsh define /root/web.xml; virsh start web")
+        on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()
 
     # -- observation
@@ -144,7 +148,8 @@ class Rack:
         """Return the JSON of a command, from the first node that answers and is not in `without`; {} if no daemon answers."""
         for node in self.nodes:
             if node not in without and node.answers():
-                return json.loads(node.sh(f"corolistener {command} --json 2>/dev/null", check=False) or "{}")
+                with contextlib.suppress(LabError, subprocess.TimeoutExpired, ValueError):
+                    return json.loads(node.sh(f"corolistener {command} --json 2>/dev/null", check=False, limit_s=60))
         return {}
 
     def members(self) -> int:

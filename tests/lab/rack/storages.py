@@ -1,18 +1,19 @@
 """The kinds of storage, each with Debian's server and client and their defaults, set up as docs/storage.md says.
 
-Each has these texts:
+Each has:
 
     serve     shell lines that set the server up
     attach    shell lines that give a node the storage
     create    shell lines that put the guest's image on it, from one node
     reach     shell lines that succeed once a node reaches the storage again; they attach what could not be attached at boot
     init      options of `corolistener init`
-    settings  arguments of `corolistener settings set`
+    settings  the settings that it needs
     disk      the disk in the VM's definition
 """
 
 import subprocess
 from collections.abc import Callable
+from typing import ClassVar
 
 from lab.cluster import Cluster
 from lab.guest import COUNTS, SECTOR
@@ -73,7 +74,7 @@ class Nfs(Served):
         sync
     """
     init = f"--shared-storage {SHARED}"
-    settings = ""
+    settings: ClassVar = {}
     reach = f"mountpoint {SHARED} || mount {SHARED}; stat -f {SHARED}"
     create = f"install -o libvirt-qemu -g libvirt-qemu -m 600 {IMAGE} {SHARED}/web.img"
     disk = f"<disk type='file' device='disk'>{DRIVER}<source file='{SHARED}/web.img'/></disk>"
@@ -109,7 +110,7 @@ END
         udevadm settle
     """
     init = "--shared-storage /dev/vg0"
-    settings = "vms.activation=lvm"
+    settings: ClassVar = {"activation": "lvm"}
     reach = "[ -e /dev/sda ] || systemctl restart open-iscsi; dd if=/dev/sda of=/dev/null count=1 iflag=direct"
     create = f"""
         vgcreate vg0 /dev/sda
@@ -154,7 +155,8 @@ class Ceph:
                 print(pool.read(first, {COUNTS.size}, {SECTOR}).hex(), flush=True)
     """
     init = "--shared-storage rbd"
-    settings = create = ""
+    settings: ClassVar = {}
+    create = ""
     reach = f"busybox ping -c 1 {ADDRESS}"
     disk = f"""
         <disk type='network' device='disk'>{DRIVER}
