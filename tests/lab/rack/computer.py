@@ -73,7 +73,7 @@ class Computer:
     def power_up(self) -> None:
         """Start to boot. `await_up()` completes it."""
         cards = [
-            f"vec{place}:transport=tap,ifname={self._port(each)},mac=02:c0:00:00:{place:02x}:{self.number:02x}"
+            f"vec{place}:transport=tap,gro=1,ifname={self._port(each)},mac=02:c0:00:00:{place:02x}:{self.number:02x}"
             for place, each in enumerate(NETWORKS)
         ]
         boot = (
@@ -81,8 +81,9 @@ class Computer:
         )
         # A system call wakes the kernel's process and then the caller's. That takes half the time if both are on one core.
         cores = sorted(os.sched_getaffinity(0))
+        core = cores[(os.getpid() + self.number) % len(cores)]
         argv = [
-            *("taskset", "-c", str(cores[self.number % len(cores)]), "unshare", "--pid", "--mount-proc", "--kill-child"),
+            *("taskset", "-c", str(core), "unshare", "--pid", "--mount-proc", "--kill-child"),
             *("sh", "-c", BOARD, str(KERNEL), "mem=1G", "seccomp=auto", f"uml_dir={self.directory}", *cards),
             *(f"ubd0={self.directory}/changes,{DISK.resolve()}", *self.disks, "root=/dev/ubda", "rw"),
             *("con=null", "con0=null,fd:1", "ssl=null", "console=tty0"),

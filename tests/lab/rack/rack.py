@@ -42,6 +42,8 @@ INSTALL = f"""
 """
 SETTINGS = {"weak_watchdogs": True, "watchdog_timeout_ms": 30_000, "restart_ms": 5000}
 """The kernel's software watchdog is the proof. A daemon needs longer to start here than the default timeout."""
+IDLE_TOKEN = "seqno_unchanged_const: 3"
+"""With corosync's default, the idle token takes a quarter of each node's time."""
 DOMAIN = """
 <domain type='qemu'>
   <name>web</name>
@@ -129,8 +131,10 @@ class Rack:
     def found(self) -> None:
         """Make the cluster as install.md says, with the watchdog as its proof. Return when the VM writes."""
         first, *others = self.nodes
-        example = self.lab.directory / "product/conf/corolistener.toml"  # `init` takes the first settings from it
-        example.write_text(with_values(example.read_text(), **SETTINGS, **self.storage.settings))
+        # `init` starts from these examples.
+        settings, ring = (self.lab.directory / "product/conf" / name for name in ("corolistener.toml", "corosync.conf.example"))
+        settings.write_text(with_values(settings.read_text(), **SETTINGS, **self.storage.settings))
+        ring.write_text(ring.read_text().replace("\ntotem {\n", f"\ntotem {{\n\t{IDLE_TOKEN}\n"))
         said = first.sh(
             f"corolistener init --yes --address {first.address()} --cloud-ip {CLOUD_IP}/24 --unit manager.service "
             f"--vms qemu:///system {self.storage.init}"
@@ -158,10 +162,10 @@ class Rack:
 
     def holder(self, *without: Computer) -> Computer | None:
         """Return the node on which the cluster says that the VM runs."""
-        running = [vm["node"] for vm in self.ask("vm list", *without).get("vms", []) if vm["state"] == "running"]
+        running = [vm["node_name"] for vm in self.ask("vm list", *without).get("vms", []) if vm["state"] == "running"]
         return next((node for node in self.nodes if node.name in running), None)
 
-    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 2) -> T:
+    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 3) -> T:
         """Return the first truthy value of `condition`. Raise AssertionError with the nodes' logs after `limit_s` s."""
         if value := poll(condition, limit_s, every_s):
             return value
