@@ -7,6 +7,7 @@ from corolistener.core.protocol.messages import Absent
 from corolistener.core.recovery import stranded
 from corolistener.core.vms import outages, self_fencing
 from corolistener.core.vms.instance import Instance
+from corolistener.sim.machine.hypervisor import Hypervisor
 
 
 def _killed(s: Any) -> dict[Any, Any]:
@@ -22,6 +23,11 @@ def _goes(s: Any, since: Any, now: Any) -> None:
     s.standing.step_aside(True)
     if s.me in s.group.peers and s.storages.declared.changed(s.group.ring):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
+
+
+def _vanishes(hypervisor: Any, name: Any, end: Any) -> None:
+    hypervisor._halt(hypervisor.instances.pop(name))
+    hypervisor._ended(name, False)
 
 
 STORAGE: dict[str, list[tuple[Any, str, Any]]] = {
@@ -42,4 +48,5 @@ STORAGE: dict[str, list[tuple[Any, str, Any]]] = {
         (Instance, "there", property(lambda it: it.state is not None or it.doubt or it.risky or it.ended_at is not None))
     ],
     "a paused VM has no pending write": [(outages, "may_write", lambda s, instance: False)],
+    "an instance ends before its writes": [(Hypervisor, "linger", _vanishes)],
 }

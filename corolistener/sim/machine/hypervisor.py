@@ -54,6 +54,8 @@ class Hypervisor(EventSource):
         self.writing: set[VmName] = set()
         """The VMs whose process waits for a write to a storage that hangs. The write lands when the storage is back."""
         self.forgets = False  # True if such a process is no longer listed once it was killed
+        self.lingering: dict[VmName, Callable[[], None]] = {}
+        """The processes that have ended before their writes, each with the report of its end (effects/vm/late_writes)."""
         self.full = False
         """True if the storage is full, so that an I/O error pauses every running VM at once."""
         self.stumbles: list[tuple[int, VmName]] = []
@@ -80,6 +82,8 @@ class Hypervisor(EventSource):
         self.broken = {storage: state} if state else {}
         self.storages.discard(storage) if state else self.storages.add(storage)
         self.writing = self.writing if state == "hangs" else set()
+        for name in sorted(self.lingering.keys() - self.writing):
+            self.lingering.pop(name)()
         for _, instance in sorted(self.instances.items()):
             self.stumble(instance)
         self.go_on()
@@ -90,6 +94,8 @@ class Hypervisor(EventSource):
         if self.frozen or kind_of(action) in self.faults:
             return True
         instance = self.instances.get(name) if self.broken else None
+        if isinstance(action, SuspendVm) and name in self.lingering:
+            return True
         if isinstance(action, SuspendVm) and name in self.writing and instance is not None:
             self._suspend(name, instance)
             self.changed(name)
@@ -234,7 +240,7 @@ class Hypervisor(EventSource):
             case SuspendVm():
                 self._suspend(name, instance)
             case StopVm() if name in self.writing:
-                if instance is not None:
+                if instance is not None and name not in self.lingering:
                     self._halt(instance)
                     self._destroy(action, instance) if self.forgets else self.changed(name)
                 return Outcome(Result.FAILED, "its process does not end")
@@ -447,10 +453,17 @@ class Hypervisor(EventSource):
 
     def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
         """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
-        instance = self.instances.pop(name, None)
-        if instance is not None:
+        if name in self.writing and name in self.instances:
+            self.linger(name, partial(self.end_by_hand, name, by_user, late_ms))
+        elif (instance := self.instances.pop(name, None)) is not None:
             self._halt(instance)
             self._ended(name, by_user, late_ms)
+
+    def linger(self, name: VmName, end: Callable[[], None]) -> None:
+        """Show an instance as busy until its writes have landed."""
+        self.lingering.setdefault(name, end)
+        self._halt(self.instances[name], Pause.BUSY)
+        self.changed(name)
 
     # Start and stop of the hypervisor
 
@@ -490,6 +503,7 @@ class Hypervisor(EventSource):
             self._halt(instance)
         self.instances.clear()
         self.writing.clear()
+        self.lingering.clear()
         self.jobs.clear()
         self.listener = None
         self.life += 1

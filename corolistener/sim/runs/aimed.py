@@ -294,6 +294,8 @@ def _storage(aim: Aim) -> Iterator[Entry]:
             yield Entry(at, "operator-moves", "n1", ("v1", "n0", "cold"))
         case _:
             pass
+    if dice.random() < 0.4:
+        yield Entry(BEGIN_MS + 1000 + dice.randint(0, 30_000), "vm-crashes", f"n{aim.victim}", ("v1",))
 
 
 def _recovery(aim: Aim) -> Iterator[Entry]:
