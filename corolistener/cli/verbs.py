@@ -40,7 +40,7 @@ VERBS = {
     "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
     "balance": "mend broken placement rules and even out memory by few live migrations",
     "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
-    "fence": "power off a lost node, or confirm that it runs no VMs; agent: add, list or remove fence agents",
+    "fence": "power off a lost node, or confirm that it is off; agent: add, list or remove fence agents",
     "disk": "format the heartbeat disk, or show what the nodes write on it: format, status, dump",
     "service": "pause or resume the watching of service and database; clear: forget failures",
     "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",

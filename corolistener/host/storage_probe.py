@@ -1,18 +1,28 @@
 """The program that tests one shared storage for effects/vm/storage_watch. It imports nothing of this package, and never writes.
 
 Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
-it, and the last known mount point. The answer is why the storage has failed (or ""), and the mount point.
+it, and the last known mount point. The answer is why the storage has failed (or ""), and the mount point. Before it, PROGRESS
+is sent after each answer of the storage.
+
+With paths as arguments, the program flushes them instead (effects/vm/late_writes).
 """
 
+import contextlib
 import errno
 import json
 import mmap
 import os
 import re
 import stat
+import sys
+from collections.abc import Callable
+from typing import TypeVar
 
+T = TypeVar("T")
 BLOCK = 4096
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
+PROGRESS = b"."
+NFS = ("nfs", "nfs4")
 NO_DEVICE = "there is no such device"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
@@ -76,16 +86,37 @@ def _read(path: str) -> None:
             raise OSError(error.errno, error.strerror, path) from None
 
 
-class Probe:
-    """Tests a storage. `mounted_at`: its mount point when it last worked."""
+def flush(path: str) -> None:
+    """Return when the writes that an ended process has left in the kernel for this file, device or directory are over.
 
-    def __init__(self, mounted_at: str = "") -> None:
-        self.mounted_at = mounted_at
+    An error is an answer too: the kernel has given the writes up.
+    """
+    with contextlib.suppress(OSError):
+        os.statvfs(path)  # NFS asks its server, even if the file cannot be opened by a squashed root
+        if (kind := _kind(path)) not in (stat.S_IFREG, stat.S_IFBLK):
+            return
+        with open(path, "rb", buffering=0) as file:
+            os.fsync(file)
+            if kind == stat.S_IFREG:
+                file.read(1)  # on NFS, a buffered read waits for all direct writes to the file
+        _read(path)
+
+
+class Probe:
+    """Tests a storage. `mounted_at`: its mount point when it last worked. `answered` is called after each request."""
+
+    def __init__(self, mounted_at: str = "", answered: Callable[[], object] = lambda: None) -> None:
+        self.mounted_at, self._answered = mounted_at, answered
+
+    def _ask(self, request: Callable[[str], T], path: str) -> T:
+        answer = request(path)
+        self._answered()
+        return answer
 
     def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
         """Return why the storage has failed, or ''."""
         try:
-            if names_devices(path) or _kind(path) == stat.S_IFBLK:
+            if names_devices(path) or self._ask(_kind, path) == stat.S_IFBLK:
                 self._devices(path, [each for each, _ in disks])
             else:
                 self._directory(path, disks)
@@ -97,7 +128,7 @@ class Probe:
 
     def _mount_point(self, path: str) -> str:
         """Return the mount point of a directory. Raises Failed if a mount below that point is missing."""
-        real = os.path.realpath(path)
+        real = self._ask(os.path.realpath, path)
         point = _deepest([row[4] for row in _rows(MOUNTS)], real)
         listed = [row[1] for row in _rows(FSTAB) if len(row) > 3 and "noauto" not in row[3].split(",")]
         if len(expected := _deepest([*listed, self.mounted_at], real)) > len(point):
@@ -106,32 +137,40 @@ class Probe:
 
     def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
         point = self._mount_point(path)
-        read_only = os.statvfs(path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server every time, unlike for stat
+        read_only = self._ask(os.statvfs, path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server, unlike for stat
         if read_only and any(written for _, written in disks):
             raise Failed("it is mounted read-only")
-        kinds = {each: _kind(each) for each, _ in disks}
+        if mount_of(point)[0] not in NFS:  # there, a file may be delegated to a lost node, and block for the server's lease
+            self._files(path, disks)
+        self.mounted_at = point
+
+    def _files(self, path: str, disks: list[tuple[str, bool]]) -> None:
+        kinds = {each: self._ask(_kind, each) for each, _ in disks}
         if disks and not any(kinds.values()) and not os.listdir(path):
             raise Failed("it is empty, so it is probably not mounted")
         files = [each for each, kind in kinds.items() if kind == stat.S_IFREG]
         for each in (*files[:1], *(each for each, kind in kinds.items() if kind == stat.S_IFBLK)):
-            _read(each)
-        self.mounted_at = point
+            self._ask(_read, each)
 
     def _devices(self, path: str, disks: list[str]) -> None:
         there = [each for each in dict.fromkeys((path, *disks)) if _kind(each) == stat.S_IFBLK]
         if not there and (disks or not os.path.isdir(path)):
             raise Failed(NO_DEVICE)
         for each in there:
-            _read(each)
+            self._ask(_read, each)
 
 
 def main() -> None:
     """Answer requests until there are no more. The mount point travels with them, so that it outlives this process."""
-    probe = Probe()
+    probe = Probe(answered=lambda: os.write(0, PROGRESS))
     while request := os.read(0, 1 << 18):
         path, disks, probe.mounted_at = json.loads(request)
         os.write(0, json.dumps([probe.test(path, disks), probe.mounted_at]).encode())
 
 
 if __name__ == "__main__":
-    main()
+    if sys.argv[1:]:
+        for argument in sys.argv[1:]:
+            flush(argument)
+    else:
+        main()

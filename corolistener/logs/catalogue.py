@@ -841,6 +841,12 @@ CATALOGUE: dict[str, Entry] = {
         "Repair the storage path before the node gets VMs again.",
         fields=("vms",),
     ),
+    "storage-slow": Entry(
+        WARNING,
+        "A shared storage needs more than 0.5 s for a request on this node. No VM is moved for that.",
+        "Look for the load on the storage or on its network, such as a backup.",
+        fields=("storage",),
+    ),
     "storage-stuck": Entry(
         ERROR,
         "The processes of VMs do not end, because their storage hangs. This node cannot be fenced, for the reason shown.",

@@ -83,6 +83,7 @@ class View:
         health["storages"] = [each for each in health["storages"] if each["node"] == row.id]
         health["uplinks"] = [each for each in health["uplinks"] if each["node"] == row.id]
         health["state_disks"] = [each for each in health["state_disks"] if each["node"] == row.id]
+        health["slow"] = [each for each in health["slow"] if each["node"] == row.id]
         health["links"] = [each for each in health["links"] if row.id in (each["node"], each["other"])]
         if not row.master:
             health["duties"], health["paused_by"] = [], None

@@ -30,6 +30,9 @@ def lines(health: Health, master: int | None, names: dict[int, str]) -> Iterator
     """Yield the state of the master's duties, followed by the problems of storage and network."""
     yield from duties(health, master, names)
     yield from storages(health, names)
+    for slow in health["slow"]:
+        text = f"{slow['storage']} on {vm_text.called(names, slow['node'])} is slow"
+        yield Line("warning", "storage", f"{text}; no VM is moved for that: look for the load, such as a backup")
     for disk in health["state_disks"]:
         text = f"{vm_text.called(names, disk['node'])} cannot write to its state directory: {disk['why']}"
         yield Line("error", "state disk", f"{text}; free up space there, or repair the file system")

@@ -25,7 +25,7 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server?",
+    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow?",
     health.StorageFailure: "storage why hangs",
     later.Extra: "kind key text",
     layout.Layout: "hosts takers vms frozen absent leaving",

@@ -83,7 +83,7 @@ STATUS: dict[str, Any] = {
     "missing_links": [],
     "corosync_stopped": False,
     "database": None,
-    "health": {"duties": [], "paused_by": None, "uplinks": [], "links": [], "storages": [], "state_disks": []},
+    "health": {"duties": [], "paused_by": None, "uplinks": [], "links": [], "storages": [], "state_disks": [], "slow": []},
     "rolled_back": None,
     "panic": None,
     "hook": None,

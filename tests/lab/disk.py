@@ -33,6 +33,8 @@ class Manner(StrEnum):
     """Reads and writes fail with EIO."""
     HANGS = "hangs"
     """Reads and writes hang, and SIGKILL does not end their process."""
+    SLOW = "slow"
+    """Each read takes 0.6 s."""
     WRITES_HANG = "writes-hang"
     """The next write hangs, and the calls behind it."""
     LATE = "late"

@@ -9,11 +9,12 @@ import os
 import stat
 import sys
 import threading
+import time
 from collections import Counter, defaultdict
 
 import fusepy
 
-TORN_AT = 48
+TORN_AT, SLOW_S = 48, 0.6
 
 
 class Paths(fusepy.Operations):
@@ -56,8 +57,11 @@ class Paths(fusepy.Operations):
         return {"st_mode": mode | 0o777, "st_nlink": 1, "st_size": os.fstat(self.file).st_size}
 
     def read(self, path, size, offset, fh):
-        if self.outlast(path[1:], "hangs") == "fails":
+        manner = self.outlast(path[1:], "hangs")
+        if manner == "fails":
             raise fusepy.FuseOSError(errno.EIO)
+        if manner == "slow":
+            time.sleep(SLOW_S)
         return os.pread(self.file, size, offset)
 
     def write(self, path, data, offset, fh):

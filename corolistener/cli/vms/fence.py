@@ -1,5 +1,5 @@
-"""Switch off a lost node, test its fence agents, or confirm that it runs no VM. After a wrong confirmation, a VM can run on two
-nodes at once. `fence agent add|list|remove` manages the fence agents."""
+"""Switch off a lost node, test its fence agents, or confirm that it is off. After a wrong confirmation, a VM can run on two
+nodes at once, or an old write can damage its disk. `fence agent add|list|remove` manages the fence agents."""
 
 import argparse
 
@@ -17,7 +17,7 @@ def arguments(parser: Parser) -> None:
     one = parser.add_mutually_exclusive_group(required=True)
     one.add_argument("node", metavar="NODE", nargs="?", help="id or name of the lost node to switch off with its fence agents")
     confirm = one.add_argument(
-        "--confirm", metavar="NODE", help="confirm that this node is off or runs no VM; check that first"
+        "--confirm", metavar="NODE", help="confirm that this node is off or was reset; to stop its VMs is not enough"
     )
     test = one.add_argument(
         "--test", metavar="NODE", help="query this node's power state through its fence agents; change nothing"

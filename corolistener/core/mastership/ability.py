@@ -137,6 +137,7 @@ def health(s: MastershipScope) -> Health:
         state_disk=state_disk.problem(s),
         database=bool(database_hosts.recorded(s)),
         server=s.config.serving.promotes,
+        slow=s.storages.slow,
     )
 
 

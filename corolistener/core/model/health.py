@@ -49,6 +49,7 @@ class Health:
     - `links`: the ring links that are down although another link to that node works, as (node, link number).
     - `failed`: the duties that this master is repairing, each with the reason.
     - `storages`: the shared storages that have failed on the member.
+    - `slow`: the shared storages that answer slowly.
     - `fencing`: True if the member is about to have itself fenced (core/vms/self_fencing).
     - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
     - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).
@@ -64,6 +65,7 @@ class Health:
     state_disk: str = ""
     database: bool = False
     server: bool = False
+    slow: tuple[str, ...] = ()
 
     @property
     def cut_off(self) -> dict[str, str]:

@@ -25,7 +25,8 @@ class LostUplink:
 class HealthStatus:
     """The master's duties, the operator who has paused their repair, the lost uplinks, and the ring links that are down.
 
-    `links` has (node, other node, link number), each link once. `state_disks` has (node, problem).
+    `links` has (node, other node, link number), each link once. `state_disks` has (node, problem). `slow` has
+    (node, storage).
     """
 
     duties: tuple[DutyHealth, ...] = ()
@@ -34,6 +35,7 @@ class HealthStatus:
     links: tuple[tuple[NodeId, NodeId, int], ...] = ()
     storages: tuple[FailedStorage, ...] = ()
     state_disks: tuple[tuple[NodeId, str], ...] = ()
+    slow: tuple[tuple[NodeId, str], ...] = ()
 
 
 def health_of(s: StatusScope) -> HealthStatus:
@@ -45,7 +47,8 @@ def health_of(s: StatusScope) -> HealthStatus:
     }
     uplinks = tuple(lost for node in members for lost in _lost_uplinks(s, node))
     state_disks = tuple(state_disk.unwritable(s).items())
-    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s), state_disks)
+    slow = tuple((node, name) for node, each in members.items() for name in each.slow)
+    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s), state_disks, slow)
 
 
 def _lost_uplinks(s: StatusScope, node: NodeId) -> list[LostUplink]:

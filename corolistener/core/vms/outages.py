@@ -23,8 +23,10 @@ SAVING_MS = 30_000
 
 
 def changed(s: VmsScope, event: StoragesChanged) -> None:
-    """Record which storages have failed their test on this node."""
-    s.storages.tested = event.failed
+    """Record which storages have failed their test on this node, and which are slow."""
+    for name in sorted(set(event.slow).difference(s.storages.slow)):
+        s.out.note(NoteCode.STORAGE_SLOW, storage=name)
+    s.storages.tested, s.storages.slow = event.failed, event.slow
 
 
 def _failed(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:

@@ -34,9 +34,10 @@ from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import CallsInFlight, VmAction, name_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, read, survey
 from corolistener.effects.vm.jobs import JobFiles
+from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.sights import Announced, same_instance, suspended_in
+from corolistener.effects.vm.sights import Announced, same_instance, suspended_in, written_paths
 from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
@@ -86,12 +87,14 @@ class Hypervisor:
         keep: Callable[[VmName, bytes], None] = lambda name, text: None,
     ) -> None:
         self.on_capacity: Callable[[Capacity | None], None] = lambda _: None
-        self._settings, self._me, self._observe, self._told, self._definition = settings, me, observe, told, definition
+        self._settings, self._me, self._told, self._definition = settings, me, told, definition
+        self._writes = LateWrites(settings.locks, observe, self._paths_of, self._spawn)
+        self._observe = self._writes.observe
         self._keep_text = keep
         self._driver = driver_of(settings.uri)
         self._room = Room(settings, me, self._driver)
         self._storages = StorageWatch(settings, me, observe, self._measure_soon, definition)
-        self._flights = CallsInFlight(self._landed, me, self._driver)
+        self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded)
         self._opened: Lines | None = None
         self._lines: Lines | None = None
         self._life = 0
@@ -102,7 +105,7 @@ class Hypervisor:
         self._files, self._jobs = DefinitionFiles(), JobFiles()
         self.pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
-        self._announced = Announced(observe)
+        self._announced = Announced(self._observe)
         self._upkeep = Upkeep(me, told, self._spawn)
         self._managed: Mapping[str, Placed] = {}
         self._orphans: set[str] = set()
@@ -312,6 +315,7 @@ class Hypervisor:
         await self._find_pools(lines)
         turns = dict(self._turns)
         processes = await detached(self._driver.instances)  # list processes first, so that new VMs do not look like orphans
+        await self._writes.catch_up(processes)
         sights = await within(LIST_S, lambda: survey(lines, self._rules))
         while changed := sorted(name for name, turn in self._turns.items() if turn != turns.get(name, 0)):
             turns = dict(self._turns)
@@ -409,6 +413,9 @@ class Hypervisor:
     def _stranded(self, name: VmName) -> bool:
         return any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self._managed.values())
 
+    def _paths_of(self, name: VmName) -> list[str]:
+        return written_paths(self._sights[name], self.pools)
+
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
         by_user = self._cause(name, inspected, same_instance(inspected, was))
@@ -474,6 +481,7 @@ class Hypervisor:
             if isinstance(action, StartVm) and operations.is_locked(error.code, str(error)):
                 return Outcome(Result.LATER, str(error))
             raise EffectError(kind, str(error)) from error
+        await self._writes.after(action, outcome)
         for fact, why in outcome.facts:
             if fact in FACTS:
                 self._told(FACTS[fact], {"vm": name_of(action), "why": why})

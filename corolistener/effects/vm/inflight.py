@@ -56,10 +56,13 @@ class Flight:
 
 
 class CallsInFlight:
-    """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues."""
+    """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues.
 
-    def __init__(self, landed: Callable[[VmName], None], me: NodeId, driver: Qemu) -> None:
-        self._landed, self._me, self._driver = landed, me, driver
+    `stranded` returns whether a storage of the VM has failed.
+    """
+
+    def __init__(self, landed: Callable[[VmName], None], me: NodeId, driver: Qemu, stranded: Callable[[VmName], bool]) -> None:
+        self._landed, self._me, self._driver, self._stranded = landed, me, driver, stranded
         self._air: dict[VmName, list[Flight]] = {}
         self._slow = asyncio.Semaphore(SLOW_MOST)
         self.progress: dict[VmName, tuple[int, int]] = {}
@@ -182,9 +185,11 @@ class CallsInFlight:
         for each in self._air.get(name, ()):
             each.call.given_up.set()
 
+        force = not self._stranded(name)
+
         def stop() -> Outcome:
             # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
-            if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid):
+            if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid, force):
                 raise EffectError("StopVm", "its process does not end: it waits for the storage")
             return operations.stop(call, action)
 

@@ -61,11 +61,11 @@ def _opened(pid: int, uuid: str) -> int | None:
     return None
 
 
-def _terminate(process: int) -> bool:
-    """Send SIGTERM, then SIGKILL. Return whether all threads of the process have exited."""
+def _terminate(process: int, force: bool = True) -> bool:
+    """Send SIGTERM, then SIGKILL if `force` is True. Return whether all threads of the process have exited."""
     waiting = select.poll()
     waiting.register(process, select.POLLIN)
-    for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL, KILL_MS)):
+    for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL if force else signal.SIGTERM, KILL_MS)):
         with contextlib.suppress(OSError):
             signal.pidfd_send_signal(process, number)
         if waiting.poll(limit_ms):
@@ -79,14 +79,18 @@ class Killer:
     def __init__(self) -> None:
         self._dying: dict[str, int] = {}
 
-    def kill(self, uuid: str) -> bool:
-        """Return True if the VM has no QEMU process, or no longer has one. Blocks for at most TERM_MS + KILL_MS."""
+    def kill(self, uuid: str, force: bool) -> bool:
+        """Return True if the VM has no QEMU process, or no longer has one. Blocks for at most TERM_MS + KILL_MS.
+
+        After SIGTERM, QEMU waits for its writes. SIGKILL leaves them to the kernel, where no flush finds them once the share
+        is unmounted. So `force` must be False while the storage has failed.
+        """
         process = self._dying.pop(uuid, None)
         if process is None and (pid := processes().get(uuid)) is not None:
             process = _opened(pid, uuid)
         if process is None:
             return True
-        if not _terminate(process):
+        if not _terminate(process, force):
             self._dying[uuid] = process
             return False
         os.close(process)

@@ -258,7 +258,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             state, reason = call.driver.state(domain)
             if _stays_still(state, reason, starting):
                 if starting or state != libvirt.VIR_DOMAIN_PAUSED or not call.driver.occupied(domain):
-                    return DONE
+                    return ABSENT if state == libvirt.VIR_DOMAIN_SHUTOFF else DONE
                 time.sleep(SETTLE_S)
                 continue
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):

@@ -58,6 +58,14 @@ def suspended_in(sights: Mapping[VmName, Inspection]) -> dict[VmName, tuple[str,
     }
 
 
+def written_paths(inspected: Inspection, pools: Mapping[str, str]) -> list[str]:
+    """Return the paths of an instance's shared storages, and of the disks to which it writes; none without such a storage."""
+    if inspected.observed is None or inspected.parsed is None or not inspected.observed.vm.storages:
+        return []
+    storages = sorted(pools.get(each, each) for each in inspected.observed.vm.storages)
+    return [each for each in (*storages, *sorted(inspected.parsed.live.data)) if each.startswith("/")]
+
+
 def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
     """Whether `inspected` shows the same instance as the previous state `was`. If `was` is None, any instance matches."""
     return inspected is not None and inspected.observed is not None and (was is None or was.id == inspected.id)

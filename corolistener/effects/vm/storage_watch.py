@@ -27,7 +27,8 @@ from corolistener.host.threads import detached
 from corolistener.ids import NodeId, VmName
 
 EVERY_S, HANG_S = 3.0, 8.0
-"""The interval of the tests, and how long one may take. Their sum must be below NOTICE_MS (core/vms/outages)."""
+"""The interval of the tests, and how long one request may take. Their sum must be below NOTICE_MS (core/vms/outages)."""
+SLOW_S, SLOW_REQUESTS = 0.5, 3
 FIRST_S = 3.0
 """How long the node's first report of its capacity waits for the first tests."""
 DISKS_MOST = 32
@@ -38,35 +39,72 @@ Disks = list[tuple[str, bool]]
 """Paths of disks, each with whether its VM writes to it."""
 
 
-class Worker:
-    """Has one storage tested. A process that hangs is killed, and replaced when it has ended or the mounts have changed."""
+def _mounts() -> bytes:
+    return Path(storage_probe.MOUNTS).read_bytes()
 
-    def __init__(self, lock: str) -> None:
-        self._lock, self._mounted_at, self._mounts = lock, "", b""
+
+class Worker:
+    """Has one storage tested. The time limit is for each request of a test, so a slow storage does not count as hanging.
+
+    A process that hangs is awaited, because its answer shows that the storage is back. It is replaced if the mounts change.
+    `recovered` is called when a request has been answered that had exceeded the limit.
+    """
+
+    def __init__(self, lock: str, recovered: Callable[[], None] = lambda: None) -> None:
+        self._lock, self._mounted_at, self._mounts, self._recovered = lock, "", b"", recovered
         self._process: tuple[socket.socket, subprocess.Popen[bytes]] | None = None
         self._left: list[subprocess.Popen[bytes]] = []
+        self._hangs = False
+        self._slow_requests = 0
+
+    @property
+    def slow(self) -> bool:
+        """Whether several requests have been slow since the last test without a slow request."""
+        return self._slow_requests >= SLOW_REQUESTS
 
     async def test(self, path: str, disks: Disks) -> str | None:
         """Return why the storage has failed, or ''. Return None if the worker has failed, which proves nothing."""
         try:
+            if self._hangs and _mounts() != self._mounts:
+                self.close()
             if self._process is None and not self._start():
                 return HANGS
             assert self._process is not None
-            self._process[0].send(json.dumps([path, disks, self._mounted_at]).encode())
-            async with asyncio.timeout(HANG_S):
-                why, self._mounted_at = json.loads(await asyncio.get_running_loop().sock_recv(self._process[0], 1 << 16))
-        except (OSError, ValueError) as error:
+            if not self._hangs:
+                self._mounts = _mounts()
+                self._process[0].send(json.dumps([path, disks, self._mounted_at]).encode())
+            why, self._mounted_at = json.loads(await self._answer(self._process[0]))
+        except TimeoutError:
+            self._hangs = True
+            return HANGS
+        except (OSError, ValueError):
             self.close()
-            return HANGS if isinstance(error, TimeoutError) else None
+            return None
         return str(why)[:WHY_MOST]
 
+    async def _answer(self, connection: socket.socket) -> bytes:
+        """Follow the test's requests, and return its answer. Raises TimeoutError, OSError."""
+        loop, before = asyncio.get_running_loop(), self._slow_requests
+        while True:
+            asked_at = loop.time()
+            async with asyncio.timeout(HANG_S):
+                said = await loop.sock_recv(connection, 1 << 16)
+            hung, self._hangs = self._hangs, False
+            if hung or loop.time() >= asked_at + SLOW_S:
+                self._slow_requests += 1
+            if said != storage_probe.PROGRESS:
+                break
+            if hung:
+                self._recovered()
+        if self._slow_requests == before:
+            self._slow_requests = 0
+        return said
+
     def _start(self) -> bool:
-        mounts, self._left = Path(storage_probe.MOUNTS).read_bytes(), [each for each in self._left if each.poll() is None]
-        if self._left and mounts == self._mounts:
-            return False
+        self._left = [each for each in self._left if each.poll() is None]
         with workers.free_lock(self._lock) as lock:
             if lock is not None:
-                self._process, self._mounts = workers.spawn([storage_probe.__file__], lock), mounts
+                self._process = workers.spawn([storage_probe.__file__], lock)
         return self._process is not None
 
     def close(self) -> None:
@@ -76,6 +114,7 @@ class Worker:
             process.kill()
             connection.close()
             self._left.append(process)
+        self._hangs = False
 
 
 class StorageWatch:
@@ -97,6 +136,7 @@ class StorageWatch:
         self._definition = definition
         self._disks_of = lru_cache(maxsize=DISKS_MOST * len(settings.shared_storage))(self._parse)
         self._found: dict[str, str] = {}
+        self._slow: set[str] = set()
         self._news = asyncio.Event()
         self.pools: Mapping[str, str] = {}
         self.rows: Mapping[str, Placed] = {}
@@ -123,7 +163,7 @@ class StorageWatch:
 
     async def _watch(self, storage: str) -> None:
         lock = self._settings.locks and f"{self._settings.locks}/storage-{zlib.crc32(storage.encode()):08x}"
-        worker, last, inputs, disks = Worker(lock), None, object(), Disks()
+        worker, last, inputs, disks = Worker(lock, partial(self._record, storage, "")), None, object(), Disks()
         with contextlib.closing(worker):
             while True:
                 if path := storage if storage.startswith("/") else self.pools.get(storage):
@@ -135,6 +175,7 @@ class StorageWatch:
                     # A single error may be an image that is being replaced.
                     if why is not None and (why in ("", HANGS) or last != ""):
                         self._record(storage, why)
+                    self._note_speed(storage, worker.slow)
                     last = why
                 await asyncio.sleep(EVERY_S)
 
@@ -142,10 +183,18 @@ class StorageWatch:
         before, self._found[storage] = self._found.get(storage), why
         self._news.set()
         if why != (before or ""):
-            failed = (StorageFailure(name, text, text == HANGS) for name, text in sorted(self._found.items()) if text)
-            self._observe(StoragesChanged(tuple(failed)))
+            self._report()
         if before is None or bool(why) != bool(before):
             self._changed()
+
+    def _note_speed(self, storage: str, slow: bool) -> None:
+        if slow != (storage in self._slow):
+            self._slow ^= {storage}
+            self._report()
+
+    def _report(self) -> None:
+        failed = (StorageFailure(name, text, text == HANGS) for name, text in sorted(self._found.items()) if text)
+        self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow))))
 
     def _disks(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
         """Return some disks on this storage, first those of this node's VMs. Also return `rows`, or None to be called again."""

@@ -195,6 +195,13 @@ class StateDisk(TypedDict):
     why: Annotated[str, "The error of the system."]
 
 
+class SlowStorage(TypedDict):
+    """A storage that answers a member slowly."""
+
+    node: Annotated[int, "Id of the member."]
+    storage: Annotated[str, "The storage, as the settings name it."]
+
+
 class RingLink(TypedDict):
     """A ring link that is down."""
 
@@ -212,6 +219,7 @@ class Health(TypedDict):
     links: Annotated[list[RingLink], "Ring links that are down although another link between the two nodes works."]
     storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
     state_disks: Annotated[list[StateDisk], "Members whose state directory is full or read-only."]
+    slow: Annotated[list[SlowStorage], "Storage that works, but answers slowly."]
 
 
 class Replica(TypedDict):

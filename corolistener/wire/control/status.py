@@ -126,6 +126,7 @@ def _health_frame(health: HealthStatus) -> answers.Health:
             for each in health.storages
         ],
         "state_disks": [{"node": node, "why": why} for node, why in health.state_disks],
+        "slow": [{"node": node, "storage": storage} for node, storage in health.slow],
     }
 
 

@@ -56,7 +56,7 @@ def test_read_only_is_a_failure_only_for_disks_that_are_written(share: Path) -> 
     assert "read-only" in Probe().test(str(share), [(f"{share}/web.img", True)])
 
 
-def test_a_device_that_hangs_leaves_one_process_behind_and_recovers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_device_that_hangs_is_awaited_by_one_process(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     if why := disk.cannot():
         pytest.skip(why)
 
@@ -69,16 +69,39 @@ def test_a_device_that_hangs_leaves_one_process_behind_and_recovers(tmp_path: Pa
         with monkeypatch.context() as patch:
             patch.setattr(storage_watch, "HANG_S", 1)
             assert [await worker.test(device, []) for _ in range(8)] == [HANGS] * 8
-        assert len(worker._left) <= 4
+        assert not worker._left
         shared.set(disk.Manner.WORKS, Node())
-        async with asyncio.timeout(60):
-            while await worker.test(device, []):  # noqa: ASYNC110 - the end of a killed process sets no event
-                await asyncio.sleep(0.05)
+        assert await worker.test(device, []) == ""
+        assert recoveries == [True]
+        worker.close()
+
+    recoveries = []
+    with disk.SharedDisk(tmp_path) as shared:
+        Path(shared.device(Node())).read_bytes()  # the page cache must not answer
+        asyncio.run(story(shared, Worker(str(tmp_path / "lock"), lambda: recoveries.append(True))))
+
+
+def test_many_slow_requests_are_no_hang(tmp_path, monkeypatch):
+    if why := disk.cannot():
+        pytest.skip(why)
+    monkeypatch.setattr(storage_watch, "HANG_S", 4)
+
+    async def story(shared, worker):
+        (san := tmp_path / "san").mkdir()
+        volumes = [san / f"volume{number}" for number in range(8)]
+        for each in volumes:
+            each.symlink_to(shared.device(Node()))
+        shared.set(disk.Manner.SLOW, Node())
+        assert await worker.test(str(san), [(str(each), True) for each in volumes]) == ""
+        assert worker.slow
+        shared.set(disk.Manner.WORKS, Node())
+        monkeypatch.setattr(storage_watch, "SLOW_S", 4)
+        assert await worker.test(str(san), [(str(each), True) for each in volumes]) == ""
+        assert not worker.slow
         worker.close()
 
     with disk.SharedDisk(tmp_path) as shared:
-        Path(shared.device(Node())).read_bytes()  # the page cache must not answer
-        asyncio.run(story(shared, Worker(str(tmp_path / "lock"))))
+        asyncio.run(story(shared, Worker("")))
 
 
 @pytest.mark.parametrize(

@@ -138,9 +138,9 @@ class Qemu:
         """End one of `instances`. Return False if it was already gone, or stays."""
         return leftovers.end(number, uuid)
 
-    def kill(self, uuid: str) -> bool:
+    def kill(self, uuid: str, force: bool) -> bool:
         """End the instance of a VM whose storage has failed. Return True if nothing is left that could write."""
-        return self._killer.kill(uuid)
+        return self._killer.kill(uuid, force)
 
 
 class Mock(Qemu):

@@ -193,9 +193,9 @@ class Xen(Qemu):
         return {each.uuid: each.id for each in guests() if not each.dying}
 
     def end(self, number: int, uuid: str) -> bool:
-        return self.instances().get(uuid) == number and self.kill(uuid)
+        return self.instances().get(uuid) == number and self.kill(uuid, force=True)
 
-    def kill(self, uuid: str) -> bool:
+    def kill(self, uuid: str, force: bool) -> bool:
         """Xen keeps a destroyed domain as dying while dom0 has a request of it in flight."""
         if (number := self.instances().get(uuid)) is not None:
             with contextlib.suppress(Fault):

@@ -1,0 +1,180 @@
+"""Keeps an instance that has ended in the reports to the core, until the storage has answered its last writes (safety rule 31).
+
+A killed process may exit while the kernel still retries its writes. They would land over the data of the next instance. So the
+end is reported only after a worker has flushed the disks. Until then, the instance is reported as paused and busy.
+"""
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Callable, Collection, Coroutine, Iterable
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import MigrateVm, StopVm, SuspendVm
+from corolistener.core.protocol.events import Event, InstanceChanged, Listed, ObservedInstance, Outcome, Result
+from corolistener.effects.vm.inflight import VmAction, name_of
+from corolistener.effects.vm.operations import ABSENT
+from corolistener.errors import EffectError
+from corolistener.host import storage_probe
+from corolistener.host.programs import Programs
+from corolistener.ids import VmName
+from corolistener.wire.codec import Codec
+from corolistener.wire.names import NAMES
+
+PATIENCE_S = 2.0
+"""For this time, the core is not told that a flush is pending."""
+ACTION_S, AGAIN_S = 10.0, 1.0
+WAITS = "its process has ended, but its last writes wait for the storage"
+RECORD = Codec(tuple[Vm, int, tuple[str, ...]], msgspec.json, NAMES)
+
+
+@dataclass(slots=True)
+class Writer:
+    """An instance that may have writes in the kernel.
+
+    - `paths`: its storages and disks.
+    - `flushed`: None while the instance exists. Afterwards, it is set when the storage has answered.
+    - `ends`: the reports of its end that the core has not got yet.
+    """
+
+    vm: Vm
+    generation: int
+    paths: tuple[str, ...]
+    flushed: asyncio.Event | None = None
+    ends: list[InstanceChanged] = field(default_factory=list)
+
+    @property
+    def lingering(self) -> ObservedInstance:
+        return ObservedInstance(self.vm, VmState.SUSPENDED, self.generation, pause=Pause.BUSY, immovable=WAITS)
+
+
+class LateWrites:
+    """Stands between the hypervisor's reports and `observe`.
+
+    - `run`: a directory that lasts as long as the boot, or ''. A file for each writer informs the daemon's next process.
+    - `paths_of`: returns the storages and disks of a VM's instance.
+    """
+
+    def __init__(
+        self,
+        run: str,
+        observe: Callable[[Event], None],
+        paths_of: Callable[[VmName], Iterable[str]],
+        spawn: Callable[[Coroutine[Any, Any, None]], None],
+    ) -> None:
+        self._directory = Path(run, "writers") if run else None
+        self._observe, self._paths_of, self._spawn = observe, paths_of, spawn
+        self._programs = Programs()
+        self._writers: dict[VmName, Writer] = {}
+        for file in self._directory.glob("*.json") if self._directory is not None else ():
+            with contextlib.suppress(OSError, ValueError):
+                writer = Writer(*RECORD.decode(file.read_bytes()))
+                self._writers[writer.vm.name] = writer
+
+    def observe(self, event: Event) -> None:
+        """Pass a report on, or hold it back."""
+        match event:
+            case InstanceChanged(name, None) if name in self._writers:
+                self._ended(name).ends.append(event)
+                return
+            case InstanceChanged(_, ObservedInstance() as instance):
+                self._exists(instance)
+            case Listed(instances):
+                for instance in instances:
+                    self._exists(instance)
+                gone = [self._ended(name) for name in sorted(self._writers.keys() - {each.vm.name for each in instances})]
+                for writer in gone:
+                    writer.ends.append(InstanceChanged(writer.vm.name, None, None))
+                event = replace(event, instances=(*instances, *(writer.lingering for writer in gone)))
+        self._observe(event)
+
+    async def catch_up(self, running: Collection[str]) -> None:
+        """Flush the writers that have ended unseen, and wait briefly. `running`: the UUIDs of the VMs that have a process."""
+        gone = [name for name, writer in self._writers.items() if writer.vm.uuid not in running]
+        await asyncio.gather(*(self._wait(name, PATIENCE_S) for name in gone))
+
+    async def after(self, action: VmAction, outcome: Outcome) -> None:
+        """Wait for the writes of an instance that the action has ended, or has found to be gone. Raises EffectError."""
+        name = name_of(action)
+        gone = isinstance(action, StopVm) or (isinstance(action, SuspendVm) and outcome == ABSENT)
+        if isinstance(action, MigrateVm) and outcome.result is Result.DONE:
+            self._forget(name)  # QEMU has flushed the disks
+        elif gone and not await self._wait(name, ACTION_S):
+            raise EffectError(type(action).__name__, WAITS)
+
+    def _forget(self, name: VmName) -> None:
+        """Report the end of an instance whose writes are complete."""
+        if (writer := self._writers.pop(name, None)) is None:
+            return
+        self._store(writer, None)
+        for event in writer.ends:
+            self._observe(event)
+        if writer.flushed is not None:
+            writer.flushed.set()
+
+    def _exists(self, instance: ObservedInstance) -> None:
+        vm, old = instance.vm, self._writers.get(instance.vm.name)
+        writer = Writer(vm, instance.generation, tuple(self._paths_of(vm.name)))
+        if writer == old:
+            return
+        if old is not None and (old.flushed is not None or old.vm.uuid != vm.uuid or not writer.paths):
+            self._forget(vm.name)  # a user has started it again; the flush after the new instance covers both
+        if writer.paths:
+            self._writers[vm.name] = writer
+            self._store(writer, RECORD.encode((vm, writer.generation, writer.paths)))
+
+    def _store(self, writer: Writer, record: bytes | None) -> None:
+        if self._directory is None:
+            return
+        file = self._directory / f"{writer.vm.uuid}.json"
+        with contextlib.suppress(OSError):  # this process still knows the writer
+            if record is None:
+                file.unlink()
+            else:
+                self._directory.mkdir(0o700, exist_ok=True)
+                file.with_suffix(".new").write_bytes(record)
+                file.with_suffix(".new").replace(file)
+
+    def _ended(self, name: VmName) -> Writer:
+        writer = self._writers[name]
+        if writer.flushed is None:
+            writer.flushed = asyncio.Event()
+            self._spawn(self._flush(writer))
+        return writer
+
+    async def _wait(self, name: VmName, limit_s: float) -> bool:
+        flushed = self._ended(name).flushed if name in self._writers else None
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(limit_s):
+                return flushed is None or await flushed.wait()
+        return False
+
+    async def _flush(self, writer: Writer) -> None:
+        name = writer.vm.name
+
+        def tell() -> None:
+            if self._writers.get(name) is writer and writer.ends:
+                self._observe(InstanceChanged(name, writer.lingering))
+
+        timer = asyncio.get_running_loop().call_later(PATIENCE_S, tell)
+        try:
+            while not await self._flushed(writer.paths):  # noqa: ASYNC110 - a retry
+                await asyncio.sleep(AGAIN_S)
+        finally:
+            timer.cancel()
+        if self._writers.get(name) is writer:
+            self._forget(name)
+
+    async def _flushed(self, paths: tuple[str, ...]) -> bool:
+        """Run a worker for as long as the storage needs. Return False if the worker has failed."""
+        try:
+            ended = await self._programs.run([sys.executable, "-I", "-S", storage_probe.__file__, *paths], {}, b"")
+        except OSError:
+            return False
+        return ended.code == 0

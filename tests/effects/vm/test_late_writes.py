@@ -1,0 +1,103 @@
+"""The end of an instance is reported only when its disk has answered. The disk is a real device whose requests hang."""
+
+import asyncio
+
+import pytest
+from lab import disk
+
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import StopVm
+from corolistener.core.protocol.events import InstanceChanged, Listed, ObservedInstance
+from corolistener.core.protocol.reasons import Reason
+from corolistener.effects.vm import late_writes
+from corolistener.effects.vm.late_writes import WAITS, LateWrites
+from corolistener.effects.vm.operations import ABSENT
+from corolistener.errors import EffectError
+
+from .stages import eventually
+from .test_storage import Node
+
+WEB = Vm("web", 1024, uuid="1234", storages=frozenset({"/dev/lun"}))
+RUNS = InstanceChanged("web", ObservedInstance(WEB, VmState.RUNNING, 3))
+LINGERS = ObservedInstance(WEB, VmState.SUSPENDED, 3, pause=Pause.BUSY, immovable=WAITS)
+STOP = StopVm(1, "web", Reason.OUTDATED, WEB.uuid)
+SHUT_DOWN = InstanceChanged("web", None, True)
+
+
+@pytest.fixture
+def shared(tmp_path, monkeypatch):
+    if why := disk.cannot():
+        pytest.skip(why)
+    monkeypatch.setattr(late_writes, "PATIENCE_S", 0.2)
+    with disk.SharedDisk(tmp_path) as made:
+        yield made
+
+
+def play(story, shared, run):
+    """Run the story with a function that starts a daemon's process, and the list of the core's events."""
+
+    async def main():
+        told, device = [], shared.device(Node())
+        async with asyncio.TaskGroup() as tasks:
+            try:
+                await story(lambda: LateWrites(str(run), told.append, lambda _: [device], tasks.create_task), told)
+            finally:
+                shared.set(disk.Manner.WORKS, Node())
+
+    asyncio.run(main())
+
+
+def test_an_instance_lingers_until_its_disk_answers(shared, tmp_path, monkeypatch):
+    async def story(start, told):
+        writes = start()
+        writes.observe(RUNS)
+        shared.set(disk.Manner.HANGS, Node())
+        writes.observe(SHUT_DOWN)
+        await eventually(lambda: len(told) == 2, lambda: told)
+        with monkeypatch.context() as patch, pytest.raises(EffectError, match="wait for the storage"):  # noqa: PT012
+            patch.setattr(late_writes, "ACTION_S", 0.2)
+            await writes.after(STOP, ABSENT)
+        assert told == [RUNS, InstanceChanged("web", LINGERS)]
+        shared.set(disk.Manner.WORKS, Node())
+        await writes.after(STOP, ABSENT)
+        assert told[2:] == [SHUT_DOWN]
+        assert not list((tmp_path / "writers").iterdir())
+
+    play(story, shared, tmp_path)
+
+
+def test_the_next_process_knows_an_instance_that_has_ended_unseen(shared, tmp_path):
+    async def story(start, told):
+        start().observe(RUNS)
+        shared.set(disk.Manner.HANGS, Node())
+        writes = start()
+        await writes.catch_up(running=())
+        writes.observe(Listed(()))
+        assert told == [RUNS, Listed((LINGERS,))]
+        shared.set(disk.Manner.WORKS, Node())
+        await writes.after(STOP, ABSENT)
+        assert told[-1] == InstanceChanged("web", None, None)
+
+    play(story, shared, tmp_path)
+
+
+def test_an_error_is_an_answer(shared, tmp_path):
+    async def story(start, told):
+        writes = start()
+        writes.observe(RUNS)
+        shared.set(disk.Manner.FAILS, Node())
+        await writes.after(STOP, ABSENT)
+        writes.observe(SHUT_DOWN)
+        assert told == [RUNS, SHUT_DOWN]
+
+    play(story, shared, tmp_path)
+
+
+def test_after_a_boot_no_instance_lingers(shared, tmp_path):
+    async def story(start, told):
+        shared.set(disk.Manner.HANGS, Node())
+        start().observe(Listed(()))
+        assert told == [Listed(())]
+
+    play(story, shared, tmp_path)
