@@ -18,6 +18,7 @@ def say(s: State, fact: HelloDue, now: Instant) -> None:
     told = NO_INVENTORY if watchdog.hides_instances(s) else told
     s.instances.tell(told)
     s.local_file.announced()
+    s.fencing.announced()
     s.out.do(Multicast(_hello(s, told)))
 
 

@@ -70,6 +70,8 @@ class Fencing:
     inquorate_since: Instant | None = None
     outage: bool = False
     """True if this node has had no quorum for more than a moment, and no lease since. Its Hello then omits `met`."""
+    unsaid: bool = False
+    """True if the members must learn of the outage, and this node has sent no Hello since."""
     requested: set[NodeId] = field(default_factory=set)
     """The lost nodes that an operator has asked to fence."""
     cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)
@@ -87,6 +89,10 @@ class Fencing:
     def missed(self) -> bool:
         """True if any node is recorded as unreachable, or if there is evidence that a node is off."""
         return bool(self.gone or self.evidence or self.tokens)
+
+    def announced(self) -> None:
+        """Record that this node has sent a Hello."""
+        self.unsaid = False
 
     def observed(self, seen: Proven) -> None:
         """Record evidence that a node runs nothing."""

@@ -151,8 +151,7 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     """Reset the timeouts of all lost nodes if this node missed the previous view. They may have been members of that view."""
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
         s.fencing.blind()
-    lasts = s.fencing.outage and not s.quorate  # the outage may have begun after this node's Hello
-    s.fencing.met = frozenset(fact.formed.peers) if lasts else fact.formed.met
+    s.fencing.met = fact.formed.met
 
 
 def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:

@@ -43,7 +43,9 @@ def watch(s: FencingScope, now: Instant) -> Instant | None:
     outage_at = Instant(fencing.inquorate_since + (s.config.timing.lease_ms if sync.halves(s) else MOMENT_MS))
     if now >= outage_at and not fencing.outage:
         fencing.outage = True
-        s.out.hello = s.out.hello or sync.halves(s)  # a vote may bring the quorum without a new view
+        fencing.unsaid = sync.halves(s)  # a vote may bring the quorum without a new view
+    if fencing.unsaid:
+        s.out.hello = True  # again in each pass, because a view may form from an earlier Hello
     return outage_at
 
 
