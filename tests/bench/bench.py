@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from lab.cluster import TUNED, Node, cannot
 from lab.node import daemon_argv
+from lab.rack import rack
 
 from bench import (
     clients,
@@ -27,6 +28,7 @@ from bench import (
     place,
     planner,
     repairs,
+    storage,
     swarm,
     vms,
     xapi,
@@ -267,6 +269,9 @@ PARTS = {
         "VMs: lost, migrated, suspended, idle", lambda b: vms.figures(b.rounds, b.idle_s, b.quick, b.progress), WITH_VMS
     ),
     "disk": Part("the heartbeat disk", lambda b: disk.figures(b.rounds, b.idle_s, b.quick, b.progress), WITH_VMS),
+    "storage": Part(
+        "a VM's failover on NFS, iSCSI and Ceph", lambda b: storage.figures(b.turns(storage.ROUNDS), b.progress), (rack.cannot,)
+    ),
     "xapi": Part("xapi's query, and the time until a host is dead", lambda b: xapi.figures(b.rounds, b.quick, b.progress)),
     "install": Part("the installation on Debian hosts", lambda b: install.figures(b.turns(install.ROUNDS), b.progress)),
     "clients": Part("messages through ports, 1,200 clients", lambda b: clients.figures(b.rounds or 5, b.quick, b.progress)),

@@ -14,7 +14,7 @@ EVERY_S = 0.005  # the guest overwrites a late write within 125 ms
 
 
 class Write(NamedTuple):
-    """New counters on the storage, and when they were seen (`time.monotonic`)."""
+    """New counters on the storage, and when they were seen (`time.time`)."""
 
     at: float
     counts: Counts
@@ -46,7 +46,7 @@ class Witness:
 
     def _look(self) -> Write:
         _, starts, count = COUNTS.unpack(self._read())
-        return Write(time.monotonic(), Counts(starts, count))
+        return Write(time.time(), Counts(starts, count))
 
     def _watch(self) -> None:
         while not self._stopped.wait(EVERY_S):
