@@ -2,7 +2,7 @@
 
 The ring and the deadline of an action (`until`) are checked again immediately before the action starts. An action that releases
 a resource cancels a running action that acquires the resource, so a slow start never delays a stop. An action that exceeds its
-timeout ends as TIMED_OUT, and a later result is ignored.
+timeout ends as TIMED_OUT, unless it still makes progress, and a later result is ignored.
 """
 
 from collections import deque
@@ -58,10 +58,14 @@ WATCHED_MS = 30 * 86_400_000
 """Timeout of a migration whose progress the core watches. A large VM may need many hours."""
 KILL_MS = 5_000
 """Timeout in ms for killing the service. It is short, because a kill that hangs must be retried soon."""
+FURTHER_MS = 5_000
+"""The time that an action gets after its timeout, again and again, while it makes progress."""
 MOST = 64
 """Maximum number of waiting actions in one lane. A full lane means that the effect is stuck, so a new action fails."""
 
 Ended = Callable[[Ticket, Outcome], None]
+GoesOn = Callable[[TicketedAction], bool]
+"""Returns whether a running action makes progress. A releasing action still cancels it at once."""
 
 
 def until_of(action: TicketedAction) -> Until | None:
@@ -103,6 +107,7 @@ class Lane:
     running: TicketedAction | None = None
     cancel: Cancel | None = None
     expires: Instant | None = None
+    further_ms: int = 0
 
     def submit(self, action: TicketedAction, ring: RingId, now: Instant) -> None:
         """Append an action to the lane, and start it if the lane is idle."""
@@ -140,6 +145,7 @@ class Lane:
 
     def _start(self, action: TicketedAction, now: Instant) -> None:
         self.running, self.expires = action, Instant(now + self._within_ms(action))
+        self.further_ms = 0
         finished = False
 
         def finish(outcome: Outcome) -> None:
@@ -171,13 +177,18 @@ class Lane:
             return WATCHED_MS if action.watched else MIGRATION_MS
         return self.deadline_ms
 
-    def expire(self, now: Instant) -> None:
-        """Cancel the running action if it has exceeded its timeout."""
-        if self.running is not None and self.expires is not None and now >= self.expires:
-            action = self.running
-            self._stop()
-            why = f"no end within {self._within_ms(action)} ms"
-            self.ended(action.ticket, Outcome(Result.TIMED_OUT, why))
+    def expire(self, now: Instant, goes_on: GoesOn = lambda _: False) -> None:
+        """Cancel the running action if it has exceeded its timeout, and makes no progress."""
+        action = self.running
+        if action is None or self.expires is None or now < self.expires:
+            return
+        if goes_on(action):
+            self.expires = Instant(now + FURTHER_MS)
+            self.further_ms += FURTHER_MS
+            return
+        self._stop()
+        why = f"no end within {self._within_ms(action) + self.further_ms} ms"
+        self.ended(action.ticket, Outcome(Result.TIMED_OUT, why))
 
     @property
     def idle(self) -> bool:

@@ -18,7 +18,7 @@ from corolistener.core.protocol.lanes import LaneKind, lane_kind, lane_of
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.protocol.messages import Message
 from corolistener.engine.journal import Journal
-from corolistener.engine.lanes import DEADLINES_MS, Lane
+from corolistener.engine.lanes import DEADLINES_MS, GoesOn, Lane
 from corolistener.engine.ports import Cancel, Effect, Finish, Ring, Teller
 from corolistener.engine.transport import Heard, Speech
 from corolistener.errors import InvariantViolation
@@ -67,6 +67,7 @@ class Pump:
         ring: Ring,
         teller: Teller,
         deadlines_ms: Mapping[LaneKind, int] = DEADLINES_MS,
+        goes_on: GoesOn = lambda _: False,
     ) -> None:
         self.core = Core(config)
         self.journal = Journal(self.core)
@@ -80,6 +81,7 @@ class Pump:
         self.steps = 0
         self.letting_go: list[Action] = []
         self.effects, self.deadlines_ms = effects, deadlines_ms
+        self.goes_on = goes_on
         self.lanes: dict[str, Lane] = {}
 
     def post(self, event: Heard) -> None:
@@ -108,7 +110,7 @@ class Pump:
     def _run(self, now: Instant) -> None:
         if self.lanes:
             for lane in self.lanes.values():
-                lane.expire(now)
+                lane.expire(now, self.goes_on)
             self.lanes = {name: lane for name, lane in self.lanes.items() if not lane.idle}
         self._send(now)
         while self.events:

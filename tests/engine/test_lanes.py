@@ -23,7 +23,7 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.reasons import Reason
-from corolistener.engine.lanes import DEADLINES_MS, KILL_MS, MIGRATION_MS, MOST, Lane
+from corolistener.engine.lanes import DEADLINES_MS, FURTHER_MS, KILL_MS, MIGRATION_MS, MOST, Lane
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 from .neighbours import DONE, Prompt, Raising, Slow
@@ -147,6 +147,24 @@ def test_deadline() -> None:
     assert run.effect.cancelled == run.effect.begun
     run.effect.finishes[0](DONE)
     assert run.ended == [(1, Result.TIMED_OUT)]
+
+
+def test_an_action_outlasts_its_deadline_only_while_it_makes_progress() -> None:
+    run = Run(deadline_ms=500)
+    run.submit(start(1), now=1000)
+    run.lane.expire(Instant(1500), lambda _: True)
+    run.lane.expire(Instant(1500 + FURTHER_MS - 1), lambda _: False)
+    assert run.ended == []
+    run.lane.expire(Instant(1500 + FURTHER_MS), lambda _: False)
+    assert run.ended == [(1, Result.TIMED_OUT)]
+
+
+def test_progress_does_not_delay_a_stop() -> None:
+    run = Run(deadline_ms=500)
+    run.submit(start(1), now=1000)
+    run.lane.expire(Instant(1500), lambda _: True)
+    run.submit(stop(2), now=1501)
+    assert (run.ended, run.begun) == ([(1, Result.SUPERSEDED)], [1, 2])
 
 
 def test_the_deadline_is_that_of_the_running_action() -> None:

@@ -122,6 +122,7 @@ class Node:
             self.membership,
             self,
             self._deadlines_ms(),
+            self.vms.starts.goes_on,
         )
         self.core: Questions = self.pump.core
         self.checks = Checks(self.service, self.core.to_check, self.observe)

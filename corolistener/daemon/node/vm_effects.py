@@ -30,6 +30,7 @@ from corolistener.core.protocol.events import Event, Outcome, WatchdogArmed
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import Policy
 from corolistener.daemon.node.async_effect import Perform
+from corolistener.daemon.node.slow_starts import SlowStarts
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
@@ -106,6 +107,7 @@ class VmEffects:
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
         self.guarded = Guarded(self._state, self.definitions.text, log, hooked)
+        self.starts = SlowStarts(self._say)
 
     def _hypervisor(self) -> "Hypervisor":
         try:
@@ -154,7 +156,9 @@ class VmEffects:
         found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch}
         if self.volumes is not None:
             found["volumes"] = self.volumes.perform
-        return found if self.hypervisor is None else {**found, "vm": self.guarded.watching(self.hypervisor.perform)}
+        if self.hypervisor is not None:
+            found["vm"] = self.starts.watching(self.guarded.watching(self.hypervisor.perform))
+        return found
 
     async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
         return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
