@@ -828,10 +828,13 @@ CATALOGUE: dict[str, Entry] = {
         "Fix the reported problem on that node. Until then, another node takes over.",
         fields=("node", "why"),
     ),
-    "storage-back": Entry(INFO, "This node reaches a shared storage again.", fields=("storage",)),
+    "storage-back": Entry(
+        INFO, "This node reaches a shared storage again, or a device of a VM no longer fails.", fields=("storage",)
+    ),
     "storage-failed": Entry(
         ERROR,
-        "A shared storage hangs, fails or is not mounted on this node. The node gets no VMs that need it.",
+        "A shared storage hangs, fails or is not mounted on this node. The node gets no VMs that need it. Or a disk or network"
+        " port of one VM has failed.",
         "Repair the mount or the path. `corolistener status` lists the affected VMs.",
         fields=("storage", "why"),
     ),
@@ -986,6 +989,18 @@ CATALOGUE: dict[str, Entry] = {
         fields=("vm", "times", "why"),
     ),
     "vm-placed": Entry(INFO, "A VM was assigned to another node.", fields=("vm", "node", "was", "generation", "why")),
+    "vm-port-reattached": Entry(
+        WARNING,
+        "A network port of a VM had left its bridge, and was put back. The guest was cut off meanwhile.",
+        "Find out what has recreated the bridge or removed the port, such as a restart of the network.",
+        fields=("vm", "port", "bridge"),
+    ),
+    "vm-start-slow": Entry(
+        WARNING,
+        "A VM's start has taken a minute. It continues until its process has made no progress for 100 s.",
+        "Look at the load of the VM's storage and of this node.",
+        fields=("vm",),
+    ),
     "vm-process-ended": Entry(
         WARNING,
         "libvirt lost track of a VM running on this node. The VM's process was terminated, and the VM is restarted.",

@@ -72,7 +72,7 @@ def nodes(status: Status, snapshot: Snapshot) -> list[NodeRow]:
     names, found = vm_text.names_of(status["nodes"]), []
     health = status["health"]
     ailing = {each["node"] for each in health["storages"]} | {each["node"] for each in health["uplinks"]}
-    ailing |= {each["node"] for each in health["state_disks"]}
+    ailing |= {each["node"] for each in health["state_disks"]} | {each["node"] for each in health["devices"]}
     for node in overview(status, list(snapshot.carriers.values()))[1]:
         state, tone = _absence(node, status["quorate"]) if why_text.missing(node) else _presence(node, node["id"] in ailing)
         carrier, used = node["carrier"], None

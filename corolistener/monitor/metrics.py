@@ -51,7 +51,7 @@ GAUGES = {
     "node_proof_missing": ("node", "Whether VMs wait for a proof that the lost node runs nothing."),
     "node_ring_links_down": ("node", "Ring links to other members that are down."),
     "node_uplinks_down": ("node", "Bridges and devices of VMs that do not reach the network."),
-    "node_storages_failed": ("node", "Shared storages that have failed on the node."),
+    "node_storages_failed": ("node", "Shared storages, and disks and ports of single VMs, that have failed on the node."),
     "node_state_disk_failed": ("node", "Whether the node's state directory is full or read-only."),
     "node_disk_heartbeat": ("node", "Whether the node's heartbeat on the shared disk moves."),
     "node_memory_bytes": ("node", "Memory of the node."),
@@ -249,7 +249,8 @@ def _nodes(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
     failures = {
         "node_ring_links_down": Counter(node for each in health["links"] for node in (each["node"], each["other"])),
         "node_uplinks_down": Counter(each["node"] for each in health["uplinks"]),
-        "node_storages_failed": Counter(each["node"] for each in health["storages"]),
+        "node_storages_failed": Counter(each["node"] for each in health["storages"])
+        + Counter(each["node"] for each in health["devices"]),
         "node_state_disk_failed": Counter(each["node"] for each in health["state_disks"]),
     }
     for node in status["nodes"]:

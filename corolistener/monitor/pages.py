@@ -80,10 +80,8 @@ class View:
 
     async def node(self) -> Data:
         row, health = self._node(self.given("id")), self.status["health"].copy()
-        health["storages"] = [each for each in health["storages"] if each["node"] == row.id]
-        health["uplinks"] = [each for each in health["uplinks"] if each["node"] == row.id]
-        health["state_disks"] = [each for each in health["state_disks"] if each["node"] == row.id]
-        health["slow"] = [each for each in health["slow"] if each["node"] == row.id]
+        for key in ("storages", "devices", "uplinks", "state_disks", "slow"):
+            health[key] = [each for each in health[key] if each["node"] == row.id]  # type: ignore[typeddict-item]
         health["links"] = [each for each in health["links"] if row.id in (each["node"], each["other"])]
         if not row.master:
             health["duties"], health["paused_by"] = [], None

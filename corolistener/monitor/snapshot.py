@@ -164,7 +164,8 @@ class Watcher:
         except RequestRefused:  # an older daemon
             revision = time.monotonic() // 5
         debts = [(each["node"], each["proof"], each.get("agent_said"), each.get("witness")) for each in status["owed"]]
-        standing = (status["quorate"], status["ledger"], status["panic"], status["health"]["storages"], status["nodes"])
+        failed = status["health"]["storages"], status["health"]["devices"]
+        standing = (status["quorate"], status["ledger"], status["panic"], failed, status["nodes"])
         if self._changed("_vms", (revision, debts, standing, time.monotonic() // RENEW_S)):
             await self._list(daemon)
 

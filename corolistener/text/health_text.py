@@ -58,7 +58,7 @@ def works(duty: Duty) -> bool:
 
 
 def storages(health: Health, names: dict[int, str], node: int | None = None) -> Iterator[Line]:
-    """Yield the storages that have failed on this node, or on any node."""
+    """Yield the storages and the devices of VMs that have failed on this node, or on any node."""
     for each in health["storages"]:
         if node in (None, each["node"]):
             others = vm_text.enumerated([vm_text.called(names, other) for other in each["reached_by"]]) or "no member"
@@ -66,6 +66,11 @@ def storages(health: Health, names: dict[int, str], node: int | None = None) -> 
             users = f"{vm_text.count(each['count'])} affected ({vms})" if vms else "no VM uses it there"
             text = f"{each['storage']} on {vm_text.called(names, each['node'])} has FAILED: {each['why']}"
             yield Line("error", "storage", f"{text}; {users}; reached by {others}")
+    for device in health["devices"]:
+        if node in (None, device["node"]):
+            yield Line(
+                "error", "device", f"{device['device']} on {vm_text.called(names, device['node'])} has FAILED: {device['why']}"
+            )
 
 
 def _duty(duty: Duty, master: str, paused: bool) -> Line:

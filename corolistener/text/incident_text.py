@@ -22,7 +22,8 @@ def failed(failure: answers.Failure, names: dict[int, str]) -> str:
     if kind == DUTY:
         return f"failure of the {'cloud IP' if what == 'address' else what} on {node}"
     if kind == STORAGE:
-        return f"failure of the storage {what} on {node}"
+        device = what.startswith(("disk ", "port "))
+        return f"failure of the {what if device else f'storage {what}'} on {node}"
     if kind == HANDOVER:
         return " to ".join((f"handover from {node}", *others))
     return (

@@ -15,7 +15,7 @@ def here(s: MembershipScope, node: NodeId) -> bool:
 
 def lacks_storage(s: MembershipScope) -> bool:
     """Return whether a member has reported a failed storage. Such a half lets the other go first (safety rule 41)."""
-    return any(peer.health.storages for peer in s.group.peers.values())
+    return any(not each.vm for peer in s.group.peers.values() for each in peer.health.storages)
 
 
 def called(s: MembershipScope, node: NodeId) -> str:

@@ -3,7 +3,8 @@
 from dataclasses import dataclass
 
 from corolistener.core.model.later import OpenEnum
-from corolistener.ids import NodeId
+from corolistener.core.model.vm import Vm
+from corolistener.ids import NodeId, VmName
 
 WHY_MOST = 200
 """Maximum length, in characters, of a reason that is sent to the members."""
@@ -33,11 +34,22 @@ class DutyHealth:
 
 @dataclass(frozen=True, slots=True)
 class StorageFailure:
-    """A shared storage that has failed on one node. `hangs`: True if calls do not return, so that writes may be pending."""
+    """A shared storage that has failed on one node, or a disk or port of one VM there.
+
+    - `hangs`: True if calls do not return, so that writes may be pending.
+    - `vm`: the VM whose device has failed. `storage` then describes the device, so an earlier release only shows the failure.
+    - `lies_on`: the device's storage, if only a new instance of that VM can write again. Otherwise the failure is only shown.
+    """
 
     storage: str
     why: str
     hangs: bool = False
+    vm: VmName = VmName("")
+    lies_on: str = ""
+
+    def strands(self, vm: Vm) -> bool:
+        """Return whether this failure keeps the VM from working on the node."""
+        return self.storage in vm.storages or (self.vm == vm.name and bool(self.lies_on))
 
 
 @dataclass(frozen=True, slots=True)

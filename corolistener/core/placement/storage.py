@@ -16,7 +16,7 @@ def failures(s: LedgerScope, node: NodeId) -> tuple[StorageFailure, ...]:
 
 def lost(s: LedgerScope, vm: Vm, node: NodeId) -> list[StorageFailure]:
     """Return the VM's storages that have failed on this member."""
-    return [each for each in failures(s, node) if each.storage in vm.storages]
+    return [each for each in failures(s, node) if each.strands(vm)]
 
 
 def stranded(s: LedgerScope, node: NodeId) -> list[Placed]:
@@ -36,6 +36,11 @@ def reaching(s: LedgerScope, storage: str) -> list[NodeId]:
         and storage in peer.capacity.storages
         and all(each.storage != storage for each in peer.health.storages)
     ]
+
+
+def refuges(s: LedgerScope, node: NodeId, failure: StorageFailure) -> list[NodeId]:
+    """Return the other members that reach the storage of a failure on `node`."""
+    return [other for other in reaching(s, failure.lies_on or failure.storage) if other != node]
 
 
 def hangs(s: LedgerScope, row: Placed) -> bool:

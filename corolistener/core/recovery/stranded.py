@@ -40,7 +40,12 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
 
 def _may_migrate(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether a live migration can work. It is tried once, because QEMU may fail to reopen the disks."""
+    """Return whether a live migration can work. It is tried once, because QEMU may fail to reopen the disks.
+
+    A guest with a stale disk must boot again: it has lost writes, and the path may lead to other data by now.
+    """
+    if any(each.vm for each in storage.lost(s, row.vm, row.node)):
+        return False
     report = member_reports.report_of(s, row.vm.name, row.node)
     runs = report is not None and report.state is VmState.RUNNING
     return runs and not storage.hangs(s, row) and row.vm.name not in s.planning.failed_to

@@ -7,7 +7,7 @@ from corolistener.core.mastership import health
 from corolistener.core.model import needs
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.status.scope import StatusScope
-from corolistener.core.status.storages import FailedStorage, failed_of
+from corolistener.core.status.storages import FailedDevice, FailedStorage, devices_of, failed_of
 from corolistener.ids import NodeId, VmName
 
 
@@ -36,6 +36,7 @@ class HealthStatus:
     storages: tuple[FailedStorage, ...] = ()
     state_disks: tuple[tuple[NodeId, str], ...] = ()
     slow: tuple[tuple[NodeId, str], ...] = ()
+    devices: tuple[FailedDevice, ...] = ()
 
 
 def health_of(s: StatusScope) -> HealthStatus:
@@ -48,7 +49,9 @@ def health_of(s: StatusScope) -> HealthStatus:
     uplinks = tuple(lost for node in members for lost in _lost_uplinks(s, node))
     state_disks = tuple(state_disk.unwritable(s).items())
     slow = tuple((node, name) for node, each in members.items() for name in each.slow)
-    return HealthStatus(duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s), state_disks, slow)
+    return HealthStatus(
+        duties, health.paused_by(s), uplinks, tuple(sorted(links)), failed_of(s), state_disks, slow, devices_of(s)
+    )
 
 
 def _lost_uplinks(s: StatusScope, node: NodeId) -> list[LostUplink]:

@@ -130,6 +130,7 @@ def harmful(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tupl
     found = health_of(s)
     users = {(each.node, each.device): each.vms for each in found.uplinks if each.vms}
     users |= {(each.node, each.storage): each.vms for each in found.storages}
+    users |= {(each.node, each.device): (each.vm,) for each in found.devices}
     public = s.config.cloud.device if s.config.cloud is not None else ""
     return {
         each: users.get((each.node, each.what), ())

@@ -22,24 +22,43 @@ class FailedStorage:
     reached_by: tuple[NodeId, ...]
 
 
+@dataclass(frozen=True, slots=True)
+class FailedDevice:
+    """A disk or network port of one VM that has failed on `node`. `restarts`: True if only a new instance can use it."""
+
+    node: NodeId
+    vm: VmName
+    device: str
+    why: str
+    restarts: bool
+
+
+def devices_of(s: StatusScope) -> tuple[FailedDevice, ...]:
+    """Return the failed devices of the VMs of all members."""
+    found = ((node, each) for node in s.group.present for each in storage.failures(s, node) if each.vm)
+    return tuple(FailedDevice(node, each.vm, each.storage, each.why, bool(each.lies_on)) for node, each in found)
+
+
 def failed_of(s: StatusScope) -> tuple[FailedStorage, ...]:
     """Return the failed storages of all members."""
     found = []
     for node in s.group.present:
         rows = storage.stranded(s, node)
-        for each in storage.failures(s, node):
+        for each in (each for each in storage.failures(s, node) if not each.vm):
             vms = tuple(row.vm.name for row in rows if each.storage in row.vm.storages)
             found.append(FailedStorage(node, each.storage, each.why, vms, tuple(storage.reaching(s, each.storage))))
     return tuple(found)
 
 
 def problem_of(s: StatusScope, row: Placed) -> str:
-    """Return which storages of a VM have failed on its node, and what happens next; '' if they work."""
+    """Return which storages and devices of a VM have failed on its node, and what happens next; '' if they work."""
     lost, where = storage.lost(s, row.vm, row.node), presence.called(s, row.node)
+    failed = [(f"storage {each.storage}", each.why) for each in lost if not each.vm]
+    failed += [(each.storage, each.why) for each in storage.failures(s, row.node) if each.vm == row.vm.name]
+    what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
     if not lost:
-        return ""
-    what = "; ".join(f"storage {each.storage} has failed on {where}: {each.why}" for each in lost)
-    if not all(storage.reaching(s, each.storage) for each in lost):
+        return what
+    if not all(storage.refuges(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"
     return "; ".join(filter(None, (what, _outlook(s, row, where) if row.on and not row.frozen else "")))
 

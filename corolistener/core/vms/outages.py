@@ -44,7 +44,8 @@ def _update(s: VmsScope, failed: tuple[StorageFailure, ...], now: Instant) -> No
             s.out.note(NoteCode.STORAGE_FAILED, storage=name, why=each.why)
     for name in sorted(old.keys() - new.keys()):
         s.out.note(NoteCode.STORAGE_BACK, storage=name)
-        s.storages.back_at = now
+        if not old[name].vm:
+            s.storages.back_at = now
     for instance in s.instances.vms.values():
         if instance.vm.storages & new.keys():
             instance.elsewhere = 0
@@ -61,11 +62,11 @@ def track(s: VmsScope, now: Instant) -> None:
     """
     if (mine := _failed(s, now)) != s.storages.failed:
         _update(s, mine, now)
-    failed = [(node, each.storage) for node in s.group.present for each in storage.failures(s, node)]
+    failed = {(node, each.storage): each for node in s.group.present for each in storage.failures(s, node)}
     old = s.storages.reached
     if failed or old:
         s.storages.reached = {
-            key: {other: old.get(key, {}).get(other, now) for other in storage.reaching(s, key[1])}
+            key: {other: old.get(key, {}).get(other, now) for other in storage.refuges(s, key[0], failed[key])}
             for key in (failed if s.lease.valid(now) else ())
         }
     if s.lease.valid(now):
@@ -94,7 +95,7 @@ def expiries(s: VmsScope) -> list[Instant]:
 
 def affects(s: VmsScope, vm: Vm) -> bool:
     """Return whether a storage of the VM has failed on this node."""
-    return any(each.storage in vm.storages for each in s.storages.failed)
+    return any(each.strands(vm) for each in s.storages.failed)
 
 
 def out_of_reach(s: VmsScope, vm: Vm) -> bool:
@@ -104,7 +105,7 @@ def out_of_reach(s: VmsScope, vm: Vm) -> bool:
 
 def hangs(s: VmsScope, vm: Vm) -> bool:
     """Return whether a storage of the VM hangs on this node."""
-    return any(each.hangs and each.storage in vm.storages for each in s.storages.failed)
+    return any(each.hangs and each.strands(vm) for each in s.storages.failed)
 
 
 def must_kill(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> bool:

@@ -53,11 +53,11 @@ def proceed(s: VmsScope, now: Instant) -> None:
 def _stuck(s: VmsScope) -> dict[VmName, Instant]:
     """Return the killed instances that other members wait for, each with the time at which a fence is justified."""
     found = {}
-    tested = {each.storage for each in s.storages.tested}  # the loss of the heartbeat disk alone justifies no fence
+    tested = s.storages.tested  # the loss of the heartbeat disk alone justifies no fence
     for name, instance in s.instances.vms.items() if tested else ():
         row = s.replica.ledger.row_of(instance.vm) if instance.killed_at is not None else None
         since = outages.reached_since(s, row.vm, s.me) if row is not None and row.to else None
-        if since is not None and instance.killed_at is not None and instance.vm.storages & tested:
+        if since is not None and instance.killed_at is not None and any(each.strands(instance.vm) for each in tested):
             found[name] = Instant(max(since, instance.killed_at) + STUCK_MS)
     return found
 

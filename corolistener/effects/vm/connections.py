@@ -12,6 +12,7 @@ the keepalives that detect a hanging libvirtd. Callbacks in this thread only cop
 import asyncio
 import contextlib
 import threading
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from functools import partial
@@ -34,6 +35,9 @@ EVENTS = (
 )
 """The libvirt events after which a VM is read again. libvirt sends no event for a disk snapshot, or for a change that affects
 only the definition (see files.py)."""
+
+REFUSED_S = 1.0
+"""At most one failed request of a disk is passed on within this time. A guest can cause thousands."""
 
 T = TypeVar("T")
 Domain = Any
@@ -58,6 +62,7 @@ class Told:
     - "lifecycle": the VM's state changed.
     - "changed": the VM's metadata, devices or disks changed.
     - "missing": the disk file `path` is missing.
+    - "refused": a request to the disk with the alias `path` has failed. `detail` is what QEMU has done then.
     - "pool": the state of a storage pool changed.
     - "closed": the connection was closed.
 
@@ -227,6 +232,14 @@ def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
         missing = why == libvirt.VIR_DOMAIN_EVENT_DISK_CHANGE_MISSING_ON_START
         hear(Told("missing" if missing else "changed", domain.name(), path=old or ""))
 
+    passed: dict[tuple[str, str, int], float] = {}
+
+    def refused(_c: object, domain: Domain, _path: str, alias: str, action: int, _o: object) -> None:
+        key, now = (domain.name(), alias, action), time.monotonic()
+        if key not in passed or now >= passed[key] + REFUSED_S:
+            passed[key] = now
+            hear(Told("refused", domain.name(), detail=action, path=alias))
+
     def pooled(_c: object, pool: Any, event: int, detail: int, _o: object) -> None:
         hear(Told("pool", pool.name(), event, detail))
 
@@ -235,7 +248,7 @@ def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
 
     number = connection.domainEventRegisterAny(None, libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE, lifecycle, None)
     ends: list[Callable[[], object]] = [partial(connection.domainEventDeregisterAny, number)]
-    for name, call in (*((each, changed) for each in EVENTS), ("DISK_CHANGE", replaced)):
+    for name, call in (*((each, changed) for each in EVENTS), ("DISK_CHANGE", replaced), ("IO_ERROR", refused)):
         with contextlib.suppress(libvirt.libvirtError):  # not every hypervisor supports every event
             kind = getattr(libvirt, f"VIR_DOMAIN_EVENT_ID_{name}")
             number = connection.domainEventRegisterAny(None, kind, call, None)

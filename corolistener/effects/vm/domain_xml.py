@@ -131,11 +131,12 @@ def _disks(top: Element) -> Iterator[Disk]:
         while layer is not None:
             source = layer.find("source")
             if source is not None:
-                yield _disk(name, layer.get("type", "file"), source)
+                yield disk_of(name, layer.get("type", "file"), source)
             layer = layer.find("backingStore")
 
 
-def _disk(target: str, kind: str, source: Element) -> Disk:
+def disk_of(target: str, kind: str, source: Element) -> Disk:
+    """Return the disk that an element `source` describes."""
     match kind:
         case "network":
             return Disk(target, source.get("protocol", kind), source.get("name", ""))

@@ -19,7 +19,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import StartVm
+from corolistener.core.protocol.actions import StartVm, StopVm
 from corolistener.core.protocol.events import (
     Event,
     HypervisorLost,
@@ -29,9 +29,10 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
+from corolistener.effects.vm.devices.watch import DeviceWatch, Host
 from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
-from corolistener.effects.vm.inflight import CallsInFlight, VmAction, name_of
+from corolistener.effects.vm.inflight import CallsInFlight, VmAction, heard, name_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, read, survey
 from corolistener.effects.vm.jobs import JobFiles
 from corolistener.effects.vm.late_writes import LateWrites
@@ -93,7 +94,8 @@ class Hypervisor:
         self._keep_text = keep
         self._driver = driver_of(settings.uri)
         self._room = Room(settings, me, self._driver)
-        self._storages = StorageWatch(settings, me, observe, self._measure_soon, definition)
+        self._devices = DeviceWatch(self._host, observe, told, self._look_at)
+        self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
         self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded)
         self._opened: Lines | None = None
         self._lines: Lines | None = None
@@ -121,6 +123,7 @@ class Hypervisor:
     async def open(self) -> None:
         """Start to connect. Returns at once, even if libvirtd does not answer."""
         self._spawn(self._storages.run())
+        self._spawn(self._devices.run())
         self._spawn(self._keep())
 
     async def close(self) -> None:
@@ -169,7 +172,7 @@ class Hypervisor:
         """Wait for `work` and return its result. Raises Fault if the connection is lost first."""
         loop = asyncio.get_running_loop()
         done, lost = loop.create_task(work), loop.create_task(self._lost.wait())
-        done.add_done_callback(_silent)
+        done.add_done_callback(heard)
         try:
             await asyncio.wait({done, lost}, return_when=asyncio.FIRST_COMPLETED)
             if done.done():
@@ -247,7 +250,7 @@ class Hypervisor:
             self._observe(HypervisorLost())
             self._room.forget()
             self.on_capacity(None)
-        asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(_silent)
+        asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(heard)
 
     def _hear_from(self, life: int) -> Callable[[Told], None]:
         """Return a callback that forwards one connection's events from libvirt's thread to the asyncio loop."""
@@ -271,6 +274,9 @@ class Hypervisor:
                 return
             case "pool":
                 self._measure_soon()
+                return
+            case "refused":
+                self._devices.refused(name, news.path, paused=news.detail == libvirt.VIR_DOMAIN_EVENT_IO_ERROR_PAUSE)
                 return
             case "missing":
                 self._told("vm-medium-missing", {"vm": name, "medium": news.path})
@@ -322,7 +328,7 @@ class Hypervisor:
             for name in changed:
                 inspected = await within(LOOK_S, partial(look, lines, self._rules, name))
                 sights.pop(name, None) if inspected is None else sights.update({name: inspected})
-        await self._define_again(lines, sights)
+        await self._upkeep.define_again(lines, self._rules, self._sights, sights)
         lost = await self._end_lost(processes, sights)
         for name, inspected in sights.items():
             self._upkeep.notice(lines, inspected, self._sights.get(name))
@@ -339,18 +345,6 @@ class Hypervisor:
             self._observe(InstanceChanged(name, None, by_user=False))
         for name in sorted(self._stale):
             self._look_at(name)
-
-    async def _define_again(self, lines: Lines, sights: dict[VmName, Inspection]) -> None:
-        """Restore any definition of a running VM that libvirt lost while we were disconnected."""
-        for name, inspected in list(sights.items()):
-            was = self._sights.get(name)
-            runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING
-            if not runs or inspected.defined or inspected.why or was is None or was.uuid != inspected.uuid or not was.defined:
-                continue
-            await within(LOOK_S, partial(operations.define, lines, was.text))
-            if (anew := await within(LOOK_S, partial(look, lines, self._rules, name))) is not None:
-                sights[name] = anew
-            self._told("vm-definition-restored", {"vm": name})
 
     async def _end_lost(self, processes: Mapping[str, int], sights: Mapping[VmName, Inspection]) -> list[VmName]:
         """Terminate the orphaned instances of managed VMs, which libvirt no longer tracks. Returns the VM names."""
@@ -390,9 +384,9 @@ class Hypervisor:
                     turn = self._turns[name]
                     read_it = partial(look, lines, self._rules, name, self._sights.get(name))
                     reading = asyncio.wrap_future(started(plainly(read_it)))
-                    reading.add_done_callback(_silent)
+                    reading.add_done_callback(heard)
                     await asyncio.wait({reading}, timeout=LOOK_S)
-                while not reading.done() and life == self._life and self._stranded(name):
+                while not reading.done() and life == self._life and (self._stranded(name) or self._flights.starting(name)):
                     await asyncio.wait({reading}, timeout=LOOK_S)  # libvirt hangs only for this VM
                 if not reading.done():
                     raise TimeoutError
@@ -411,7 +405,8 @@ class Hypervisor:
                 self._look_at(name)
 
     def _stranded(self, name: VmName) -> bool:
-        return any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self._managed.values())
+        failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self._managed.values())
+        return failed or self._devices.hangs(name)
 
     def _paths_of(self, name: VmName) -> list[str]:
         return written_paths(self._sights[name], self.pools)
@@ -458,6 +453,9 @@ class Hypervisor:
     def _rules(self) -> Rules:
         return Rules(self._settings, self._me, self.pools, self._driver)
 
+    def _host(self) -> Host:
+        return Host(self._lines, self._rules, {name: it for name, it in self._sights.items() if it.uuid in self._managed})
+
     # -- actions
 
     async def perform(self, action: VmAction) -> Outcome:
@@ -482,6 +480,8 @@ class Hypervisor:
                 return Outcome(Result.LATER, str(error))
             raise EffectError(kind, str(error)) from error
         await self._writes.after(action, outcome)
+        if isinstance(action, StopVm) and self._devices.hangs(action.name):
+            raise EffectError(kind, "its stale file still hangs, and a write may be queued there")
         for fact, why in outcome.facts:
             if fact in FACTS:
                 self._told(FACTS[fact], {"vm": name_of(action), "why": why})
@@ -503,9 +503,3 @@ class Hypervisor:
         """Handle the end of a libvirt call: mark earlier reads of the VM's state as stale, and read the state again."""
         self._turns[name] += 1
         self._look_at(name)
-
-
-def _silent(task: "asyncio.Future[T]") -> None:
-    """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
-    if not task.cancelled():
-        task.exception()

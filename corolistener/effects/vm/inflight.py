@@ -148,7 +148,7 @@ class CallsInFlight:
             back()
             if slow:
                 self._slow.release()
-            _heard(task)
+            heard(task)
             if isinstance(action, SuspendVm) and call.given_up.is_set():
                 self.late.add(name)
             self._air[name].remove(flight)
@@ -211,7 +211,7 @@ class CallsInFlight:
         try:
             return await self._fly(action, call, lambda: operations.migrate(call, action, to), slow=True)
         except asyncio.CancelledError:
-            loop.create_task(detached(plainly(lambda: operations.abort(call, action.name)))).add_done_callback(_heard)
+            loop.create_task(detached(plainly(lambda: operations.abort(call, action.name)))).add_done_callback(heard)
             raise
         finally:
             self.progress.pop(action.name, None)
@@ -229,7 +229,7 @@ class CallsInFlight:
         return Outcome(Result.DONE, counters=counters)
 
 
-def _heard(task: "asyncio.Future[T]") -> None:
+def heard(task: "asyncio.Future[T]") -> None:
     """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
     if not task.cancelled():
         task.exception()

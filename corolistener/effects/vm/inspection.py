@@ -64,12 +64,15 @@ class Parsed:
     live: Content
     written: Content
     text: bytes
+    live_xml: str
 
 
 def _parsed(now: str, secure: str, was: Parsed | None) -> Parsed:
     """Parse both texts, unless they are those of `was`. Every running VM is read once a minute, and few have changed."""
     source = digest(f"{now}\0{secure}".encode())
-    return was if was is not None and was.source == source else Parsed(source, content(now), content(secure), canonical(secure))
+    if was is not None and was.source == source:
+        return was
+    return Parsed(source, content(now), content(secure), canonical(secure), now)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,13 +2,15 @@
 
 import contextlib
 from collections.abc import Callable, Coroutine, Mapping
+from functools import partial
 from typing import Any
 
 from corolistener.core.model import origin
+from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.effects.vm import operations, starting
 from corolistener.effects.vm.connections import Fault, Lines, within
-from corolistener.effects.vm.inspection import Inspection
+from corolistener.effects.vm.inspection import Inspection, Rules, look
 from corolistener.ids import NodeId, VmName
 
 CALL_S = 15.0
@@ -43,6 +45,20 @@ class Upkeep:
         if 0 < inspected.saved < row.generation and origin.is_elsewhere(row.vm, self._me):
             self._discarding.add(inspected.name)
             self._spawn(self._discard(lines, inspected.name, row.generation))
+
+    async def define_again(
+        self, lines: Lines, rules: Rules, before: Mapping[VmName, Inspection], sights: dict[VmName, Inspection]
+    ) -> None:
+        """Restore any definition of a running VM that libvirt lost while we were disconnected, and update `sights`."""
+        for name, inspected in list(sights.items()):
+            was = before.get(name)
+            runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING
+            if not runs or inspected.defined or inspected.why or was is None or was.uuid != inspected.uuid or not was.defined:
+                continue
+            await within(CALL_S, partial(operations.define, lines, was.text))
+            if (anew := await within(CALL_S, partial(look, lines, rules, name))) is not None:
+                sights[name] = anew
+            self._told("vm-definition-restored", {"vm": name})
 
     async def _discard(self, lines: Lines, name: VmName, generation: int) -> None:
         try:

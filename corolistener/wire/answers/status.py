@@ -188,6 +188,16 @@ class FailedStorage(TypedDict):
     reached_by: Annotated[list[int], "The members that reach the storage."]
 
 
+class FailedDevice(TypedDict):
+    """A disk or network port that has failed for one VM."""
+
+    node: Annotated[int, "The node of the VM."]
+    vm: Annotated[str, "Name of the VM."]
+    device: Annotated[str, "The device, such as `disk vda of web`."]
+    why: Annotated[str, "How it has failed."]
+    restarts: Annotated[bool, "Whether the VM certainly cannot write, so that the cluster restarts it on another node."]
+
+
 class StateDisk(TypedDict):
     """A member that cannot write to its state directory."""
 
@@ -220,6 +230,7 @@ class Health(TypedDict):
     storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
     state_disks: Annotated[list[StateDisk], "Members whose state directory is full or read-only."]
     slow: Annotated[list[SlowStorage], "Storage that works, but answers slowly."]
+    devices: Annotated[list[FailedDevice], "Disks and network ports that have failed for one VM, at most 64 of each member."]
 
 
 class Replica(TypedDict):

@@ -127,6 +127,10 @@ def _health_frame(health: HealthStatus) -> answers.Health:
         ],
         "state_disks": [{"node": node, "why": why} for node, why in health.state_disks],
         "slow": [{"node": node, "storage": storage} for node, storage in health.slow],
+        "devices": [
+            {"node": each.node, "vm": each.vm, "device": each.device, "why": each.why, "restarts": each.restarts}
+            for each in health.devices
+        ],
     }
 
 

@@ -1,0 +1,246 @@
+"""The program that examines the files and connections of QEMU processes. It imports nothing of this package, and never writes.
+
+Standard input is a socket, and all messages are JSON. A request has a number and the arguments of `Examination`. Each request
+gets a thread, because it may hang with a storage. An answer has that number, whether it is the last, and the findings: for
+each disk a `Verdict` and a text. An answer before the last states what is true if no further answer comes.
+"""
+
+import contextlib
+import ctypes
+import errno
+import json
+import mmap
+import os
+import stat
+import struct
+import threading
+import time
+from collections.abc import Callable
+from enum import StrEnum
+from functools import lru_cache
+from typing import NamedTuple
+
+BLOCK, CACHED = 4096, 2 << 20
+OFFSETS = (0, 128 << 10)
+"""An open file is dead only if the reads at all these offsets fail. One failure may be a bad sector."""
+DEAD = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ECONNABORTED, errno.ESHUTDOWN, errno.ENXIO, errno.ENODEV)
+ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
+"""Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
+LIBC = ctypes.CDLL(None, use_errno=True)
+PIDFD_GETFD = 438  # the number of this system call on all architectures but Alpha and MIPS
+AT_FDCWD, DONT_SYNC, TYPE_AND_INODE = -100, 0x4000, 0x101
+STATX = struct.Struct("=28xH2xQ88xQQ112x")
+"""struct statx: the mode, the inode, the number of a device node, and the number of the file system."""
+ESTABLISHED, CONNECTING, RESENT_MOST = "01", "02", 3
+
+Findings = dict[str, tuple[str, str]]
+
+
+class Verdict(StrEnum):
+    DEAD = "dead"
+    """The open file fails, and the VM's paths work. So only a new process can write again."""
+    HANGS = "hangs"
+    """The same, but the open file does not answer."""
+    DOUBTFUL = "doubtful"
+    """Something is wrong, but the VM may still write, or a restart may not help."""
+
+
+class Identity(NamedTuple):
+    """A file by its file system and inode, or a block device by its number alone: QEMU has device nodes of its own."""
+
+    device: int
+    inode: int | None
+
+
+Opened = dict[int, Identity | None]
+"""The identities of open files, by descriptor. None if not even the identity can be read."""
+
+
+def identity(path: str) -> Identity | None:
+    """Return what a path leads to; None if that is neither a file nor a block device. Raises OSError.
+
+    Unlike stat, this does not ask the file's server, and does not make NFS write the file's cache back.
+    """
+    found = ctypes.create_string_buffer(STATX.size)
+    if LIBC.statx(AT_FDCWD, os.fsencode(path), DONT_SYNC, TYPE_AND_INODE, found):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    mode, inode, node, system = STATX.unpack(found.raw)
+    if stat.S_ISBLK(mode):
+        return Identity(node, None)
+    return Identity(system, inode) if stat.S_ISREG(mode) else None
+
+
+def _read(descriptor: int, offset: int) -> int:
+    with mmap.mmap(-1, BLOCK) as block:
+        return os.preadv(descriptor, [block], offset)
+
+
+def _close(descriptor: int) -> None:
+    with contextlib.suppress(OSError):  # a dead file reports its error here too
+        os.close(descriptor)
+
+
+def readable(path: str) -> bool:
+    """Return whether the storage answers a process that opens this path now."""
+    try:
+        with open(os.open(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file:
+            return _read(file.fileno(), 0) > 0
+    except OSError as error:
+        return error.errno in ANSWERED
+
+
+def death(pid: int, number: int, block: bool) -> str:
+    """Return why a file that a process has open cannot be read, or ''. Raises OSError if the file cannot be borrowed.
+
+    The read uses the process's own open file, because NFS refuses only the owner of a lost lock.
+    """
+    with contextlib.ExitStack() as stack:
+        stack.callback(os.close, process := os.pidfd_open(pid))
+        if (descriptor := LIBC.syscall(PIDFD_GETFD, process, number, 0)) < 0:
+            raise OSError(ctypes.get_errno(), "pidfd_getfd")
+        stack.callback(_close, descriptor)
+        os.posix_fadvise(descriptor, 0, CACHED, os.POSIX_FADV_DONTNEED)  # the page cache answers long after a failure
+        why = ""
+        for offset in OFFSETS:
+            try:
+                if _read(descriptor, offset) or not block:
+                    return ""
+                why = "the device is gone"
+            except OSError as error:
+                if error.errno not in DEAD:
+                    return ""
+                why = os.strerror(error.errno)
+        return why
+
+
+@lru_cache(maxsize=1)
+def _connections(_second: int) -> dict[str, tuple[int, str, int]]:
+    """Return the remote port, the state and the number of retransmissions of each TCP socket, by its name in /proc/PID/fd."""
+    rows: list[list[str]] = []
+    for table in ("/proc/net/tcp", "/proc/net/tcp6"):
+        with contextlib.suppress(FileNotFoundError), open(table) as file:
+            rows += [line.split() for line in file][1:]
+    return {f"socket:[{row[9]}]": (int(row[2].rpartition(":")[2], 16), row[3], int(row[6], 16)) for row in rows}
+
+
+class Examination:
+    """Examines one process. All arguments are by the name of the disk in the VM.
+
+    - `paths`: the disks that have a path. `guessed` names those whose path may be wrong.
+    - `servers`: the ranges of TCP ports of the disks that QEMU reaches by itself.
+    - `thorough`: True to read the open files even if the paths still lead to them.
+    """
+
+    def __init__(
+        self, pid: int, paths: dict[str, str], guessed: list[str], servers: dict[str, list[list[int]]], thorough: bool
+    ) -> None:
+        self._pid, self._paths, self._guessed, self._servers, self._thorough = pid, paths, guessed, servers, thorough
+        self._links: dict[int, str] = {}
+
+    def run(self, unless_answered: Callable[[Findings], None]) -> Findings:
+        """Return the findings. Raises OSError if the process has ended."""
+        for number in os.listdir(f"/proc/{self._pid}/fd"):
+            with contextlib.suppress(FileNotFoundError):
+                self._links[int(number)] = os.readlink(f"/proc/{self._pid}/fd/{number}")
+        if not self._links:
+            raise ProcessLookupError
+        cut = {disk: (Verdict.DOUBTFUL.value, why) for disk, ports in self._servers.items() if (why := self._cut(ports))}
+        return cut | self._files(unless_answered)
+
+    def _cut(self, ports: list[list[int]]) -> str:
+        """Return why QEMU does not reach a disk's servers, or ''. Its requests then wait, and none fails."""
+        table = _connections(int(time.monotonic()))
+        own = [table[link] for link in self._links.values() if link in table]
+        for port, state, resent in own:
+            silent = state == CONNECTING or (state == ESTABLISHED and resent > RESENT_MOST)
+            if silent and any(first <= port <= last for first, last in ports):
+                return "its server does not answer"
+        return "" if any(state == ESTABLISHED for _, state, _ in own) else "QEMU has no connection to its server"
+
+    def _opened(self) -> Opened:
+        """Return the open files and block devices."""
+        found: Opened = {}
+        for number in (number for number, link in self._links.items() if link.startswith("/")):
+            try:
+                if (known := identity(f"/proc/{self._pid}/fd/{number}")) is not None:
+                    found[number] = known
+            except OSError as error:
+                if error.errno in DEAD:
+                    found[number] = None
+        return found
+
+    def _named(self) -> tuple[dict[str, Identity], Findings]:
+        """Return what the paths lead to now, and the findings about paths that lead nowhere."""
+        named: dict[str, Identity] = {}
+        missing: Findings = {}
+        for disk, path in self._paths.items():
+            try:
+                if (known := identity(path)) is not None:
+                    named[disk] = known
+            except OSError as error:
+                if error.errno == errno.ENOENT and disk not in self._guessed:
+                    missing[disk] = Verdict.DOUBTFUL, f"{path} no longer exists, so the VM could not start again"
+        return named, missing
+
+    def _writes(self, number: int) -> bool:
+        try:
+            with open(f"/proc/{self._pid}/fdinfo/{number}") as file:
+                flags = next(int(line.split()[1], 8) for line in file if line.startswith("flags:"))
+        except FileNotFoundError:
+            return False
+        return flags & os.O_ACCMODE == os.O_RDWR
+
+    def _restartable(self) -> bool:
+        return all(map(readable, self._paths.values()))
+
+    def _files(self, unless_answered: Callable[[Findings], None]) -> Findings:
+        named, missing = self._named()
+        opened = self._opened()
+        replaced = [disk for disk, known in named.items() if known not in opened.values()]
+        if missing or not named or not (replaced or self._thorough):
+            return missing
+        if replaced and self._restartable():
+            unless_answered({replaced[0]: (Verdict.HANGS, "the VM has a stale file open, which hangs; its path works")})
+        return self._dead(named, opened, replaced) or self._others(named, opened, replaced)
+
+    def _dead(self, named: dict[str, Identity], opened: Opened, replaced: list[str]) -> Findings:
+        """Return the first disk whose open file is dead. A file to which no path leads belongs to a replaced disk."""
+        disks = {known: disk for disk, known in named.items()}
+        for number, known in opened.items():
+            disk = disks[known] if known in disks else next(iter(replaced), "")
+            if disk and (why := self._death(number, known)) and self._restartable():
+                return {disk: (Verdict.DEAD, f"the VM has a stale file open ({why}); its path works")}
+        return {}
+
+    def _others(self, named: dict[str, Identity], opened: Opened, replaced: list[str]) -> Findings:
+        """Return the disks whose path leads to another file. A second mount of the same share has the same inodes."""
+        inodes = {known.inode for known in opened.values() if known is not None} - {None}
+        others = [disk for disk in replaced if named[disk].inode not in inodes]
+        return {disk: (Verdict.DOUBTFUL, f"{self._paths[disk]} was replaced; the VM uses the former one") for disk in others}
+
+    def _death(self, number: int, known: Identity | None) -> str:
+        try:
+            return death(self._pid, number, known is not None and known.inode is None) if self._writes(number) else ""
+        except OSError:  # that proves nothing
+            return ""
+
+
+def _answer(number: int, arguments: list[object]) -> None:
+    def send(last: bool, findings: Findings | None) -> None:
+        os.write(0, json.dumps([number, last, findings]).encode())
+
+    findings = None
+    try:
+        findings = Examination(*arguments).run(lambda early: send(False, early))  # type: ignore[arg-type]
+    finally:
+        send(True, findings)
+
+
+def main() -> None:
+    """Answer requests until there are no more."""
+    while request := os.read(0, 1 << 18):
+        threading.Thread(target=_answer, args=json.loads(request), daemon=True).start()
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,269 @@
+"""Watches the disks and ports of the managed instances, and reports their failures together with those of the storages.
+
+The test of a storage opens its path anew, so it succeeds after a new mount or a lost lock, although a VM cannot write. A
+failure here concerns one VM. It is only shown, unless the VM certainly cannot write and a restart helps (`Verdict`).
+"""
+
+import asyncio
+import contextlib
+import math
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import NamedTuple
+
+from corolistener.core.model.health import WHY_MOST, StorageFailure
+from corolistener.core.model.reports import Pause
+from corolistener.core.protocol.events import Event, StoragesChanged
+from corolistener.effects.vm.connections import Fault, Lines, plainly
+from corolistener.effects.vm.devices import ports
+from corolistener.effects.vm.devices.attached import Attached, Drive, attached
+from corolistener.effects.vm.devices.examiner import Examiner, Request
+from corolistener.effects.vm.devices.probe import Findings, Verdict
+from corolistener.effects.vm.inspection import Inspection, Rules
+from corolistener.effects.vm.settings import QEMU
+from corolistener.effects.vm.storages import POOL, storage_of
+from corolistener.effects.vm.upkeep import Tell
+from corolistener.host.threads import detached
+from corolistener.ids import VmName
+
+EVERY_S, ROUTINE_S = 3.0, 15.0
+"""The interval of the rounds, and of the examinations of an instance that gives no cause for one."""
+ANSWER_S, HANG_S = 1.0, 8.0
+"""How long a round waits for the examinations, and after what time an open file counts as hanging."""
+QUIET_S = 30.0
+"""Failed requests are shown for at least this time after the last."""
+PENDING_MOST = 4
+"""The number of examinations of one instance that may hang. A new one is needed if the path leads elsewhere by now."""
+REATTACHED_MOST, REATTACHED_S = 5, 600.0
+"""If an instance's ports leave their bridges more often within this time, another program wants that."""
+SHOWN_MOST = 64
+REFUSED = "I/O error: requests of the guest fail"
+
+
+class Host(NamedTuple):
+    """What the hypervisor effect knows now. `lines` is None while libvirt is away. `managed` has the VMs that are ours."""
+
+    lines: Lines | None
+    rules: Rules
+    managed: Mapping[VmName, Inspection]
+
+
+@dataclass(slots=True)
+class Errors:
+    """The failed requests to one disk. `writes` is the number of successful writes at the first count after the last."""
+
+    at: float
+    writes: int | None = None
+    counted_at: float = -math.inf
+
+
+@dataclass(slots=True)
+class Watched:
+    """One instance.
+
+    - `thorough`: True if the next examination must read the open files.
+    - `errors`: the failed requests, by the alias of the disk.
+    - `disks`, `ports`: the last two results. A finding counts if both have it, because a device may just be changing.
+    - `counting`: the call that counts successful writes.
+    """
+
+    id: int
+    pid: int | None = None
+    xml: str = ""
+    attached: Attached = field(default_factory=Attached)
+    thorough: bool = True
+    asked_at: float = -math.inf
+    requests: list[Request] = field(default_factory=list)
+    errors: dict[str, Errors] = field(default_factory=dict)
+    disks: tuple[Findings, Findings] = field(default_factory=lambda: ({}, {}))
+    ports: tuple[dict[str, str], dict[str, str]] = field(default_factory=lambda: ({}, {}))
+    reattached: list[float] = field(default_factory=list)
+    counting: asyncio.Task[None] | None = None
+
+    def hanging(self, now: float) -> Findings:
+        """Return the findings of an examination that waits too long for a stale file."""
+        late = (each for each in self.requests if not each.done.is_set() and now >= each.at + HANG_S)
+        return next((each.findings for each in late if each.findings), {})
+
+
+class DeviceWatch:
+    """`observe` receives the events for the core, and `told` the log entries. `reread` has a VM's XML read again."""
+
+    def __init__(
+        self, host: Callable[[], Host], observe: Callable[[Event], None], told: Tell, reread: Callable[[VmName], None]
+    ) -> None:
+        self._host, self._observe, self._told, self._reread = host, observe, told, reread
+        self._watched: dict[VmName, Watched] = {}
+        self._tested = StoragesChanged()
+        self._failed: tuple[StorageFailure, ...] = ()
+
+    def forward(self, event: Event) -> None:
+        """Pass an event of the storages' test on to the core, with the failures of devices added."""
+        if isinstance(event, StoragesChanged):
+            self._tested = event
+            self._failed = self._failures()
+            event = replace(event, failed=(*event.failed, *self._failed))
+        self._observe(event)
+
+    def refused(self, name: VmName, alias: str, paused: bool) -> None:
+        """Take note of a failed request. If QEMU has paused the VM instead of telling the guest, the pause is shown."""
+        if (watched := self._watched.get(name)) is not None:
+            watched.thorough = True
+            if not paused:
+                watched.errors[alias] = Errors(_now())
+
+    def hangs(self, name: VmName) -> bool:
+        """Return whether a stale file of the VM hangs. Writes may be queued behind it, even after the process has ended."""
+        return name in self._watched and bool(self._watched[name].hanging(_now()))
+
+    async def run(self) -> None:
+        """Watch until cancelled."""
+        rules = self._host().rules
+        if rules.driver.kind is not QEMU:
+            return
+        with contextlib.closing(Examiner(rules.settings.locks and f"{rules.settings.locks}/devices")) as examiner:
+            while True:
+                await asyncio.sleep(EVERY_S)
+                await self._round(examiner)
+                if self._failures() != self._failed:
+                    self.forward(self._tested)
+
+    async def _round(self, examiner: Examiner) -> None:
+        host = self._host()
+        if host.lines is None:
+            for each in self._watched.values():
+                each.thorough = True  # libvirt does not keep its events for us
+            return
+        steady = self._follow(host)
+        if unknown := [name for name, each in steady.items() if each.pid is None]:
+            pids = await detached(host.rules.driver.instances)
+            for name in unknown:
+                steady[name].pid = pids.get(host.managed[name].uuid, 0)
+        for name, watched in steady.items():
+            await self._examine(examiner, host, name, watched)
+            await self._mend_ports(name, watched)
+            if watched.errors and (watched.counting is None or watched.counting.done()):
+                watched.counting = asyncio.create_task(_forgive(host.lines, name, watched))
+
+    def _follow(self, host: Host) -> dict[VmName, Watched]:
+        """Update the list of instances. Return those that are neither starting nor arriving, and so have their devices."""
+        numbers = {name: each.id for name, each in host.managed.items() if each.observed is not None}
+        self._watched = {name: it for name, it in self._watched.items() if it.id == numbers.get(name) or self.hangs(name)}
+        steady = {}
+        for name, each in host.managed.items():
+            if each.observed is None or each.parsed is None or each.observed.pause in (Pause.BUSY, Pause.STARTING):
+                continue
+            watched = self._watched.setdefault(name, Watched(each.id))
+            if watched.id == each.id:
+                if watched.xml != each.parsed.live_xml:
+                    watched.xml, watched.attached = each.parsed.live_xml, attached(each.parsed.live_xml)
+                steady[name] = watched
+        return steady
+
+    def _is_stranded(self, rules: Rules, watched: Watched) -> bool:
+        """Return whether a whole storage of the instance has failed. That explains the failures of its disks."""
+        failed = [each.storage for each in self._tested.failed]
+        return bool(failed) and any(_storage(rules, drive) in failed for drive in watched.attached.drives)
+
+    async def _examine(self, examiner: Examiner, host: Host, name: VmName, watched: Watched) -> None:
+        if self._is_stranded(host.rules, watched):
+            watched.thorough, watched.disks = True, ({}, {})
+            return
+        self._collect(name, watched)
+        urgent = not watched.requests and (watched.thorough or bool(watched.disks[1]))
+        due = urgent or _now() >= watched.asked_at + ROUTINE_S
+        if not due or not watched.pid or len(watched.requests) >= PENDING_MOST or self.hangs(name):
+            return
+        # If an earlier read still waits, another would wait too.
+        thorough = not watched.requests and (watched.thorough or bool(watched.disks[1]))
+        request = examiner.ask([watched.pid, *_places(host.rules, watched.attached.drives), thorough])
+        watched.requests.append(request)
+        watched.asked_at, watched.thorough = _now(), watched.thorough and not thorough
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(ANSWER_S):
+                await request.done.wait()
+        self._collect(name, watched)
+
+    def _collect(self, name: VmName, watched: Watched) -> None:
+        for request in [each for each in watched.requests if each.done.is_set()]:
+            watched.requests.remove(request)
+            watched.disks = watched.disks[1], request.findings or {}
+            if watched.disks[1].keys() - watched.disks[0].keys():
+                self._reread(name)  # libvirt sends no event for some changes of a device
+
+    async def _mend_ports(self, name: VmName, watched: Watched) -> None:
+        before, found = watched.ports[1], {port.name: why for port in watched.attached.ports if (why := ports.fault(port))}
+        watched.reattached = [at for at in watched.reattached if _now() < at + REATTACHED_S]
+        loose = [port for port in watched.attached.ports if port.name in found.keys() & before.keys()]
+        mended = False
+        for port in loose if len(watched.reattached) < REATTACHED_MOST else ():
+            if await detached(partial(ports.reattach, port)):
+                del found[port.name]
+                mended = True
+                self._told("vm-port-reattached", {"vm": name, "port": port.name, "bridge": port.bridge})
+        if mended:
+            watched.reattached.append(_now())
+        watched.ports = before, found
+        if found.keys() - before.keys():
+            self._reread(name)
+
+    def _failures(self) -> tuple[StorageFailure, ...]:
+        rules = self._host().rules
+        found = [each for name, watched in sorted(self._watched.items()) for each in self._failures_of(rules, name, watched)]
+        return tuple(sorted(found, key=lambda each: not each.lies_on)[:SHOWN_MOST])
+
+    def _failures_of(self, rules: Rules, name: VmName, watched: Watched) -> Iterator[StorageFailure]:
+        explained, findings = self._is_stranded(rules, watched), Findings()
+        if not explained:
+            refusing = (each.disk.target for each in watched.attached.drives if each.alias in watched.errors)
+            findings |= dict.fromkeys(refusing, (Verdict.DOUBTFUL, REFUSED))
+            findings |= {disk: found for disk, found in watched.disks[1].items() if disk in watched.disks[0]}
+        findings |= watched.hanging(_now())
+        for drive in watched.attached.drives:
+            if (found := findings.get(drive.disk.target)) is not None:
+                verdict, why = found
+                lies_on = "" if verdict == Verdict.DOUBTFUL else _storage(rules, drive)
+                yield StorageFailure(
+                    f"disk {drive.disk.target} of {name}", why[:WHY_MOST], verdict == Verdict.HANGS, name, lies_on
+                )
+        for port, why in watched.ports[1].items():
+            if port in watched.ports[0]:
+                yield StorageFailure(f"port {port} of {name}", why, vm=name)
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+def _storage(rules: Rules, drive: Drive) -> str:
+    return storage_of(drive.disk, rules.settings.shared_storage, rules.pools) or ""
+
+
+def _places(rules: Rules, drives: tuple[Drive, ...]) -> tuple[dict[str, str], list[str], dict[str, object]]:
+    """Return the arguments `paths`, `guessed` and `servers` of an examination. Most pools name a volume's file like it."""
+    paths = {each.disk.target: each.disk.place for each in drives if each.disk.kind in ("file", "block")}
+    pools = {each: rules.pools.get(POOL + each.disk.place) for each in drives if each.volume}
+    guessed = {each.disk.target: f"{pool}/{each.volume}" for each, pool in pools.items() if pool}
+    return paths | guessed, list(guessed), {each.disk.target: each.ports for each in drives if each.ports}
+
+
+async def _forgive(lines: Lines, name: VmName, watched: Watched) -> None:
+    """Forget the errors of each disk that has been written since. Silence is no recovery: a guest gives a failed disk up."""
+
+    def count(target: str) -> int:
+        with lines.line() as connection:
+            return int(connection.lookupByName(name).blockStats(target)[2])  # QEMU counts failed requests separately
+
+    targets = {each.alias: each.disk.target for each in watched.attached.drives}
+    for alias, errors in list(watched.errors.items()):
+        if alias not in targets:
+            del watched.errors[alias]
+        elif _now() >= max(errors.at + EVERY_S, errors.counted_at + ROUTINE_S):
+            errors.counted_at = _now()
+            with contextlib.suppress(Fault):
+                writes = await detached(plainly(partial(count, targets[alias])))
+                if errors.writes is None:
+                    errors.writes = writes
+                elif writes > errors.writes and _now() >= errors.at + QUIET_S and watched.errors.get(alias) is errors:
+                    del watched.errors[alias]
