@@ -13,8 +13,8 @@ from bench.figures import Figure
 ROUNDS = 3
 KINDS = {"nfs4": "NFSv4", "nolock": "NFSv3, nolock", "iscsi": "iSCSI and LVM", "ceph": "Ceph"}
 NOTE = (
-    "Storage: three nodes of the rack, with the timers of `init` and a watchdog of 30 s as the proof. Detection ends with the new"
-    " ring. Lock ends when libvirt launches the QEMU that boots, so it includes libvirt's preparation. Start ends when the"
+    "Storage: three nodes of the rack, with the timers of `init` and a watchdog of 30 s as the proof. Detection ends with the"
+    " new ring. Lock ends when libvirt launches the QEMU that boots, so it includes libvirt's preparation. Start ends when the"
     " server has the guest's first write. The nodes are User-Mode Linux, on which programs start about ten times slower."
 )
 

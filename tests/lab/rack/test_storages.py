@@ -1,4 +1,4 @@
-"""What a VM lives through on each kind of real storage. The stories of one kind share a rack, and each leaves it whole."""
+"""What a VM lives through on each kind of real storage. The stories of one kind share a rack."""
 
 import time
 from collections.abc import Iterator
@@ -24,18 +24,17 @@ def founded(request: pytest.FixtureRequest) -> Iterator[Rack]:
 
 @pytest.fixture
 def real(founded: Rack) -> Iterator[Rack]:
-    """Return the rack. After the story, repair it and judge all writes, because a late write lands only after the repair."""
+    """Return the rack. Every story ends with its repair, because only then can a late write land."""
     founded.witness.forget()
     yield founded
-    founded.repair()
     founded.witness.assert_no_step_back()
 
 
 def fails_over(rack: Rack, lost: Computer, starts: int) -> None:
-    """Wait until the guest has booted once more, on another node."""
+    """Wait until the guest has booted once more, on another node. Then bring the lost node back."""
     rack.wait_for(lambda: rack.witness.counts.starts > starts, "the guest boots again", every_s=0.1)
     assert rack.wait_for(lambda: rack.holder(lost), "the cluster knows where the VM runs") is not lost
-    rack.writes()
+    assert rack.repair() is not lost
     assert rack.witness.counts.starts == starts + 1
 
 
@@ -44,7 +43,7 @@ def boots(rack: Rack) -> list[int]:
 
 
 def test_a_live_migration(real: Rack) -> None:
-    source, starts = real.settle(), real.witness.counts.starts
+    source, starts = real.repair(), real.witness.counts.starts
     target = next(node for node in real.nodes if node is not source)
     target.sh(f"corolistener vm migrate web --to {target.name}")
     assert real.settle() is target
@@ -53,25 +52,25 @@ def test_a_live_migration(real: Rack) -> None:
 
 
 def test_a_node_loses_only_its_storage(real: Rack) -> None:
-    lost, starts = real.settle(), real.witness.counts.starts
+    lost, starts = real.repair(), real.witness.counts.starts
     lost.cut(STORAGE)
     fails_over(real, lost, starts)
 
 
 def test_a_node_loses_its_power(real: Rack) -> None:
-    lost, starts = real.settle(), real.witness.counts.starts
+    lost, starts = real.repair(), real.witness.counts.starts
     lost.power_off()
     fails_over(real, lost, starts)
 
 
 def test_a_node_is_cut_from_all_and_returns_after_the_failover(real: Rack) -> None:
-    lost, starts = real.settle(), real.witness.counts.starts
+    lost, starts = real.repair(), real.witness.counts.starts
     lost.cut(RING, STORAGE)
     fails_over(real, lost, starts)
 
 
 def test_the_server_is_away_for_two_minutes(real: Rack) -> None:
-    holder, starts, booted = real.settle(), real.witness.counts.starts, boots(real)
+    holder, starts, booted = real.repair(), real.witness.counts.starts, boots(real)
     real.storage.leave()
     time.sleep(SERVER_AWAY_S)
     real.storage.come_back()
@@ -81,7 +80,7 @@ def test_the_server_is_away_for_two_minutes(real: Rack) -> None:
 
 def test_the_switch_reboots(real: Rack) -> None:
     """One switch carries ring and storage. The watchdog's timeout is shorter than its reboot, so it may reset the VM's node."""
-    holder, starts, booted = real.settle(), real.witness.counts.starts, boots(real)
+    holder, starts, booted = real.repair(), real.witness.counts.starts, boots(real)
     for node in real.nodes:
         node.cut(RING, STORAGE)
     time.sleep(SWITCH_AWAY_S)

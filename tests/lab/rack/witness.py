@@ -56,7 +56,7 @@ class Witness:
     def stop(self) -> None:
         """Stop watching."""
         self._stopped.set()
-        self._thread.join()
+        self._thread.join(5)  # a read from a server that is away does not end
 
     def forget(self) -> None:
         """Keep only the last write."""
