@@ -154,10 +154,12 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, FeedWatchdog) and not s.arming.unwatched:
             leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held)
-            if watchdog.guards_vms(s) and not (leased or watchdog.suspended(s) or watchdog.all_exempt(s, now)):
-                return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
             if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
+            if watchdog.founding(s):
+                continue
+            if watchdog.guards_vms(s) and not (leased or watchdog.suspended(s) or watchdog.all_exempt(s, now)):
+                return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
             if watchdog.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"
     return None

@@ -280,8 +280,8 @@ class Core(Questions):
                 s.local_file.loaded(
                     0 if cluster_identity.foreign(s) else event.version
                 )  # another cluster's version means nothing
-            case WatchdogArmed(timeout_ms):
-                watchdog.armed(s, timeout_ms)
+            case WatchdogArmed(timeout_ms, fresh):
+                watchdog.armed(s, timeout_ms, fresh)
             case Linked(nodes):
                 s.fencing.reached(nodes)
             case LinksSurveyed():

@@ -5,9 +5,11 @@ from typing import Any
 
 import pytest
 
+from corolistener.core.model.rows import Rows, Version
 from corolistener.core.protocol.actions import SwitchWatchdog
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.ids import NodeId
+from corolistener.sim.machine.ledger_disk import Backup
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.vms import VmWorld
 
@@ -43,3 +45,12 @@ def test_work_waits_for_the_watchdog(monkeypatch: pytest.MonkeyPatch, work: str,
     assert line in "\n".join(teller.play(["advance 4s"]))
     known = teller.w.daemons[N2].pump.core.state.replica.ledger.known[N2]
     assert known.watchdog_ms == (10_000 if result is Result.DONE else 0)
+
+
+def test_a_node_that_has_lost_its_ledger_is_not_taken_for_a_new_one() -> None:
+    """It is alone and sees no VM, as in `init`. But its watchdog was running, so the other nodes may rely on it."""
+    teller = Teller()
+    teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n2", "settle", "daemon-kill n2", "cut n2"])
+    teller.play(["fault hypervisor-stopped n2", "advance 3s"])
+    teller.w.machines[N2].memory.restore(Backup(Version(), Rows(), {}), "")
+    assert "n2 the watchdog bites" in teller.play(["daemon-start n2", "advance 9s"])

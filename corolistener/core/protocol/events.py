@@ -426,9 +426,13 @@ class HypervisorLost:
 
 @dataclass(frozen=True, slots=True)
 class WatchdogArmed:
-    """This node's watchdog is armed. `timeout_ms` was read back from the device; it is 0 if there is no watchdog."""
+    """This node's watchdog is armed. `timeout_ms` was read back from the device; it is 0 if there is no watchdog.
+
+    `fresh`: True if the watchdog was stopped when this process began.
+    """
 
     timeout_ms: int
+    fresh: bool = False
 
 
 @dataclass(frozen=True, slots=True)

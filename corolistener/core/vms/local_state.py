@@ -29,6 +29,8 @@ class Watchdog:
     declared_off: bool = False
     """True if this node has announced that it will disarm its watchdog."""
     disarming: bool = False
+    private: bool = False
+    """True if this process has started the watchdog, and has had no other node in its ring."""
     waiver: Waiver = Waiver.NONE
     resting: bool = False
     """True if the watchdog may be stopped because this node was idle, although the other nodes rely on its timeout."""

@@ -17,6 +17,7 @@ from corolistener.ids import Instant, Ticket
 
 def feed(s: VmsScope, now: Instant) -> None:
     """Feed the watchdog if this node has a lease and is admitted, or if nothing runs here that other nodes may start."""
+    s.watchdog.private = s.watchdog.private and len(s.group.ring_nodes) <= 1
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.feed_ms(s.watchdog.timeout_ms))
@@ -38,9 +39,19 @@ def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
         return False  # a device that cannot be stopped must be fed
     if s.guard.starves(leased):
         return True
+    if founding(s):
+        return False
     if service_overruns(s, now) or poison.overdue(s, now):
         return True
     return guards_vms(s) and not (leased or suspended(s) or all_exempt(s, now))
+
+
+def founding(s: VmsScope) -> bool:
+    """Return True if no other node can rely on this watchdog, as during `init` (safety rule 13).
+
+    A node whose disk has lost the ledger looks new too. But a watchdog that other nodes rely on was running before.
+    """
+    return s.watchdog.private and s.replica.blank and not unlisted.responsible(s)
 
 
 def guards_vms(s: VmsScope) -> bool:
@@ -162,10 +173,10 @@ def all_exempt(s: VmsScope, now: Instant) -> bool:
     return instances.known and all(each.quiet and not outages.may_write(s, each) for each in others)
 
 
-def armed(s: VmsScope, timeout_ms: int) -> None:
+def armed(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
     """Record the watchdog's timeout (0 if there is no watchdog). If the timeout has changed, announce it in a new Hello."""
     s.out.hello = s.out.hello or timeout_ms != s.watchdog.timeout_ms
-    s.watchdog.timeout_ms = timeout_ms
+    s.watchdog.timeout_ms, s.watchdog.private = timeout_ms, fresh
 
 
 def disarm(s: VmsScope) -> bool:

@@ -249,7 +249,7 @@ class VmEffects:
             self._bar(error)
         if self.hypervisor is not None:
             await self.hypervisor.open()
-        return [listed, WatchdogArmed(timeout_ms)]
+        return [listed, WatchdogArmed(timeout_ms, fresh=("adopted", "no") in self.watchdog.found)]
 
     async def close(self) -> None:
         """Close all effects. The VMs keep their state, and an armed watchdog stays armed."""

@@ -168,7 +168,8 @@ class VmWorld:
     def daemon_started(self, daemon: Daemon) -> None:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
-        daemon.take(WatchdogArmed(node.watchdog.open()))
+        fresh = not node.watchdog.armed
+        daemon.take(WatchdogArmed(node.watchdog.open(), fresh))
         node.path.repeat()
         if node.hypervisor.answers and daemon.machine.id not in self.blind:
             node.hypervisor.connect(daemon.take)
