@@ -142,7 +142,7 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.SettingsReport: st.builds(
         messages.SettingsReport, st.builds(SharedUse, overrides=st.tuples(_text), restart=st.tuples(_text)), _text
     ),
-    messages.DiskReport: st.builds(messages.DiskReport, st.booleans()),
+    messages.DiskReport: st.builds(messages.DiskReport, st.booleans(), st.booleans(), st.booleans()),
     messages.DatabaseReport: st.builds(messages.DatabaseReport, st.text()),
     messages.Able: st.builds(messages.Able, st.text()),
     reports.Inventory: _inventories,

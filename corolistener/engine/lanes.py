@@ -60,6 +60,8 @@ KILL_MS = 5_000
 """Timeout in ms for killing the service. It is short, because a kill that hangs must be retried soon."""
 FURTHER_MS = 5_000
 """The time that an action gets after its timeout, again and again, while it makes progress."""
+BEAT_CALLS = 32
+"""The effect limits each call of a beat. The lane ends a beat only after the time for this number of calls."""
 MOST = 64
 """Maximum number of waiting actions in one lane. A full lane means that the effect is stuck, so a new action fails."""
 
@@ -171,7 +173,9 @@ class Lane:
             return self.deadline_ms + KILL_MS  # normally the core kills a slow service before this timeout
         if isinstance(action, FollowDatabase):
             return COPY_MS
-        if isinstance(action, BeatDisk | AccessStateFile | CheckXapi):
+        if isinstance(action, BeatDisk):
+            return BEAT_CALLS * action.within_ms
+        if isinstance(action, AccessStateFile | CheckXapi):
             return action.within_ms
         if isinstance(action, MigrateVm):
             return WATCHED_MS if action.watched else MIGRATION_MS

@@ -1,4 +1,4 @@
-"""Reads and writes a shared block device in cells of 4096 bytes, past the page cache, without ever waiting in this process.
+"""Reads and writes a shared device or file in cells of 4096 bytes, past the page cache, without ever waiting in this process.
 
 A call to a device whose paths are dead can hang for hours, and SIGKILL does not end it. A thread in such a call would keep its
 whole process from exiting, with the lock of the state directory, the sockets and the membership in corosync's group. So a
@@ -12,24 +12,26 @@ import asyncio
 import contextlib
 import mmap
 import os
+import re
 import subprocess
 import zlib
 from collections.abc import Iterable
 from typing import Literal
 
 from corolistener.errors import EffectError
-from corolistener.host import rawworker, realtime, workers
-from corolistener.host.rawworker import CELL
+from corolistener.host import rawworker, realtime, shares, workers
+from corolistener.host.rawworker import CELL, NO_FILE, PROGRESS
 from corolistener.host.workers import WORKERS_MOST
 
 EMPTY = bytes(CELL)
 CELLS_MOST = 2048
 """Only the first 8 MiB of a device can be reached."""
 CHECKSUM = b"\0crc32="
+DONE = re.compile(rb"([0-9]+) (-?[0-9]+)")
 
 Access = Literal["read", "write", "exclusive", "shared"]
 """`exclusive` is `write`, but fails if the kernel has given the device or one of its partitions to another user. `shared` is
-`write`, but also accepts a regular file."""
+`write`, but accepts a file on any file system (`shares.refusal`)."""
 
 
 def padded(text: bytes) -> bytes:
@@ -60,11 +62,13 @@ def _summed(payload: bytes) -> bytes:
 class Image:
     """The cells that the last call of `RawDevice.exchange` has read. The next call overwrites them.
 
-    `size` is the number of cells of the device.
+    - `size`: the number of cells of the device.
+    - `file`: True for a regular file. `inode`: its number, if all machines see the same; else 0.
     """
 
-    def __init__(self, memory: mmap.mmap, size: int) -> None:
+    def __init__(self, memory: mmap.mmap, size: int, inode: int) -> None:
         self._memory, self.size = memory, size
+        self.file, self.inode = inode != NO_FILE, max(inode, 0)
 
     def __getitem__(self, index: int) -> bytes:
         return self._memory[index * CELL : (index + 1) * CELL]
@@ -79,10 +83,11 @@ class Image:
 
 
 class RawDevice:
-    """A block device, for one caller at a time. It is opened when it is used, and again after an error.
+    """A block device or a file, for one caller at a time. It is opened when it is used, and again after an error.
 
-    - `limit_s`: how long one `exchange` may take; None if the caller cancels it.
-    - `lock`: the start of the paths of the lock files that bound the number of workers; '' for no bound.
+    - `limit_s`: how long one call to the device may take; None if the caller cancels the `exchange`.
+    - `lock`: the start of the paths of the lock files that bound the number of workers; '' for no bound. Each device
+      or mount has its own, so workers that hang on a former one do not keep its successor from being opened.
     - `first`: the cell of the device that has the index 0.
     """
 
@@ -91,15 +96,17 @@ class RawDevice:
         self._worker: _Worker | None = None
         self._left: list[subprocess.Popen[bytes]] = []
 
-    async def exchange(self, writes: Iterable[tuple[int, bytes]] = (), reads: Iterable[range] = ()) -> Image:
+    async def exchange(
+        self, writes: Iterable[tuple[int, bytes]] = (), reads: Iterable[range] = (), anew: bool = False
+    ) -> Image:
         """Write cells, given as (index, content), and then read ranges of cells. Raises EffectError.
 
         Each write is on stable storage and was read back before the next one begins. Nothing follows a failed write.
+        `anew` first opens the name again if it leads elsewhere now. Use it for the read that shows whose device this is.
         """
         try:
             worker = self._worker = self._worker or self._start()
-            async with asyncio.timeout(self.limit_s):
-                answer = await worker.ask(writes, reads)
+            answer = await worker.ask(writes, reads, anew, self.limit_s)
         except TimeoutError:
             self.close()
             raise EffectError(self.path, f"no answer within {self.limit_s:g} s") from None
@@ -109,9 +116,9 @@ class RawDevice:
         except asyncio.CancelledError:
             self.close()
             raise
-        if not answer.isdigit():
+        if not (numbers := DONE.fullmatch(answer)):
             raise EffectError(self.path, answer.decode(errors="replace"))
-        return Image(worker.memory, int(answer))
+        return Image(worker.memory, int(numbers[1]), int(numbers[2]))
 
     def close(self) -> None:
         """Kill the worker, and do not wait for it. The device can be used again."""
@@ -123,7 +130,7 @@ class RawDevice:
 
     def _start(self) -> "_Worker":
         self._left = [each for each in self._left if each.poll() is None]
-        with workers.free_lock(self._lock) as lock:
+        with workers.free_lock(self._lock and f"{self._lock}.{shares.identity(self.path)}") as lock:
             if lock is None:
                 raise EffectError(self.path, f"no answer: {WORKERS_MOST} earlier calls still wait for the device")
             return _Worker(self.path, self.access, lock, self._first)
@@ -143,14 +150,20 @@ class _Worker:
         with contextlib.suppress(OSError):  # a heartbeat must be on time while VMs keep every processor busy
             os.sched_setscheduler(self.process.pid, os.SCHED_RR, os.sched_param(realtime.PRIORITY))
 
-    async def ask(self, writes: Iterable[tuple[int, bytes]], reads: Iterable[range]) -> bytes:
-        """Return the worker's answer: the size of the device, or an error text. Raises OSError."""
-        steps = []
+    async def ask(
+        self, writes: Iterable[tuple[int, bytes]], reads: Iterable[range], anew: bool, limit_s: float | None
+    ) -> bytes:
+        """Return the worker's answer. Raises OSError, or TimeoutError if one of its calls takes longer than `limit_s`."""
+        steps = [b"n 0 0"] if anew else []
         for index, content in writes:
             self.memory[index * CELL : (index + 1) * CELL] = content
             steps.append(b"w %d 1" % index)
         steps += [b"r %d %d" % (each.start, len(each)) for each in reads if each]
         self.socket.send(b",".join(steps) or b"r 0 0")
-        if answer := await asyncio.get_running_loop().sock_recv(self.socket, CELL):
-            return answer
-        raise OSError("it has ended")
+        while True:
+            async with asyncio.timeout(limit_s):
+                answer = await asyncio.get_running_loop().sock_recv(self.socket, CELL)
+            if not answer:
+                raise OSError("it has ended")
+            if answer != PROGRESS:
+                return answer

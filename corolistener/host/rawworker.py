@@ -1,63 +1,126 @@
-"""The program that makes the calls to a block device for rawdevice.py. It imports little, and nothing of this package.
+"""The program that makes the calls to a block device or a file for rawdevice.py. It imports little, because it must start fast.
 
 Arguments: the device, the kind of access, the descriptor of the shared memory, and the cell of the device at which that memory
 begins. Standard input is a socket. A request is a list of steps, such as `w 3 1,r 0 8`: write or read, first cell, number
-of cells. The answer is the size of the device in cells, or an error text. The program ends when the socket is closed.
+of cells. The step `n 0 0` opens the name anew if it leads elsewhere now. The answer is the size of the device in cells and
+`Opened.inode`, or an error text. PROGRESS may precede it. The program ends when the socket is closed.
+
+A file is never created or locked here, and is opened only with O_DIRECT. So this client holds nothing that others wait for.
 """
 
+import contextlib
 import errno
 import mmap
 import os
 import stat
 import sys
+import time
 
 CELL = 4096
 ACCESS = {"read": os.O_RDONLY, "write": os.O_RDWR | os.O_DSYNC, "exclusive": os.O_RDWR | os.O_DSYNC | os.O_EXCL}
 ACCESS["shared"] = ACCESS["write"]
+PROGRESS, PROGRESS_S = b".", 0.02
+"""Sent when a call has returned, but at most once in this time. So the caller can limit each call, not their sum."""
+NO_FILE = -1
+MISSING = "No such file or directory: check the path and the mount; `corolistener disk format` replaces a deleted file"
 BUSY = "it is in use: it or one of its partitions is mounted, is swap, or is held by device-mapper, RAID or a program"
 
 
-def opened(path: str, access: str) -> int:
-    """Return a descriptor of the device. Raises OSError."""
-    mode = os.stat(path).st_mode  # before the open, which would start a watchdog or wait for a FIFO
-    if not (stat.S_ISBLK(mode) or (access == "shared" and stat.S_ISREG(mode))):
-        raise OSError("it is not a block device")
-    device = os.open(path, ACCESS[access] | os.O_DIRECT)
-    if access == "exclusive":  # other tools read through the page cache, which knows nothing of other machines' writes
-        os.posix_fadvise(device, 0, 0, os.POSIX_FADV_DONTNEED)
-    return device
+def _is_device(path: str) -> bool:
+    try:
+        return stat.S_ISBLK(os.stat(path).st_mode)
+    except FileNotFoundError:
+        return False
 
 
-def perform(device: int, request: bytes, memory: memoryview, spare: mmap.mmap, start: int = 0) -> int:
-    """Carry out the steps of a request, and return the size of the device in cells. Raises OSError."""
-    for step in request.split(b","):
-        kind, first, count = step.split()
-        offset = int(first) * CELL
-        cells = memory[offset : offset + int(count) * CELL]
-        offset += start * CELL
-        if kind == b"w":
+class Opened:
+    """An open device or file. Raises OSError.
+
+    `inode` is NO_FILE for a device, and 0 if the number may differ between machines.
+    """
+
+    def __init__(self, path: str, access: str) -> None:
+        numbered = False
+        if access != "shared" and not _is_device(path):
+            from corolistener.host import shares
+
+            if why := shares.refusal(path):
+                raise OSError(why)
+            numbered = shares.numbers_files(path)
+        mode = os.stat(path).st_mode  # before the open, which would start a watchdog or wait for a FIFO
+        if not (stat.S_ISBLK(mode) or stat.S_ISREG(mode)):
+            raise OSError("it is not a block device or a regular file")
+        self.file = open(os.open(path, ACCESS[access] | os.O_DIRECT), "rb", buffering=0)  # noqa: SIM115
+        if access == "exclusive":  # other tools read through the page cache, which knows nothing of other machines' writes
+            os.posix_fadvise(self.file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        self.look, self.cells = os.fstat(self.file.fileno()), self.file.seek(0, os.SEEK_END) // CELL
+        self.inode = NO_FILE
+        if stat.S_ISREG(self.look.st_mode):
+            self.inode = self.look.st_ino if numbered else 0
+
+
+class Worker:
+    """Carries out requests. `start` is the cell of the device at which `memory` begins."""
+
+    def __init__(self, path: str, access: str, memory: memoryview, start: int) -> None:
+        self._path, self._access, self._memory, self._start = path, access, memory, start
+        self._spare, self._told_at = mmap.mmap(-1, CELL), 0.0
+        self._opened: Opened | None = None
+
+    def answer(self, request: bytes) -> str:
+        """Carry out the steps of a request, and return the answer."""
+        self._told_at = time.monotonic()
+        try:
+            opened = self._open(anew=request.startswith(b"n"))
+            for kind, first, count in map(bytes.split, request.split(b",")):
+                if int(count):
+                    self._transfer(opened.file.fileno(), kind == b"w", int(first), int(count))
+        except OSError as error:
+            self._close()  # the path may lead to another device when the storage is back
+            return {errno.EBUSY: BUSY, errno.ENOENT: MISSING}.get(error.errno or 0) or error.strerror or str(error)
+        return f"{opened.cells - self._start} {opened.inode}"
+
+    def _open(self, anew: bool) -> Opened:
+        if self._opened is not None and anew:
+            look = os.stat(self._path)
+            if not (look.st_nlink and os.path.samestat(look, self._opened.look)):
+                self._close()
+            self._returned()
+        if self._opened is None:
+            self._opened = Opened(self._path, self._access)
+            self._returned()
+        return self._opened
+
+    def _close(self) -> None:
+        opened, self._opened = self._opened, None
+        if opened is not None:
+            with contextlib.suppress(OSError):  # NFS repeats the error of a write here
+                opened.file.close()
+
+    def _transfer(self, device: int, writes: bool, first: int, count: int) -> None:
+        cells, offset = self._memory[first * CELL : (first + count) * CELL], (self._start + first) * CELL
+        if writes:
             os.pwritev(device, [cells], offset)
-            if os.preadv(device, [spare], offset) != CELL or spare[:] != cells.tobytes():
-                raise OSError(f"cell {int(first)} does not read back as it was written")
+            self._returned()
+            if os.preadv(device, [self._spare], offset) != CELL or self._spare[:] != cells.tobytes():
+                raise OSError(f"cell {first} does not read back as it was written")
         elif os.preadv(device, [cells], offset) != len(cells):
             raise OSError(f"it is smaller than {(offset + len(cells)) // 1024} KiB")
-    return os.lseek(device, 0, os.SEEK_END) // CELL - start
+        self._returned()
+
+    def _returned(self) -> None:
+        if time.monotonic() >= self._told_at + PROGRESS_S:
+            self._told_at = time.monotonic()
+            os.write(0, PROGRESS)
 
 
 def main(path: str, access: str, shared: str, start: str = "0") -> None:
     """Answer requests until there are no more."""
-    memory, spare, device = memoryview(mmap.mmap(int(shared), 0)), mmap.mmap(-1, CELL), -1
+    worker = Worker(path, access, memoryview(mmap.mmap(int(shared), 0)), int(start))
     while request := os.read(0, 1 << 16):
-        try:
-            device = device if device >= 0 else opened(path, access)
-            answer = str(perform(device, request, memory, spare, int(start)))
-        except OSError as error:
-            answer = BUSY if error.errno == errno.EBUSY else error.strerror or str(error)
-            if device >= 0:  # the path may lead to another device when the storage is back
-                os.close(device)
-                device = -1
-        os.write(0, answer.encode())
+        os.write(0, worker.answer(request).encode())
 
 
 if __name__ == "__main__":
+    sys.path.append(__file__.rsplit("/", 3)[0])  # the interpreter runs without site-packages
     main(*sys.argv[1:])

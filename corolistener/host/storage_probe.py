@@ -62,8 +62,19 @@ def names_devices(path: str) -> bool:
 
 def mount_of(path: str) -> tuple[str, list[str]]:
     """Return the type and the options of the file system that contains a path. Links are not followed: the storage may hang."""
-    mounts = {row[4].rstrip("/"): (row[row.index("-") + 1], row[-1].split(",")) for row in _rows(MOUNTS)}
-    return mounts.get(_deepest([f"{point}/" for point in mounts], path), ("", []))
+    row = mount_row(path)
+    return (row[row.index("-") + 1], row[-1].split(",")) if row else ("", [])
+
+
+def mount_row(path: str) -> list[str]:
+    """Return the row of the mount that contains a path, or []. Links are not followed."""
+    mounts = {row[4].rstrip("/"): row for row in _rows(MOUNTS)}
+    return mounts.get(_deepest([f"{point}/" for point in mounts], path), [])
+
+
+def listed_point(path: str) -> str:
+    """Return the mount point that contains a path by /etc/fstab; '' for the root."""
+    return _deepest([row[1] for row in _rows(FSTAB) if len(row) > 3 and "noauto" not in row[3].split(",")], path)
 
 
 def _kind(path: str) -> int:
@@ -130,8 +141,7 @@ class Probe:
         """Return the mount point of a directory. Raises Failed if a mount below that point is missing."""
         real = self._ask(os.path.realpath, path)
         point = _deepest([row[4] for row in _rows(MOUNTS)], real)
-        listed = [row[1] for row in _rows(FSTAB) if len(row) > 3 and "noauto" not in row[3].split(",")]
-        if len(expected := _deepest([*listed, self.mounted_at], real)) > len(point):
+        if len(expected := _deepest([listed_point(real), self.mounted_at], real)) > len(point):
             raise Failed(f"{expected} is not mounted")
         return point
 

@@ -305,7 +305,7 @@ CATALOGUE: dict[str, Entry] = {
         "When the work is done, run `corolistener arm`.",
         fields=("by", "reason", "at"),
     ),
-    "disk-back": Entry(INFO, "This node can write and read the heartbeat disk again."),
+    "disk-back": Entry(INFO, "This node can write and read the heartbeat disk again, or its beats are no longer slow."),
     "disk-gone": Entry(
         WARNING,
         "No member can use the heartbeat disk. Nothing is stopped, but the disk proves nothing until it is back.",
@@ -322,6 +322,12 @@ CATALOGUE: dict[str, Entry] = {
         "The listed members have not reached the heartbeat disk for `[disk] stale_ms`, although other members do.",
         "Repair their paths to the shared storage.",
         fields=("nodes",),
+    ),
+    "disk-slow": Entry(
+        WARNING,
+        "A beat on the heartbeat disk takes longer than `limit_ms`. Nothing is moved or stopped, but a ballot takes longer.",
+        "Look at the load of the storage. `corolistener check` compares the beat with the lease.",
+        fields=("limit_ms",),
     ),
     "duty-failed": Entry(
         ERROR,

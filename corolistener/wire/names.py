@@ -97,7 +97,7 @@ NAMES: dict[type, str] = {
         "generation boot session stage ready founding settled claim dead access corrupted hears reads restarting error"
     ),
     messages.PoolInvalid: "generation",
-    messages.DiskReport: "works",
+    messages.DiskReport: "works slow file",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
     requests.StartRequest: "name node force overcommit?",

@@ -1,6 +1,7 @@
 """`disk`, `init --disk` and the disk's part of `check`, on a real loop device."""
 
 import json
+import shutil
 import subprocess
 from types import SimpleNamespace
 
@@ -10,9 +11,13 @@ from lab import disk as lab_disk
 from lab.disk import SharedDisk
 from lab.waiting import wait_for
 
+from corolistener.cli.checks import disk as disk_checks
+from corolistener.cli.checks.findings import Found
 from corolistener.cli.setup import steps
 from corolistener.core.model.disk import Cell, Mail
 from corolistener.effects.disk.layout import CELLS, MAILS, Layout, encode
+from corolistener.errors import RequestRefused
+from corolistener.host import storage_probe
 from corolistener.settings import schema
 
 from .fresh import contents, own_address, prepare, status
@@ -133,3 +138,59 @@ def test_init_refuses_before_it_changes_anything_and_formats_last(typed, root, d
 def test_wrong_settings(tmp_path, lines, why):
     (tmp_path / "settings").write_text(f"[disk]\n{lines}\n")
     assert why in schema.problems(str(tmp_path / "settings"))[0].why
+
+
+@pytest.fixture
+def share(root, tmp_path_factory, monkeypatch):
+    """A directory that this process takes for the mount point of an NFS share."""
+    directory, mounts = tmp_path_factory.mktemp("share"), tmp_path_factory.mktemp("proc") / "mounts"
+    mounts.write_text(f"1 0 8:1 / / rw - ext4 /dev/a rw\n7 1 0:9 / {directory} rw - nfs4 a:/b rw,vers=4.2,addr=127.0.0.1\n")
+    monkeypatch.setattr(storage_probe, "MOUNTS", str(mounts))
+    prepare(root, monkeypatch)
+    return directory
+
+
+def init_on(typed, storages, *more):
+    return typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", storages, *more)
+
+
+def test_init_plans_a_heartbeat_file_on_the_first_share_unless_told_not_to(typed, root, share):
+    got = init_on(typed, f"/dev/vg0,rbd,{root},{share}", "--dry-run")
+    assert f"create the heartbeat file {share}/.corolistener/heartbeat-" in got.out
+    assert f"device {share}/.corolistener/heartbeat-" in got.out
+    assert ".corolistener/" not in init_on(typed, str(share), "--dry-run", "--disk", "none").out
+    got = init_on(typed, str(root), "--dry-run")
+    assert (got.status, f"make no heartbeat file in {root}: {root} is a local directory" in got.out) == (0, True)
+    assert not list(share.iterdir())
+
+
+def test_an_init_that_fails_leaves_no_file_on_the_share(typed, share, monkeypatch):
+    def refuse(*_):
+        assert len(list(share.glob(".corolistener/heartbeat-*"))) == 1
+        raise RequestRefused("port-in-use", "taken")
+
+    monkeypatch.setattr(steps.ports, "refuse_taken", refuse)
+    assert (init_on(typed, str(share), "--yes").status, list(share.iterdir())) == (1, [])
+
+
+def test_format_makes_a_file_in_a_directory_and_again_after_its_deletion(typed, root, share):
+    (root / "corosync.conf").write_text((CONF % (3, 99)).replace("10.0.0.1", own_address()))
+    path = typed("disk", "format", str(share)).out.partition("settings set disk.device=")[2].strip()
+    with (root / "corolistener.toml").open("a") as file:
+        file.write(f'[disk]\ndevice = "{path}"\nbeat_ms = 100\nstale_ms = 60000\n')
+    shutil.rmtree(share / ".corolistener")
+    assert "replaces a deleted file" in typed("disk", "status").err
+    assert "settings set" not in typed("disk", "format", str(share)).out
+    assert "2 of 64 slots in use" in typed("disk", "status").out
+
+
+@pytest.mark.parametrize(
+    ("beat_ms", "lease_ms", "arbiter", "level"),
+    [(20, None, True, "ok"), (900, None, True, "warning"), (900, 30_000, True, "ok"), (900, None, False, "ok")],
+)
+def test_check_compares_the_beat_with_the_lease(beat_ms, lease_ms, arbiter, level):
+    settings = schema.Settings(fencing=schema.Fencing(lease_ms=lease_ms))
+    told = status(2, **({"arbiter": {}} if arbiter else {}))
+    told["nodes"][0]["disk_beat_ms"] = beat_ms
+    (finding,) = disk_checks.beat(Found(settings, None, None), told)
+    assert (finding.level, finding.text.startswith(f"a beat takes {beat_ms} ms")) == (level, True)

@@ -1,17 +1,21 @@
 """The heartbeat disk: what no story shows. The stories are in tests/scenarios/disk."""
 
+import copy
+from dataclasses import replace
+
 from corolistener.cli import status as status_verb
 from corolistener.core.disk import beats, paths
 from corolistener.core.membership.lease import Lease
 from corolistener.core.protocol.messages import DiskReport
+from corolistener.sim.machine.shared_disk import SharedDisk
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
 from corolistener.wire.control.status import status_frame
 
 
-def played(commands, nodes="nodes 3 disk"):
+def played(commands, nodes="nodes 3 disk", on="n3"):
     teller = Teller()
-    teller.play([nodes, "vms watchdog=off", "boot", "at 3000ms vm-created n3 a", "until 5000ms", *commands.split("; ")])
+    teller.play([nodes, "vms watchdog=off", "boot", f"at 3000ms vm-created {on} a", "until 5000ms", *commands.split("; ")])
     return teller
 
 
@@ -92,3 +96,37 @@ def test_an_older_member_gets_no_report():
     teller = Teller()
     teller.play(["nodes 3 disk", "install 3 n2", "boot", "settle"])
     assert DiskReport not in teller.w.sent
+
+
+def test_a_node_that_notices_an_outage_first_has_not_lost_the_disk_alone():
+    teller = played("fault disk-cut n3; fault disk-hangs n1; fault disk-hangs n2")
+    for _ in range(100):
+        teller.play(["advance 200ms"])
+        assert not paths.lost_alone(state(teller, 3), 3, teller.w.clock(3))
+    assert not any(state(teller, 3).disk.works.values())
+
+
+def test_a_file_is_never_lost_alone(monkeypatch):
+    """Its share has a test of its own. A node of release 0.2.0, which opens no file, goes by `works` too."""
+    read = SharedDisk.read
+    monkeypatch.setattr(SharedDisk, "read", lambda self: replace(read(self), file=True))
+    teller = played("fault disk-cut n3; advance 30s")
+    assert not any(paths.lost_alone(state(teller, at), 3, teller.w.clock(at)) for at in (1, 3))
+    assert not any(each.works for each in state(teller, 3).disk.reports.values())
+    assert lines(teller, 1) == ["the heartbeats of 2 of 3 nodes move", "n3 is in the ring; it cannot use the disk"]
+
+
+def test_every_node_shows_a_slow_path():
+    teller = played("fault disk-slow n2 7000; advance 20s")
+    assert frame(teller, 1)["health"]["slow"] == [{"node": 2, "storage": "the heartbeat disk"}]
+    assert frame(teller, 2)["nodes"][1]["disk_beat_ms"] >= 7000
+
+
+def test_the_loser_does_not_win_on_a_backup_that_lacks_the_mark():
+    teller = played("advance 3s", "nodes 2 device=1 disk arbiter lease_ms=7130", on="n1")
+    content = teller.w.shared_disk.content
+    backup = copy.deepcopy(content.slots)
+    assert "n1 arbiter-won without=2" in teller.play(["cut n2", "advance 8s", "fault disk-cut n1"])
+    content.slots = backup
+    teller.play(["advance 6s"])
+    assert state(teller, 2).arbiter.refusal == "the disk does not say whether n1 went on alone"

@@ -138,6 +138,16 @@ def test_a_write_that_hangs_ends_the_beat_and_writes_no_further_copy(disk, pair)
     assert other.beat().cells[1] == other.cell
 
 
+def test_the_limit_is_for_each_call_and_not_for_the_beat(disk, pair):
+    _, other = pair
+    beat = BeatDisk(1, replace(other.cell, sequence=2), 3000)
+    disk.set(Manner.SLOW, other)  # eight reads take longer than the limit
+    assert asyncio.run(other.effect.perform(beat)).disk.cells[1] == beat.cell
+    disk.set(Manner.HANGS, other)
+    with pytest.raises(EffectError, match="no answer within 3 s"):
+        asyncio.run(other.effect.perform(beat))
+
+
 def test_a_torn_write_fails_and_destroys_no_record(disk, pair):
     master, other = pair
     before = other.cell

@@ -66,9 +66,10 @@ def test_nothing_follows_a_failed_write(disk, manner, why):
     assert disk.cell(2) == padded(b"two")
 
 
-@pytest.mark.parametrize(("name", "why"), [("file", "not a block device"), ("fifo", "not a block"), ("none", "No such file")])
-def test_only_block_devices_are_opened(tmp_path, name, why):
-    (tmp_path / "file").write_bytes(EMPTY)
+@pytest.mark.parametrize(
+    ("name", "why"), [("", "not a block device or a regular file"), ("fifo", "not a block"), ("none", "No such")]
+)
+def test_only_block_devices_and_files_are_opened(tmp_path, name, why):
     os.mkfifo(tmp_path / "fifo")
     with pytest.raises(EffectError, match=why):
         exchange(RawDevice(str(tmp_path / name), "write", PATIENT_S), [(0, padded(b"x"))])
@@ -91,6 +92,22 @@ def test_workers_that_hang_are_bounded_across_processes_and_the_device_comes_bac
     disk.set(Manner.WORKS, A)
     devices[0]._left[0].wait(PATIENT_S)
     assert exchange(device(), reads=[range(1)])[0] == EMPTY
+
+
+def test_workers_that_hang_on_a_former_device_do_not_block_its_successor(disk, tmp_path):
+    (name := tmp_path / "name").symlink_to(disk.device(A))
+    devices = [RawDevice(str(name), "write", PATIENT_S, str(tmp_path / "lock")) for _ in range(WORKERS_MOST)]
+    for each in devices:
+        exchange(each)
+    disk.set(Manner.HANGS, A)
+    for each in devices:
+        each.limit_s = 0.5
+        with pytest.raises(EffectError, match="no answer within"):
+            exchange(each, reads=[range(1)])
+    name.unlink()
+    name.symlink_to(disk.device(B))
+    devices[0].limit_s = PATIENT_S
+    assert exchange(devices[0], reads=[range(1)])[0] == EMPTY
 
 
 def test_a_process_with_a_hanging_write_can_die_and_holds_nothing_afterwards(disk, tmp_path):

@@ -353,7 +353,7 @@ def _daemon(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, "daemon", "it has stopped making decisions because an invariant was violated; see its log")
     else:
         yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
-    yield from (*disk.arbiter(status), *xapi.stage(status))
+    yield from (*disk.arbiter(status), *disk.beat(found, status), *xapi.stage(status))
     if status["unusable"]:
         yield Finding(WARNING, "daemon", "it still runs with the last good settings: systemctl reload corolistener")
     for node in status["nodes"]:
@@ -412,7 +412,7 @@ HERE = (
     Check("fence agent", _agents),
     Check("fence agent", fencing.levels),
     Check("fence agent", fencing.coverage, "the daemon"),
-    Check(disk.TOPIC, disk.look, "the heartbeat disk", grave=True),
+    Check(disk.TOPIC, disk.look, "the heartbeat disk"),
     Check("failover", fencing.failover, "the daemon"),
     Check("failover", fencing.reserve, "the daemon"),
     Check(notify.TOPIC, notify.look),

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
+from corolistener.cli.checks import ring
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import ConfigError, EffectError
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
 
 TOPIC = "disk"
 DAEMON_S = 0.4
+BALLOT_BEATS = 3
+"""The winner of a split reads the claims, writes its ballot, and writes its mark."""
 KERNEL_NAME = re.compile(r"/dev/((s|v|xv)d[a-z]+[0-9]*|nvme[0-9np]+|dm-[0-9]+)")
 
 
@@ -56,6 +59,28 @@ def arbiter(status: "Status") -> Iterator[Finding]:
         state, why = status["arbiter"]["state"], status["arbiter"]["why"]
         text = ": ".join(filter(None, (render.word(render.ARBITER, state), why)))
         yield Finding({"ready": OK, "refused": ERROR}.get(state, WARNING), TOPIC, f"arbiter: {text}")
+
+
+def beat(found: Found, status: "Status") -> Iterator[Finding]:
+    """Yield whether the daemon's beats work, and whether the arbiter would decide a split before the lease ends."""
+    me = next((each for each in status["nodes"] if each["id"] == status["node"]["id"]), None)
+    if me is not None and "disk_error" in me:
+        yield Finding(ERROR, TOPIC, f"the daemon cannot use the heartbeat disk: {me['disk_error']}")
+    if me is None or "disk_beat_ms" not in me:
+        return
+    token_ms, consensus_ms, _ = ring.timers(found)
+    lease_ms = max(found.settings.fencing.lease_ms or 0, found.settings.least_lease_ms(token_ms, consensus_ms))
+    left_ms, needed_ms = lease_ms - token_ms - consensus_ms, BALLOT_BEATS * me["disk_beat_ms"]
+    text = (
+        f"a beat takes {me['disk_beat_ms']} ms, and a ballot {needed_ms} ms; after a split, {left_ms} ms of the lease are left"
+    )
+    if needed_ms > left_ms and "arbiter" in status:
+        mend = "use a faster disk, or raise [fencing] lease_ms"
+        yield Finding(
+            WARNING, TOPIC, f"{text}, so the winner would suspend its VMs and stop the service until it has won: {mend}"
+        )
+    else:
+        yield Finding(OK, TOPIC, text)
 
 
 def unstable(path: str) -> str:

@@ -149,7 +149,7 @@ def times(found: Found) -> Iterator[Finding]:
 
     The values are computed from the timers of the running corosync, or from corosync.conf if corosync does not answer.
     """
-    token, consensus, source = _timers(found)
+    token, consensus, source = timers(found)
     if not token:
         return
     settings, fencing = found.settings, found.settings.fencing
@@ -172,7 +172,7 @@ def times(found: Found) -> Iterator[Finding]:
         yield from outages.findings(settings, timing, facts is not None and facts.two_node and len(facts.nodes) == 2)
 
 
-def _timers(found: Found) -> tuple[int, int, str]:
+def timers(found: Found) -> tuple[int, int, str]:
     """Return (token in ms, consensus in ms, source). Both times are 0 if they are unknown."""
     values = [found.said(f"runtime.config.totem.{name}") for name in ("token", "consensus")]
     if isinstance(values[0], int) and isinstance(values[1], int):

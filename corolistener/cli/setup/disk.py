@@ -3,9 +3,10 @@
 import argparse
 import contextlib
 import json
+import os
 import shlex
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from corolistener.cli.checks import disk as disk_checks
@@ -14,9 +15,10 @@ from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.setup import steps
 from corolistener.core.model.disk import holders
 from corolistener.effects.disk import survey
-from corolistener.effects.disk.formatting import LOOK_S, Formatting
+from corolistener.effects.disk.formatting import HIDDEN, LOOK_S, Formatting, file_in, in_time
 from corolistener.effects.disk.layout import SLOTS, SLOTS_MOST, Layout
-from corolistener.errors import RequestRefused
+from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import storage_probe
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.rawworker import CELL
 from corolistener.settings.schema import Settings
@@ -25,13 +27,16 @@ from corolistener.wire.control.arguments import one_line
 
 BEATS = 3
 """For this number of beats, a command waits for a heartbeat to move."""
+NONE = "none"
+"""The value of `init --disk` for a cluster without a heartbeat disk."""
 
 
 def arguments(parser: Parser) -> None:
     """Add the subcommands format, status and dump."""
     verbs = parser.add_subparsers(dest="action", metavar="format|status|dump", required=True)
     new = verbs.add_parser("format", help="make DEVICE the heartbeat disk of this cluster; run it on one node")
-    new.add_argument("device", metavar="DEVICE", type=device, help="a block device that all nodes reach; its data is lost")
+    what = "a block device that all nodes reach, whose data is lost; or a directory or file on a share"
+    new.add_argument("device", metavar="DEVICE", type=device, help=what)
     new.add_argument("--slots", type=_slots, default=SLOTS, metavar="N", help=f"room for N nodes (default: {SLOTS})")
     new.add_argument("--force", action="store_true", help="also overwrite a file system, another signature or an idle disk")
     new.add_argument("--yes", action="store_true", help="do not ask for confirmation")
@@ -49,8 +54,20 @@ def arguments(parser: Parser) -> None:
 def device(text: str) -> str:
     """Return the absolute path for an argument that names a device."""
     if not text or not text.isprintable():
-        raise argparse.ArgumentTypeError(f"expected the path of a block device, found {text!r}")
+        raise argparse.ArgumentTypeError(f"expected the path of a block device or file, found {text!r}")
     return str(Path(text).absolute())
+
+
+def device_or_none(text: str) -> str:
+    """Return the value of `init --disk`."""
+    return text if text == NONE else device(text)
+
+
+def named(path: str, present: str | None) -> str:
+    """Return the path itself, or for a directory the heartbeat file in it. That is `present`, the setting, if it lies there."""
+    if storage_probe.names_devices(path) or not in_time(path, lambda: os.path.isdir(path)):
+        return path
+    return present if present is not None and Path(present).parent == Path(path, HIDDEN) else file_in(path)
 
 
 def _slots(text: str) -> int:
@@ -72,9 +89,10 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
     cluster, _ = Versions(conf).load()
     if len(cluster.nodes) > args.slots:
         raise RequestRefused("bad-request", f"--slots {args.slots} is too few for {len(cluster.nodes)} nodes")
+    args.device = named(args.device, settings.disk.device)
     with Formatting(args.device, Layout(args.slots)) as formatting:
         formatting.examine(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
-        if not args.yes:
+        if not (args.yes or formatting.new):
             if not steps.terminal():
                 raise _unconfirmed(formatting)
             if steps.prompt(f"This will {plan(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
@@ -82,7 +100,8 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
         formatting.write(cluster)
     print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
     if settings.disk.device is None or Path(settings.disk.device).resolve() != Path(args.device).resolve():
-        print("Type this on one node, then `systemctl restart corolistener` on one node after the other:")
+        restart = ", then `systemctl restart corolistener` on one node after the other" if settings.disk.device is None else ""
+        print(f"Type this on one node{restart}:")
         print(f"  corolistener settings set {shlex.quote(f'disk.device={args.device}')}")
     if why := disk_checks.unstable(args.device):
         complain(why)
@@ -90,18 +109,39 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
 
 
 @contextlib.contextmanager
-def for_init(args: argparse.Namespace) -> Iterator[Formatting | None]:
-    """Examine and hold the device of `init --disk`; provide None without that option. Raises RequestRefused, EffectError."""
-    if args.disk is None:
+def for_init(
+    args: argparse.Namespace, found: Settings, storages: Iterable[str]
+) -> Iterator[tuple[Formatting | None, list[str]]]:
+    """Examine and hold the heartbeat disk of a new cluster, if it gets one. Also provide the lines for the plan.
+
+    Raises RequestRefused, EffectError.
+    """
+    if args.disk in (None, NONE):
         if args.force:
             raise RequestRefused("bad-request", "--force needs --disk, the device to overwrite")
-        yield None
+        formatting, lines = _on_a_share(storages if args.disk is None and found.disk.device is None else ())
+        with formatting or contextlib.nullcontext():
+            yield formatting, lines
         return
-    with Formatting(args.disk, Layout(SLOTS)) as formatting:
+    with Formatting(named(args.disk, found.disk.device), Layout(SLOTS)) as formatting:
         formatting.examine(args.force)
         if formatting.found and not (args.yes or args.dry_run or steps.terminal()):
             raise _unconfirmed(formatting)
-        yield formatting
+        yield formatting, [plan(formatting)]
+
+
+def _on_a_share(storages: Iterable[str]) -> tuple[Formatting | None, list[str]]:
+    """Choose the first directory that can hold a heartbeat file. A cluster works without one, so obstacles are only named."""
+    lines = []
+    for directory in (each for each in storages if each.startswith("/") and not storage_probe.names_devices(each)):
+        formatting = Formatting(file_in(directory), Layout(SLOTS))
+        try:
+            formatting.examine(force=False)
+        except (RequestRefused, EffectError) as error:
+            lines.append(f"make no heartbeat file in {directory}: {error.why}")
+        else:
+            return formatting, [f"{plan(formatting)}; `--disk none` makes none"]
+    return None, [*lines, "  `corolistener disk format DIRECTORY` adds one later"] if lines else []
 
 
 def _unconfirmed(formatting: Formatting) -> RequestRefused:
@@ -110,6 +150,8 @@ def _unconfirmed(formatting: Formatting) -> RequestRefused:
 
 def plan(formatting: Formatting) -> str:
     """Return what formatting will do, for the question to the user."""
+    if formatting.new:
+        return f"create the heartbeat file {formatting.path}"
     lost = f", and destroy what it holds: {formatting.found}" if formatting.found else ""
     return f"format {formatting.path} as the heartbeat disk{lost}"
 

@@ -50,7 +50,8 @@ def arguments(parser: Parser) -> None:
     parser.add_argument("--timers", choices=tuple(TIMERS), help="tuned: detect a lost node in 0.2 s, not 2 s; see fencing.md")
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
-    parser.add_argument("--disk", metavar="DEVICE", type=disk.device, help="format this block device as the heartbeat disk")
+    heartbeat = "format this device or file as the heartbeat disk, or 'none' (default: a file on the shared storage)"
+    parser.add_argument("--disk", metavar="DEVICE", type=disk.device_or_none, help=heartbeat)
     parser.add_argument("--force", action="store_true", help="with --disk: also overwrite a file system or another signature")
     steps.arguments(parser)
 
@@ -79,12 +80,16 @@ def run(args: argparse.Namespace) -> int:
     text = first_file(
         Path(shipped(TIMERS[wanted.timers])).read_bytes(), wanted.cluster, socket.gethostname(), wanted.addresses, str(conf)
     )
-    new_settings = steps.shared_text(args, wanted.settings)
-    plan = [*_plan(args, conf, wanted, found), *_outages(wanted, found, read_facts(parse(text)))]
-    with disk.for_init(args) as formatting:
-        if not steps.confirmed(args, [*([disk.plan(formatting)] if formatting else []), *plan]):
+    with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
+        if formatting is not None:
+            wanted = wanted._replace(settings={**wanted.settings, ("disk", "device"): formatting.path})
+        new_settings = steps.shared_text(args, wanted.settings)
+        plan += [*_plan(args, conf, wanted, found), *_outages(wanted, found, read_facts(parse(text)))]
+        if not steps.confirmed(args, plan):
             return 0 if args.dry_run else 1
-        replaced = (steps.settings_file(args), shared_of(steps.settings_file(args)), keys.AUTHKEY, conf)
+        replaced = [steps.settings_file(args), shared_of(steps.settings_file(args)), keys.AUTHKEY, conf]
+        if formatting is not None and formatting.new:
+            replaced.append(Path(formatting.path))
         steps.carry_out(args, lambda: _write(args, conf, text, new_settings, formatting), replaced)
     return _finish(args, read_facts(parse(text)))
 
@@ -124,7 +129,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if not steps.set_up(args, found):
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
-    if args.disk not in (None, found.disk.device):
+    if args.disk not in (None, disk.NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
         why = f"this machine is in cluster {present.cluster_name} already"
         raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
@@ -171,8 +176,7 @@ def _wanted(args: argparse.Namespace) -> Wanted:
     timers = answer("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
     if timers not in TIMERS:
         raise RequestRefused("bad-request", f"timers: expected one of {', '.join(TIMERS)}, found {timers!r}")
-    heartbeat = {} if args.disk is None else {("disk", "device"): args.disk}
-    return Wanted(cluster, addresses, timers, {**cloud, **service, **_vms(args, answer), **heartbeat})
+    return Wanted(cluster, addresses, timers, {**cloud, **service, **_vms(args, answer)})
 
 
 def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str]) -> dict[tuple[str, str], Any]:

@@ -142,7 +142,9 @@ def _no_path(s: DiskScope) -> str:
 
 
 def _claims(s: DiskScope) -> dict[NodeId, Claim]:
-    return {node: cell.claim for node, cell in s.disk.cells.items() if cell.claim is not None}
+    """Return the claims of the last reading. A cell that went back may have lost a mark, and counts when it moves again."""
+    cells = (cell for node, cell in s.disk.cells.items() if node == s.me or not s.disk.went_back(node))
+    return {cell.node: cell.claim for cell in cells if cell.claim is not None}
 
 
 def read_back(s: DiskScope) -> bool:

@@ -13,7 +13,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 HURRY_MS = 200
 """The time between beats while a poison request or its answer is expected."""
 LATE_BEATS = 3
-"""A beat that has not ended after this number of beats counts as hanging."""
+"""A beat that has not ended after this number of beats is overdue."""
 UNKNOWN = "unknown"
 """The promise that a process inherits if its slot is unreadable. No request has this token."""
 
@@ -41,13 +41,15 @@ def life_landed(s: DiskScope) -> bool:
 
 
 def notice_hang(s: DiskScope, now: Instant) -> None:
-    """Count the path as lost if the beat in flight is overdue. The beat itself may take `stale_ms`."""
-    if s.disk.ticket is not None and now >= s.disk.began + late_ms(s):
-        _failed(s, f"no answer within {late_ms(s)} ms")
+    """Count the path as slow if the beat in flight is overdue. It is lost only when a single call takes `stale_ms`."""
+    disk = s.disk
+    if disk.ticket is not None and now >= disk.began + late_ms(s) and not (disk.slow or disk.why):
+        disk.slow, disk.turn = True, disk.turn + 1
+        s.out.note(NoteCode.DISK_SLOW, limit_ms=late_ms(s))
 
 
 def deadline(s: DiskScope) -> Instant | None:
-    """Return when the next beat is due, or when the beat in flight counts as hanging."""
+    """Return when the next beat is due, or when the beat in flight is overdue."""
     if s.config.disk is None:
         return None
     return s.disk.beat_at if s.disk.ticket is None else Instant(s.disk.began + late_ms(s))
@@ -133,7 +135,7 @@ def _read(s: DiskScope, reading: Reading, now: Instant) -> None:
     cells = {cell.node: cell for cell in reading.cells if cell.node == s.me or not ours or cell.cluster in ("", ours)}
     disk.before, disk.cells = disk.cells, cells
     disk.unreadable = (*reading.unreadable, *(cell.node for cell in reading.cells if cell.node not in cells))
-    disk.mail = {mail.node: mail for mail in reading.mail}
+    disk.mail, disk.file = {mail.node: mail for mail in reading.mail}, reading.file
     for node, cell in cells.items():
         if cell.rank > disk.ranks.setdefault(node, cell.rank) or _reborn(disk.before.get(node), cell):
             disk.ranks[node], disk.moved[node] = cell.rank, now
@@ -176,9 +178,9 @@ def _own_cell(s: DiskScope, now: Instant) -> None:
     """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
     disk, own = s.disk, s.disk.cells.get(s.me)
     if disk.writing is not None and own == disk.writing:
-        disk.read_at = disk.began
-        if disk.why:
-            disk.why, disk.turn = "", disk.turn + 1
+        disk.read_at, disk.took_ms = disk.began, now - disk.began
+        if disk.why or (disk.slow and disk.took_ms < late_ms(s) // 2):  # half, so that a beat near the limit does not flap
+            disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
             s.out.note(NoteCode.DISK_BACK)
         return
     if disk.writing is not None:
@@ -197,7 +199,7 @@ def _failed(s: DiskScope, why: str) -> None:
     if not s.disk.why:
         s.out.note(NoteCode.DISK_LOST, why=why)
         s.disk.turn += 1
-    s.disk.why = why
+    s.disk.why, s.disk.slow = why, False
 
 
 def moves(s: DiskScope, node: NodeId, now: Instant) -> bool:

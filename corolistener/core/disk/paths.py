@@ -1,8 +1,13 @@
 """Which members have lost their path to the heartbeat disk, while it works for others.
 
 A node that cannot read the disk does not see whether the other cells move. So each member reports its own path on the ring.
+
+A member has lost the disk alone only beside a path that works promptly. An overdue beat may be the same outage, noticed later.
+A file never counts: permissions, mount options or an earlier release can deny it to a node whose storage works, and the share
+has a test of its own.
 """
 
+from corolistener.core.disk import beats
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.levels import DISK_SINCE
@@ -15,7 +20,13 @@ from corolistener.ids import Instant, NodeId
 def lost_alone(s: DiskScope, node: NodeId, now: Instant) -> bool:
     """Return True if this member has had no path to the disk for `stale_ms`, while another member had one all that time."""
     since = s.disk.apart.get(node)
-    return s.config.disk is not None and since is not None and now >= since + s.config.disk.stale_ms
+    return since is not None and now >= since + _alone_ms(s)
+
+
+def _alone_ms(s: DiskScope) -> int:
+    """Return `stale_ms`, but at least the time in which the other members notice and report a hang."""
+    config = s.config.disk
+    return 0 if config is None else max(config.stale_ms, beats.late_ms(s) + 2 * config.beat_ms)
 
 
 def proceed(s: DiskScope, now: Instant) -> None:
@@ -24,18 +35,20 @@ def proceed(s: DiskScope, now: Instant) -> None:
     if s.config.disk is None:
         return
     _report(s)
-    disk.works = {node: works for node, works in disk.works.items() if node in s.group.peers}
+    disk.reports = {node: report for node, report in disk.reports.items() if node in s.group.peers}
     without = [node for node, works in sorted(disk.works.items()) if not works]
-    disk.apart = {node: disk.apart.get(node, now) for node in without} if len(without) < len(disk.works) else {}
+    witnessed = any(each.works for each in disk.reports.values())
+    disk.apart = {node: disk.apart.get(node, now) for node in without} if witnessed else {}
     _log(s, [node for node in without if lost_alone(s, node, now)], len(without) == len(s.group.peers) > 1)
 
 
 def _report(s: DiskScope) -> None:
     disk = s.disk
-    known = bool(disk.why) or disk.read_at is not None
+    known = bool(disk.why) or disk.slow or disk.read_at is not None
     heard = s.group.settled and s.me in s.group.peers and s.group.level >= DISK_SINCE and s.role.farewell_at is None
-    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(not disk.why, s.group.epoch):
-        s.out.do(Multicast(DiskReport(not disk.why)))
+    report = DiskReport() if disk.why else DiskReport(not (disk.slow or disk.file), disk.slow, disk.file)
+    if known and heard and len(s.group.peers) > 1 and disk.reported.changed(report, s.group.epoch):
+        s.out.do(Multicast(report))
 
 
 def _log(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
@@ -49,7 +62,7 @@ def _log(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
 
 def delivered(s: DiskScope, sender: NodeId, message: DiskReport) -> None:
     if s.config.disk is not None:
-        s.disk.works[sender] = message.works
+        s.disk.reports[sender] = message
 
 
 def view_formed(s: DiskScope, fact: ViewFormed, now: Instant) -> None:
@@ -59,5 +72,4 @@ def view_formed(s: DiskScope, fact: ViewFormed, now: Instant) -> None:
 
 def deadline(s: DiskScope) -> list[Instant]:
     """Return the times at which `lost_alone` becomes True."""
-    config = s.config.disk
-    return [] if config is None else [Instant(since + config.stale_ms) for since in s.disk.apart.values()]
+    return [Instant(since + _alone_ms(s)) for since in s.disk.apart.values()]

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from corolistener.core.model.disk import Cell, Claim, Mail
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.quorum import Whole
+from corolistener.core.protocol.messages import DiskReport
 from corolistener.ids import Instant, NodeId, Ticket
 
 
@@ -105,15 +106,16 @@ class DiskState:
 
     Reading:
     - `read_at`: the start of the last beat that succeeded. `why`: why the beats have failed since, or ''.
-    - `cells`, `unreadable`, `mail`: the last reading. `before`: the cells of the reading before it.
+    - `took_ms`: how long that beat took. `slow`: True from an overdue beat until a beat fails or is quick again.
+    - `cells`, `unreadable`, `mail`, `file`: the last reading. `before`: the cells of the reading before it.
     - `moved`: for each node, when its cell was last found newer than all before. `ranks`: the rank of that cell.
     - `spared_at`: when the disk last showed that no other node has taken this node's VMs.
     - `written_off`: True if the last reading showed a node that has a lease, and a proof that this node runs nothing.
     - `turn`: counts the readings that need a full pass.
 
     Paths (core/disk/paths):
-    - `works`: what each member has reported about its own path.
-    - `apart`: since when each member has had no path while another member had one.
+    - `reports`: what each member has reported about its own path.
+    - `apart`: since when each member has had no path while that of another member worked.
     """
 
     ticket: Ticket | None = None
@@ -127,6 +129,9 @@ class DiskState:
 
     read_at: Instant | None = None
     why: str = ""
+    took_ms: int = 0
+    slow: bool = False
+    file: bool = False
     cells: dict[NodeId, Cell] = field(default_factory=dict)
     before: dict[NodeId, Cell] = field(default_factory=dict)
     unreadable: tuple[NodeId, ...] = ()
@@ -137,11 +142,20 @@ class DiskState:
     written_off: bool = False
     turn: int = 0
 
-    works: dict[NodeId, bool] = field(default_factory=dict)
+    reports: dict[NodeId, DiskReport] = field(default_factory=dict)
     apart: dict[NodeId, Instant] = field(default_factory=dict)
     reported: Memo = field(default_factory=Memo)
 
     promise: Promise = field(default_factory=Promise)
+
+    @property
+    def works(self) -> dict[NodeId, bool]:
+        """For each member that has reported: whether it has a path to the disk."""
+        return {node: each.works or each.slow or each.file for node, each in self.reports.items()}
+
+    def went_back(self, node: NodeId) -> bool:
+        """Return True if the node's cell is older than one that was read before, as after the restore of a backup."""
+        return self.cells[node].rank < self.ranks[node]
 
     def hurry(self, now: Instant, for_ms: int) -> None:
         """Beat at once, and quickly for the next `for_ms`, because another node waits or may be about to write."""

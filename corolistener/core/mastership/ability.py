@@ -25,6 +25,7 @@ SLAVE_MS, MASTER_MS = 100, 800
 """How long the uplink must be lost before a slave or the master is unable. The slaves report first, so that the master stays
 if a switch fails for all nodes."""
 FENCING = "a VM hangs on its storage, so the node must be fenced"
+SLOW_DISK = "the heartbeat disk"
 NEEDED_MS = 3000
 """Replaces ABLE_AGAIN_MS for an uplink while the master is unable too."""
 BARRED = Backoff(600_000, 24 * 3_600_000)
@@ -137,7 +138,7 @@ def health(s: MastershipScope) -> Health:
         state_disk=state_disk.problem(s),
         database=bool(database_hosts.recorded(s)),
         server=s.config.serving.promotes,
-        slow=s.storages.slow,
+        slow=(*s.storages.slow, SLOW_DISK) if s.disk.slow else s.storages.slow,
     )
 
 

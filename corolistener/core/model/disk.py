@@ -82,11 +82,13 @@ class Reading:
     - `cells`: the newest cell of each node, including this node.
     - `unreadable`: the nodes whose newest cell may be torn, or is not theirs. Such a node has no entry in `cells`.
     - `mail`: the request cells that are intact and have a token.
+    - `file`: True if the disk is a file on a share.
     """
 
     cells: tuple[Cell, ...] = ()
     unreadable: tuple[NodeId, ...] = ()
     mail: tuple[Mail, ...] = ()
+    file: bool = False
 
 
 def holders(cells: Iterable[Cell]) -> tuple[tuple[NodeId, ...], tuple[NodeId, ...]]:

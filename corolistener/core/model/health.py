@@ -61,7 +61,7 @@ class Health:
     - `links`: the ring links that are down although another link to that node works, as (node, link number).
     - `failed`: the duties that this master is repairing, each with the reason.
     - `storages`: the shared storages that have failed on the member.
-    - `slow`: the shared storages that answer slowly.
+    - `slow`: the shared storages that answer slowly, and the heartbeat disk if its beats are overdue.
     - `fencing`: True if the member is about to have itself fenced (core/vms/self_fencing).
     - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
     - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).

@@ -559,7 +559,8 @@ class SwitchWatchdog:
 class BeatDisk:
     """Write `cell` and `mail` to the heartbeat disk, read `cell` back, and then read all slots (`Outcome.disk`). Lane `disk`.
 
-    Without a `cell`, only read: a new process must learn what its former lives wrote. The action times out after `within_ms`.
+    Without a `cell`, only read: a new process must learn what its former lives wrote. A beat is about a dozen calls to
+    the disk, and fails if one of them takes longer than `within_ms`.
     A write that has failed or timed out may still land, at any time, but never over a newer cell of this node.
     """
 

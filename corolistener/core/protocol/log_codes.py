@@ -172,6 +172,7 @@ class NoteCode(Enum):
     ARBITER_REFUSED = "arbiter-refused"
     ARBITER_FREE = "arbiter-free"
     DISK_LOST = "disk-lost"
+    DISK_SLOW = "disk-slow"
     DISK_BACK = "disk-back"
     DISK_GONE = "disk-gone"
     DISK_PATH_LOST = "disk-path-lost"

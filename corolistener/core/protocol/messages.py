@@ -138,9 +138,15 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True)
 class DiskReport:
-    """Whether the sender can write and read the heartbeat disk. Sent in each view, and after each change."""
+    """Whether the sender can write and read the heartbeat disk. Sent in each view, and after each change.
+
+    - `works`: True if the sender's path to a block device works promptly. A member without a path has then lost it alone.
+    - `slow`, `file`: the sender has a path too, but its beats are overdue, or the disk is a file.
+    """
 
     works: bool = False
+    slow: bool = False
+    file: bool = False
 
 
 @dataclass(frozen=True, slots=True)

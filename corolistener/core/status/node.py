@@ -47,6 +47,8 @@ class NodeStatus:
     """What the heartbeat disk shows about the node (core/status/disk); '' without a disk."""
     disk_error: str = ""
     """For this node: why it cannot use the disk, or ''."""
+    disk_beat_ms: int | None = None
+    """For this node: how long its last beat took; None if it has no path."""
     disarmed: str = ""
     """The step in the node's row since `disarm` (core/model/arming); '' if the node is armed."""
 
@@ -227,6 +229,7 @@ def _nodes(s: StatusScope, now: Instant) -> tuple[NodeStatus, ...]:
             watchdog_ms=_watchdog_ms(s, entry.id),
             disk=on_disk(s, entry.id, now),
             disk_error=s.disk.why if entry.id == s.me else "",
+            disk_beat_ms=s.disk.took_ms if entry.id == s.me and s.disk.read_at is not None and not s.disk.why else None,
             disarmed=(arming.notice_of(s.replica.ledger.known.get(entry.id)) or arming.Notice("")).step,
         )
         for entry in sorted(s.in_force.nodes, key=lambda entry: entry.id)

@@ -444,6 +444,7 @@ class Node:
         settings = self.settings = after_reload(fresh, self._started)
         self.service.configure(settings.service, settings.database.facts(), settings.facts())
         self.database.look()
+        self.disk.path = settings.disk.device or ""
         self.probes.needs = self._needs()
         self._claim()
         self.vms.configure(settings, cluster)

@@ -8,7 +8,7 @@ from typing import Any
 
 from corolistener import __version__
 from corolistener.core.model.config import SharedUse
-from corolistener.settings.schema import Settings, Vms
+from corolistener.settings.schema import Disk, Settings, Vms
 
 VOLUNTARY = ("return_after_maintenance", "balance", "balance_threshold_percent", "hold_off_s")
 KEYS = {
@@ -39,6 +39,7 @@ LIVE = (
 
 def waiting(settings: Settings, started: Settings) -> tuple[str, ...]:
     """Return the keys that have changed since the daemon's start, and take effect only at the next start."""
+    started = replace(started, disk=_disk(settings, started))
     tables = {table: tuple(each.name for each in fields(getattr(settings, table))) for table in FIXED} | FIXED_KEYS
     pairs = ((table, key) for table, keys in tables.items() for key in keys if table != "vms" or key not in LIVE)
     return tuple(f"{t}.{key}" for t, key in pairs if getattr(getattr(settings, t), key) != getattr(getattr(started, t), key))
@@ -46,7 +47,12 @@ def waiting(settings: Settings, started: Settings) -> tuple[str, ...]:
 
 def after_reload(fresh: Settings, started: Settings) -> Settings:
     """Return the settings after a reload. The places that other processes rely on stay until the next start."""
-    return replace(fresh, paths=started.paths, locks=started.locks, disk=started.disk, xapi=started.xapi)
+    return replace(fresh, paths=started.paths, locks=started.locks, disk=_disk(fresh, started), xapi=started.xapi)
+
+
+def _disk(fresh: Settings, started: Settings) -> Disk:
+    """Return the table [disk] after a reload. Only the name of the disk follows at once."""
+    return replace(started.disk, device=fresh.disk.device) if started.disk.device and fresh.disk.device else started.disk
 
 
 def use_of(settings: Settings, started: Settings) -> SharedUse:

@@ -43,6 +43,7 @@ from corolistener.effects.vm.settings import kind_of
 from corolistener.effects.vm.storages import Disk, storage_of, unlocked
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
+from corolistener.host import shares
 from corolistener.host.weak_watchdog import weakness
 from corolistener.ids import NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
@@ -83,8 +84,7 @@ class VmEffects:
         self._barred = False
         self._told: Version | None = None
         self.weak = ""
-        disk, declared = settings.disk.device, settings.vms.shared_storage
-        self._disk_storage = (disk and storage_of(Disk("", "block", disk), declared, {})) or ""
+        self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
         self.definitions = Definitions(self._state / "definitions")
         self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
         self.watchdog = Watchdog(
@@ -264,6 +264,8 @@ class VmEffects:
 
     def configure(self, settings: Settings, cluster: Cluster) -> None:
         """Apply new settings. Fence agents and limits change at once; the rest needs a restart of the daemon."""
+        if settings.disk.device != self.settings.disk.device:
+            self._disk_storage = _storage_of(settings.disk.device, self._started.shared_storage)
         self.settings, self._told = settings, None
         self.agents.configure(settings.agents, _names(cluster))
 
@@ -295,6 +297,13 @@ class VmEffects:
         if self._addresses is not None:
             needed = rows.items() if self.settings.fencing.witness == "ping" else ()
             self._addresses.follow([name for name, row in needed if row.node == self.me and row.on])
+
+
+def _storage_of(disk: str | None, declared: tuple[str, ...]) -> str:
+    """Return the storage that contains the heartbeat disk, if that is a block device. A share may hang, and is not touched."""
+    if disk is None or shares.mount_of(shares.followed(disk)).remote:
+        return ""
+    return storage_of(Disk("", "block", disk), declared, {}) or ""
 
 
 def _names(cluster: Cluster) -> dict[NodeId, str]:

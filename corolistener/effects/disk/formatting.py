@@ -1,31 +1,58 @@
-"""Makes a heartbeat disk, but only of a device that shows no sign of another use."""
+"""Makes a heartbeat disk, but only of a device or file that shows no sign of another use."""
 
 import asyncio
+import mmap
+import os
+import secrets
 import tempfile
 import time
-from typing import Self
+from collections.abc import Callable
+from pathlib import Path
+from typing import Self, TypeVar
 
 from corolistener.core.model.config import Cluster
 from corolistener.effects.disk import slots
 from corolistener.effects.disk.layout import MAGIC, TABLES, TITLE, Layout, Table, decode, layout_of
 from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import shares, storage_probe
 from corolistener.host.programs import Programs, how
 from corolistener.host.rawdevice import CELLS_MOST, EMPTY, RawDevice
 from corolistener.host.rawworker import CELL
+from corolistener.host.threads import started
 
+T = TypeVar("T")
 LIMIT_S = 60.0
 LOOK_S = 3.0
 """The shortest time for which a device is watched for heartbeats: three beats of the default length."""
+HIDDEN = ".corolistener"
+"""The directory of heartbeat files on a share. libvirt opens each file directly in a pool, and shows it as a volume."""
+
+
+def file_in(directory: str) -> str:
+    """Return a new name for a heartbeat file in this directory. Several clusters may use one share."""
+    return os.path.join(directory, HIDDEN, f"heartbeat-{secrets.token_hex(4)}")
+
+
+def in_time(path: str, function: Callable[[], T]) -> T:
+    """Call a function that touches a share, which may hang. Raises EffectError, and what the function raises."""
+    try:
+        return started(function).result(LIMIT_S)
+    except TimeoutError:
+        raise EffectError(path, f"no answer within {LIMIT_S:g} s") from None
+    except OSError as error:
+        raise EffectError(path, error.strerror or str(error)) from None
 
 
 class Formatting:
     """One attempt to format a device. It holds the device exclusively, so this machine cannot mount it meanwhile.
 
-    After `examine`, `found` describes what the device holds; it is '' if the device is blank.
+    After `examine`, `found` describes what the device holds; it is '' if the device is blank. `new` is True if the path names
+    a file that does not exist yet.
     """
 
     def __init__(self, path: str, layout: Layout) -> None:
         self.path, self.layout, self.found = path, layout, ""
+        self.new = self._file = False
         self._device = RawDevice(path, "exclusive", LIMIT_S)
         self._seen: list[bytes] = []
         self._signatures: list[str] = []
@@ -38,17 +65,29 @@ class Formatting:
 
     def examine(self, force: bool, look_s: float = LOOK_S) -> None:
         """Raise RequestRefused or EffectError unless the device may be formatted. `force` accepts signatures."""
-        size = asyncio.run(self._device.exchange()).size
-        if size < self.layout.size:
+        if not in_time(self.path, lambda: os.path.lexists(self.path)) and not storage_probe.names_devices(self.path):
+            self.new = self._file = True
+            if why := in_time(self.path, lambda: self._obstacle(force)):
+                raise RequestRefused("bad-request", why)
+            return
+        image = asyncio.run(self._device.exchange())
+        self._file = image.file
+        if image.size < self.layout.size and not self._file:
             needed = f"{self.layout.slots} slots need {self.layout.size * CELL // 1024} KiB"
-            raise RequestRefused("too-small", f"{self.path} has {size * CELL // 1024} KiB, but {needed}")
+            raise RequestRefused("too-small", f"{self.path} has {image.size * CELL // 1024} KiB, but {needed}")
+        self._examine_content(image.size, force, look_s)
+
+    def _examine_content(self, size: int, force: bool, look_s: float) -> None:
         self._seen = self._read(min(size, CELLS_MOST))
         blank = all(cell == EMPTY for cell in self._seen)
-        self._signatures = self._wipefs("--noheadings", "--output=TYPE")
+        if not self._file:  # wipefs opens a file without O_DIRECT, so this machine could get a delegation
+            self._signatures = self._wipefs("--noheadings", "--output=TYPE")
         if not blank:
             time.sleep(look_s)
             self._require_still()
         known = ", ".join([*self._heartbeat_disk(), *(f"a signature of {kind}" for kind in self._signatures)])
+        if self._file and not known and (size > CELLS_MOST or not blank):
+            known = "other data, such as the disk of a VM"
         if known and not force:
             raise RequestRefused("in-use", f"{self.path} holds {known}: choose another device, or overwrite it with --force")
         self.found = known or ("" if blank else "data of an unknown kind")
@@ -58,15 +97,48 @@ class Formatting:
 
         Raises RequestRefused or EffectError.
         """
-        self._require_still()
+        if not self.new:
+            self._require_still()
         if self._signatures:
             self._wipefs("--all", "--force")
-        used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
+        used = []
+        if self._file:
+            in_time(self.path, self._fill)
+        else:
+            used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
         image = asyncio.run(self._device.exchange(used, [range(self.layout.size)]))
-        empty = Table(0, cluster.name)
+        empty = Table(0, cluster.name, inode=image.inode)
         table = slots.arranged(empty, self.layout, cluster, "")
         writes = slots.writes(image, self.layout, empty, table, cluster, time.time())
         asyncio.run(self._device.exchange([*writes, (MAGIC, self.layout.header)]))
+
+    def _obstacle(self, force: bool) -> str:
+        """Return why the file must not be created, or ''. Blocks."""
+        parent = Path(os.path.realpath(self.path)).parent
+        directory = parent.parent if parent.name == HIDDEN else parent
+        if why := shares.refusal(self.path):
+            return why
+        if not directory.is_dir():
+            return f"there is no directory {directory}"
+        mount = shares.mount_of(str(directory))
+        if not (force or mount.remote or mount.point == str(directory)):
+            return f"{directory} is a local directory: mount the share there, or give --force if other nodes reach it"
+        if not os.access(parent if parent.exists() else directory, os.W_OK):
+            mend = f"if the export squashes root, create {HIDDEN} in it on the server, and give that to the anonymous user"
+            return f"root may not write to {directory}: {mend}"
+        room = os.statvfs(directory)
+        return f"{directory} is full" if room.f_blocks and room.f_bavail * room.f_frsize < self.layout.size * CELL else ""
+
+    def _fill(self) -> None:
+        """Write zeros to all cells of the file. A beat into a hole would fail when the share is full. Raises OSError."""
+        flags = os.O_WRONLY | os.O_DIRECT | os.O_DSYNC
+        if self.new:
+            Path(self.path).parent.mkdir(mode=0o700, exist_ok=True)
+            flags |= os.O_CREAT | os.O_EXCL
+        zeros = memoryview(mmap.mmap(-1, self.layout.size * CELL))  # O_DIRECT needs aligned memory
+        with open(os.open(self.path, flags, 0o600), "wb", buffering=0) as file:
+            while zeros:
+                zeros = zeros[os.write(file.fileno(), zeros) :]
 
     def _read(self, cells: int) -> list[bytes]:
         image = asyncio.run(self._device.exchange(reads=[range(cells)]))
@@ -78,7 +150,7 @@ class Formatting:
             raise RequestRefused("in-use", f"{self.path} is in use: a heartbeat or other data on it is changing; {mend}")
 
     def _heartbeat_disk(self) -> list[str]:
-        if not self._seen[MAGIC].startswith(TITLE):
+        if not (self._seen and self._seen[MAGIC].startswith(TITLE)):
             return []
         layout = layout_of(self._seen[MAGIC])
         copies = self._seen[layout.table.start : layout.table.stop] if layout is not None else []

@@ -24,8 +24,9 @@ class Heartbeat:
     """
 
     def __init__(self, path: str | RawDevice, run: str, cluster: Callable[[], Cluster], master: Callable[[], bool]) -> None:
-        # The lane has the timeout.
         self._device = RawDevice(path, "write", None, f"{run}/disk.daemon") if isinstance(path, str) else path
+        self.path = self._device.path
+        """The name of the disk. A change takes effect with the next beat."""
         self._cluster, self._master = cluster, master
         self._layout: Layout | None = None
         self._tidy: tuple[Table, Cluster, str] | None = None
@@ -36,6 +37,10 @@ class Heartbeat:
 
         The owner of the disk is read before every write, because the path can lead to another disk at any time.
         """
+        if self._device.path != self.path:
+            self._device.close()
+            self._device.path = self.path
+        self._device.limit_s = action.within_ms / 1000 or None
         layout, image = await located(self._device, self._layout)
         self._layout, cell = layout, action.cell
         table = table_in(image, layout, self._device.path)
@@ -90,4 +95,4 @@ def reading(image: Image, layout: Layout, table: Table) -> Reading:
         request = decode(MAILS, image.sealed(layout.mail(slot)))
         if request is not None and request.token and request.node == node:
             mail.append(request)
-    return Reading(tuple(cells), tuple(unreadable), tuple(mail))
+    return Reading(tuple(cells), tuple(unreadable), tuple(mail), image.file)

@@ -39,6 +39,7 @@ class Table:
     - `cluster`: the owner of its ledger (`Ledger.cluster`); '' until the master has written a final one.
     - `addresses`: the ring addresses of its first nodes. With the name, they identify the cluster while `cluster` is ''.
     - `nodes`: the node of each slot, or FREE, up to the last slot in use.
+    - `inode`: the number of the file that was formatted, or 0. A copy of the file has another number.
     """
 
     version: int
@@ -46,6 +47,7 @@ class Table:
     cluster: str = ""
     addresses: tuple[str, ...] = ()
     nodes: tuple[NodeId, ...] = ()
+    inode: int = 0
 
     def used(self) -> Iterator[tuple[int, NodeId]]:
         """Yield (slot, node) for each slot in use."""
@@ -53,7 +55,7 @@ class Table:
 
 
 CELLS, MAILS = Codec(Cell, msgspec.json, NAMES), Codec(Mail, msgspec.json, NAMES)
-TABLES = Codec(Table, msgspec.json, {Table: "version name cluster addresses nodes"})
+TABLES = Codec(Table, msgspec.json, {Table: "version name cluster addresses nodes inode"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,7 +127,7 @@ def _table_of(copies: tuple[bytes, ...]) -> Table | None:
 
 async def located(device: RawDevice, expected: Layout | None = None) -> tuple[Layout, Image]:
     """Read the header and the table. The layout that was found before saves one call. Raises EffectError."""
-    image = await device.exchange(reads=[range(MAGIC + 1), *([expected.table] if expected else [])])
+    image = await device.exchange(reads=[range(MAGIC + 1), *([expected.table] if expected else [])], anew=True)
     layout = layout_of(image[MAGIC])
     if layout is None:
         if image[MAGIC].startswith(TITLE):
@@ -139,6 +141,9 @@ def table_in(image: Image, layout: Layout, path: str) -> Table:
     table = _table_of(tuple(map(image.sealed, layout.table)))
     if table is None or len(table.nodes) > layout.slots:
         raise EffectError(path, "its table of slots is damaged: `corolistener disk format --force` makes a new one")
+    if image.inode and table.inode not in (0, image.inode):  # on a copy, each half could win the arbiter's vote
+        mend = "mount the share, or make this file the heartbeat disk with `corolistener disk format --force`"
+        raise EffectError(path, f"it is a copy of the heartbeat file, or was restored: {mend}")
     return table
 
 

@@ -30,7 +30,7 @@ def arranged(table: Table, layout: Layout, cluster: Cluster, owner: str) -> Tabl
     while nodes and nodes[-1] == FREE:
         nodes.pop()
     addresses = tuple(node.address for node in cluster.nodes[:ADDRESSES])
-    wanted = Table(table.version, cluster.name, table.cluster or owner, addresses, tuple(nodes))
+    wanted = Table(table.version, cluster.name, table.cluster or owner, addresses, tuple(nodes), table.inode)
     return table if wanted == table else replace(wanted, version=table.version + 1)
 
 

@@ -77,7 +77,7 @@ def _content(image: Image, pool: Pool) -> StateFile:
 async def access(device: RawDevice, pool: Pool, slot: HostSlot | None = None) -> StateFile:
     """Read the file. If it is of this generation, write this host's slot, and read it again. Raises EffectError."""
     cells = [range(disk_at(pool))]
-    found = _content(await device.exchange(reads=cells), pool)
+    found = _content(await device.exchange(reads=cells, anew=True), pool)
     if slot is None or found.generation != pool.generation:
         return found
     index = 1 + [uuid for _, uuid in pool.hosts].index(pool.local)

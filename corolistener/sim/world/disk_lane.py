@@ -45,7 +45,7 @@ class DiskLane:
         world.heap.after(takes_ms, partial(self._write, daemon, daemon.machine.boot, action, place, finish))
         return lambda: None
 
-    def _write(self, daemon: Daemon, boot: int, action: BeatDisk, place: int, finish: Finish) -> None:
+    def _write(self, daemon: Daemon, boot: int, action: BeatDisk, place: int, finish: Finish, hung_ms: int = 0) -> None:
         world, machine, cell = self.world, daemon.machine, action.cell
         path = self.paths[machine.id]
         if path != Path():
@@ -53,7 +53,9 @@ class DiskLane:
         if machine.boot != boot or not machine.powered:
             return
         if path.hangs:
-            world.heap.after(RETRY_MS, partial(self._write, daemon, boot, action, place, finish))
+            if action.within_ms <= hung_ms < action.within_ms + RETRY_MS:
+                daemon.do(lambda: finish(Outcome(Result.FAILED, f"no answer within {action.within_ms / 1000:g} s")))
+            world.heap.after(RETRY_MS, partial(self._write, daemon, boot, action, place, finish, hung_ms + RETRY_MS))
             return
         if cell is not None and not path.cut:
             if path.tears:

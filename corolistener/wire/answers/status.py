@@ -44,6 +44,7 @@ class Node(TypedDict):
     watchdog_ms: Annotated[int | None, "Timeout of the node's watchdog. 0: it uses no watchdog. Null if unknown."]
     disk: NotRequired[Annotated[str, "What the heartbeat disk shows. Missing without a disk.", "text.render.ON_DISK"]]
     disk_error: NotRequired[Annotated[str, "For the node that answers: why it cannot use the disk. Missing if it can."]]
+    disk_beat_ms: NotRequired[Annotated[int, "For the node that answers: how long its last beat on the disk took."]]
     disarmed: NotRequired[Annotated[str, "Why no timeout is a proof about the node. Missing if armed.", "text.render.DISARMED"]]
 
 

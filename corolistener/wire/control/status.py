@@ -245,6 +245,8 @@ def _node_frame(node: NodeStatus, status: Status) -> answers.Node:
         frame["disk"] = node.disk
     if node.disk_error:
         frame["disk_error"] = node.disk_error
+    if node.disk_beat_ms is not None:
+        frame["disk_beat_ms"] = node.disk_beat_ms
     return frame
 
 

@@ -11,7 +11,9 @@ from corolistener.errors import RequestRefused
 from lab import disk as lab_disk
 from lab.cluster import plain_conf
 from lab.disk import DEVICE, QUICK, Manner, SharedDisk
+from lab.fencing.test_disk import all_move
 from lab.install.test_init import INIT, ended, fresh, typed
+from lab.machine import SHARED
 from lab.stories import FENCING, everything, master_is, noted, nothing, settled, status
 from lab.vm_stories import vms
 from lab.vms.test_recover import recover
@@ -168,6 +170,34 @@ def test_init_and_join_make_the_disk_the_arbiter_of_two_nodes(make_cluster, tmp_
         assert "corolistener fence --confirm 2" in n3.cli("status", check=False).stdout
         n3.cli("fence", "--confirm", "2")
         wait_for(lambda: noted(n3, "ledger-alone"), "it goes on alone")
+
+
+def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
+    def start(node):  # libvirtd runs already
+        node.start_corosync()
+        node.start_daemon()
+
+    n2, n3 = fresh(make_cluster, 2, hypervisor=True)
+    with typed(n2, *INIT, "--vms", "test:///default", "--shared-storage", SHARED, start=start) as running:
+        token = ended(n2, running).partition("within an hour: ")[2].split()[0]
+    with typed(n3, "join", n2.address, token=token, start=start) as running:
+        ended(n3, running)
+    ready(n2, n3)
+    assert "disk: a beat takes" in n3.cli("check", check=False).stdout
+
+    n3.run(["sh", "-ec", f"mkdir /run/share; mount --bind {SHARED} /run/share; umount --lazy {SHARED}"])
+    wait_for(lambda: "No such file" in status(n3)["arbiter"]["why"], "it notices the unmount")
+    n3.run(["cp", "-a", "/run/share/.corolistener", SHARED])
+    wait_for(lambda: "it is a copy" in status(n3)["arbiter"]["why"], "it refuses the copy below the mount point")
+    n3.run(["mount", "--bind", "/run/share", SHARED])
+    ready(n2, n3)
+
+    n2.cli("disk", "format", f"{SHARED}/another")
+    n2.cli("settings", "set", f"disk.device={SHARED}/another")
+    all_move(n3, 2, 3)
+    ready(n2, n3)
+    n2.power_off()
+    wait_for(lambda: everything(n3), "the other node takes over")
 
 
 def test_after_a_loss_of_all_power_both_start_or_one_alone():

@@ -36,9 +36,9 @@ nodelist {
 """The file that Debian installs, without its comments."""
 
 
-def fresh(make_cluster: MakeCluster, nodes: int) -> list[Node]:
+def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False) -> list[Node]:
     """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file."""
-    found = make_cluster(corosync=False, nodes=range(2, 2 + nodes)).nodes
+    found = make_cluster(corosync=False, nodes=range(2, 2 + nodes), hypervisor=hypervisor).nodes
     for node in found:
         node.corosync_conf = DISTRIBUTIONS
         for path in (KEY, SETTINGS):

@@ -1,0 +1,77 @@
+"""Which file systems can hold a heartbeat file, and what a name leads to. The workers of rawdevice.py import this module."""
+
+import contextlib
+import os
+import re
+from typing import NamedTuple
+
+from corolistener.host import storage_probe
+
+REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
+LOCKING = re.compile(r"cifs|smb3|ceph|gfs2|ocfs2|fuse\.(ceph|ceph-fuse|glusterfs)")
+"""File systems that lock a file for each write, or lease it to a client. The lock of a dead node blocks the others."""
+STEPS_MOST = 64
+
+
+class Mount(NamedTuple):
+    """A row of the table of mounts. `point` is '' for the root."""
+
+    number: str = ""
+    point: str = ""
+    kind: str = ""
+    options: tuple[str, ...] = ()
+
+    @property
+    def remote(self) -> bool:
+        """True if a call can hang for as long as another machine is away."""
+        return bool(REMOTE.fullmatch(self.kind))
+
+
+def mount_of(path: str) -> Mount:
+    """Return the mount that contains a path. Links are not followed."""
+    row = storage_probe.mount_row(path)
+    return Mount(row[0], row[4].rstrip("/"), row[row.index("-") + 1], tuple(row[-1].split(","))) if row else Mount()
+
+
+def refusal(path: str) -> str:
+    """Return why a heartbeat file must not lie at this path, or ''. Blocks while the share hangs."""
+    real = os.path.realpath(path)
+    mount = mount_of(real)
+    if len(listed := storage_probe.listed_point(real)) > len(mount.point):
+        return f"{listed} is not mounted"
+    if LOCKING.fullmatch(mount.kind):
+        return f"on {mount.kind}, the lock of a dead node can stall the heartbeats of the others: use NFS or a block device"
+    if "vers=4.0" in mount.options:  # only 4.1 lets a client decline a delegation, as Linux does for O_DIRECT
+        return "with NFS 4.0, the delegation of a dead node can stall the heartbeats of the others: mount with vers=4.1 or 3"
+    return ""
+
+
+def numbers_files(path: str) -> bool:
+    """Return whether all machines see the same inode number for this file. FUSE may invent numbers. Blocks like `refusal`."""
+    mount = mount_of(os.path.realpath(path))
+    return mount.kind.startswith("nfs") or not mount.remote
+
+
+def followed(path: str) -> str:
+    """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
+    found, parts = "/", path.split("/")
+    for _ in range(STEPS_MOST):
+        if not parts:
+            break
+        found = os.path.normpath(os.path.join(found, parts.pop(0)))
+        if found != "/" and mount_of(found).remote:
+            break
+        with contextlib.suppress(OSError):
+            link = os.readlink(found)
+            found, parts = "/" if link.startswith("/") else os.path.dirname(found), [*link.split("/"), *parts]
+    return os.path.normpath(os.path.join(found, *parts))
+
+
+def identity(path: str) -> str:
+    """Return a word that changes when the name leads to another device or mount. Returns even if a share hangs."""
+    found = followed(path)
+    mount = mount_of(found)
+    with contextlib.suppress(OSError):
+        if not mount.remote and (device := os.stat(found).st_rdev):
+            return f"device{device}"
+    return f"mount{mount.number}"
