@@ -19,7 +19,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import StartVm, StopVm
+from corolistener.core.protocol.actions import StartVm
 from corolistener.core.protocol.events import (
     Event,
     HypervisorLost,
@@ -89,12 +89,12 @@ class Hypervisor:
     ) -> None:
         self.on_capacity: Callable[[Capacity | None], None] = lambda _: None
         self._settings, self._me, self._told, self._definition = settings, me, told, definition
-        self._writes = LateWrites(settings.locks, observe, self._paths_of, self._spawn)
+        self._devices = DeviceWatch(self._host, observe, told, self._look_at)
+        self._writes = LateWrites(settings.locks, observe, self._paths_of, self._spawn, self._devices.hangs)
         self._observe = self._writes.observe
         self._keep_text = keep
         self._driver = driver_of(settings.uri)
         self._room = Room(settings, me, self._driver)
-        self._devices = DeviceWatch(self._host, observe, told, self._look_at)
         self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
         self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded)
         self._opened: Lines | None = None
@@ -480,8 +480,6 @@ class Hypervisor:
                 return Outcome(Result.LATER, str(error))
             raise EffectError(kind, str(error)) from error
         await self._writes.after(action, outcome)
-        if isinstance(action, StopVm) and self._devices.hangs(action.name):
-            raise EffectError(kind, "its stale file still hangs, and a write may be queued there")
         for fact, why in outcome.facts:
             if fact in FACTS:
                 self._told(FACTS[fact], {"vm": name_of(action), "why": why})

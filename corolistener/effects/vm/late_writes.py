@@ -59,6 +59,7 @@ class LateWrites:
 
     - `run`: a directory that lasts as long as the boot, or ''. A file for each writer informs the daemon's next process.
     - `paths_of`: returns the storages and disks of a VM's instance.
+    - `hangs`: returns whether a file of the VM hangs to which no path leads any more, so that no flush would find it.
     """
 
     def __init__(
@@ -67,9 +68,11 @@ class LateWrites:
         observe: Callable[[Event], None],
         paths_of: Callable[[VmName], Iterable[str]],
         spawn: Callable[[Coroutine[Any, Any, None]], None],
+        hangs: Callable[[VmName], bool] = lambda _: False,
     ) -> None:
         self._directory = Path(run, "writers") if run else None
         self._observe, self._paths_of, self._spawn = observe, paths_of, spawn
+        self._hangs = hangs
         self._programs = Programs()
         self._writers: dict[VmName, Writer] = {}
         for file in self._directory.glob("*.json") if self._directory is not None else ():
@@ -164,7 +167,7 @@ class LateWrites:
 
         timer = asyncio.get_running_loop().call_later(PATIENCE_S, tell)
         try:
-            while not await self._flushed(writer.paths):  # noqa: ASYNC110 - a retry
+            while self._hangs(name) or not await self._flushed(writer.paths):  # noqa: ASYNC110 - a retry
                 await asyncio.sleep(AGAIN_S)
         finally:
             timer.cancel()

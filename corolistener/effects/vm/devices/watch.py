@@ -70,6 +70,7 @@ class Watched:
 
     id: int
     pid: int | None = None
+    storages: frozenset[str] = frozenset()
     xml: str = ""
     attached: Attached = field(default_factory=Attached)
     thorough: bool = True
@@ -158,25 +159,24 @@ class DeviceWatch:
             if watched.id == each.id:
                 if watched.xml != each.parsed.live_xml:
                     watched.xml, watched.attached = each.parsed.live_xml, attached(each.parsed.live_xml)
+                watched.storages = each.observed.vm.storages
                 steady[name] = watched
         return steady
 
-    def _is_stranded(self, rules: Rules, watched: Watched) -> bool:
+    def _is_stranded(self, watched: Watched) -> bool:
         """Return whether a whole storage of the instance has failed. That explains the failures of its disks."""
-        failed = [each.storage for each in self._tested.failed]
-        return bool(failed) and any(_storage(rules, drive) in failed for drive in watched.attached.drives)
+        return any(each.storage in watched.storages for each in self._tested.failed)
 
     async def _examine(self, examiner: Examiner, host: Host, name: VmName, watched: Watched) -> None:
-        if self._is_stranded(host.rules, watched):
+        if self._is_stranded(watched):
             watched.thorough, watched.disks = True, ({}, {})
             return
         self._collect(name, watched)
-        urgent = not watched.requests and (watched.thorough or bool(watched.disks[1]))
-        due = urgent or _now() >= watched.asked_at + ROUTINE_S
-        if not due or not watched.pid or len(watched.requests) >= PENDING_MOST or self.hangs(name):
-            return
         # If an earlier read still waits, another would wait too.
         thorough = not watched.requests and (watched.thorough or bool(watched.disks[1]))
+        due = thorough or _now() >= watched.asked_at + ROUTINE_S
+        if not due or not watched.pid or len(watched.requests) >= PENDING_MOST or self.hangs(name):
+            return
         request = examiner.ask([watched.pid, *_places(host.rules, watched.attached.drives), thorough])
         watched.requests.append(request)
         watched.asked_at, watched.thorough = _now(), watched.thorough and not thorough
@@ -214,7 +214,7 @@ class DeviceWatch:
         return tuple(sorted(found, key=lambda each: not each.lies_on)[:SHOWN_MOST])
 
     def _failures_of(self, rules: Rules, name: VmName, watched: Watched) -> Iterator[StorageFailure]:
-        explained, findings = self._is_stranded(rules, watched), Findings()
+        explained, findings = self._is_stranded(watched), Findings()
         if not explained:
             refusing = (each.disk.target for each in watched.attached.drives if each.alias in watched.errors)
             findings |= dict.fromkeys(refusing, (Verdict.DOUBTFUL, REFUSED))
