@@ -140,6 +140,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("status", "arm"))
     with simulated(str(root / "run"), "nodes 2 device=1 disk arbiter", "boot", "advance 7s", "fault disk-cut n1", "advance 5s"):
         found |= asked(typed, ("status",))
+    with simulated(str(root / "run"), "nodes 2 disk", "boot", "advance 7s", "fault disk-slow n1 4000", "advance 6s"):
+        found |= asked(typed, ("status",))
     with simulated(str(root / "run"), "nodes 1 xapi no-cloud", "boot", "settle"):
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), "nodes 3", "boot", "settle", "kill n2 n3", "advance 20s"):

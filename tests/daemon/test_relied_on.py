@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from corolistener import __version__
-from corolistener.daemon.node.shared_settings import relied_on
-from corolistener.settings.schema import load
+from corolistener.daemon.node.shared_settings import after_reload, relied_on, waiting
+from corolistener.settings.schema import Disk, Settings, load
 
 
 @pytest.mark.parametrize(
@@ -33,3 +33,10 @@ def test_what_differs_from_the_defaults_is_said_and_the_version_always(tmp_path:
     path.write_text(text)
     settings = load(str(path))
     assert dict(relied_on(settings, settings.vms)) == {"version": __version__, **said}
+
+
+def test_another_name_of_the_disk_needs_no_restart_but_a_first_one_does() -> None:
+    none, old, new = (Settings(disk=Disk(device=name)) for name in (None, "/dev/old", "/dev/new"))
+    assert (after_reload(new, old).disk, waiting(new, old)) == (new.disk, ())
+    assert (after_reload(new, none).disk, waiting(new, none)) == (none.disk, ("disk.device",))
+    assert (after_reload(none, old).disk, waiting(none, old)) == (old.disk, ("disk.device",))

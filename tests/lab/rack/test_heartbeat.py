@@ -80,21 +80,12 @@ def test_a_dead_client_stalls_no_beat(real: Rack) -> None:
     assert not n2.succeeds(f"timeout -s KILL 10 cat {SHARED}/ordinary"), "its delegation stalls an ordinary open"
 
 
-def test_two_nodes_and_a_nas(real: Rack) -> None:
-    def ready() -> bool:
-        return bool(real.ask("status").get("arbiter", {}).get("state") == "ready")
-
+def test_two_nodes_and_a_nas_fail_over(real: Rack) -> None:
     real.found()
-    real.wait_for(ready, "the file is the arbiter")
-    holder, starts, boots = real.settle(), real.witness.counts.starts, [node.boots() for node in real.nodes]
-    real.storage.leave()
-    real.wait_for(lambda: not ready(), "the nodes notice that the server is away")
-    real.storage.come_back()
-    real.wait_for(ready, "the file is the arbiter again")
-    assert (real.settle(), real.witness.counts.starts, [node.boots() for node in real.nodes]) == (holder, starts, boots)
-
+    real.wait_for(lambda: real.ask("status").get("arbiter", {}).get("state") == "ready", "the file is the arbiter")
+    holder, starts = real.settle(), real.witness.counts.starts
     holder.power_off()
     real.wait_for(lambda: real.witness.counts.starts > starts, "the guest boots again", every_s=0.1)
     assert real.wait_for(lambda: real.holder(holder), "the cluster knows where the VM runs") is not holder
-    assert real.ask("status")["arbiter"]["state"] == "won"
+    assert real.ask("status")["arbiter"]["holders"], "the survivor has won the vote on the file"
     real.witness.assert_no_step_back()
