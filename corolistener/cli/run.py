@@ -20,6 +20,10 @@ def run(args: argparse.Namespace) -> int:
     gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
     from corolistener.daemon import main
 
+    if Path("/etc/libvirt/hooks").is_dir():
+        from corolistener.cli.hooks import hooks
+
+        hooks.renew(args.config)
     gc.freeze()
     gc.enable()
     return main.run(args.config)

@@ -7,10 +7,12 @@ import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from corolistener.cli.checks import ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.common import session
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.ledger.definitions import Definitions
+from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import EffectError
 from corolistener.host.local_node import node_here
 from corolistener.host.programs import ENVIRONMENT
@@ -28,6 +30,7 @@ def checks(found: Found) -> list[Check]:
     vms = found.settings.vms
     return [
         *[Check("vms", _definitions, "libvirt or the shared storage")] * (vms.uri is not None),
+        *[Check("vms", _disks, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
         *[Check("volumes", _volumes, "the daemon")] * bool(vms.volume_groups()),
         *[Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
     ]
@@ -54,11 +57,7 @@ def _definitions(found: Found) -> Iterator[Finding]:
     from corolistener.effects.vm.connections import Fault
 
     settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
-    vms, texts = {vm["name"]: vm for vm in told["vms"]}, {}
-    stored = Definitions(Path(settings.paths.state, "definitions"))
-    for name, vm in vms.items():
-        with contextlib.suppress(EffectError):
-            texts[name] = stored.text(VmName(name), vm["definition"])
+    vms, texts = {vm["name"]: vm for vm in told["vms"]}, _texts(found, told["vms"])
     try:
         audits = audited(str(settings.vms.uri), texts, settings.vms.volume_groups()) if texts else {}
     except Fault:  # another check reports that libvirt does not answer
@@ -68,6 +67,27 @@ def _definitions(found: Found) -> Iterator[Finding]:
     if copying := [name for name, audit in audits.items() if audit.host_cpu]:
         text = f"host-passthrough in {_some(copying)}: a live migration needs equal CPUs, and nothing compares them"
         yield Finding(NOTE, "vms", f"{text}; with host-model, only a suitable node is chosen")
+
+
+def _texts(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
+    stored, texts = Definitions(Path(found.settings.paths.state, "definitions")), {}
+    for vm in vms:
+        with contextlib.suppress(EffectError):
+            texts[vm["name"]] = stored.text(VmName(vm["name"]), vm["definition"])
+    return texts
+
+
+def _disks(found: Found) -> Iterator[Finding]:
+    """Check that QEMU can open the disks of every VM that may start here, managed or not."""
+    if importlib.util.find_spec("libvirt") is None or os.geteuid() != 0 or not ownership.is_off():
+        return
+    from corolistener.effects.vm.audit import uses
+    from corolistener.effects.vm.connections import Fault
+
+    told, me = _ask(found), node_here(found.facts.nodes) if found.facts is not None else None
+    coming = [vm for vm in told["vms"] if vm["nodes"] is None or me in vm["nodes"]] if told else []
+    with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
+        yield from ownership.disks(uses(str(found.settings.vms.uri), _texts(found, coming).values()))
 
 
 def _of_one(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> Iterator[Finding]:

@@ -4,6 +4,7 @@ If VMmanager is installed, `install` also creates a symlink to this program at t
 """
 
 import argparse
+import contextlib
 import shlex
 import sys
 from pathlib import Path
@@ -13,7 +14,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager
 from corolistener.effects.vm.managed_list import NAME
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings.schema import PATH, Settings, shipped_hook
 
@@ -26,6 +27,8 @@ MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where coroliste
 
 The line is the same in all versions. A hook without this line belongs to another program.
 """
+GIVES = "\ngive_devices() {"
+"""The text by which to tell that an installed hook gives block devices to QEMU's user."""
 
 
 def arguments(parser: Parser) -> None:
@@ -81,6 +84,18 @@ def install(settings: Settings, directory: Path) -> bool:
     _put(place, directory / ".corolistener.new", wanted)
     print(f"wrote {place}")
     return found is None
+
+
+def renew(config: str | None) -> None:
+    """Update an earlier release's hook of this daemon, with which no VM on a block device starts. `check` reports a failure."""
+    place = Path(DIRECTORY, QEMU.hook)
+    with contextlib.suppress(ConfigError):
+        found = _found(place) or ""
+        if MARK not in found or GIVES in found:
+            return
+        settings = session.load(config)
+        if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:
+            _put(place, Path(DIRECTORY, ".corolistener.new"), filled(settings))
 
 
 def _link(place: Path) -> None:

@@ -2,7 +2,7 @@
 
 import contextlib
 import os
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
 from xml.etree import ElementTree
 
@@ -11,6 +11,8 @@ import libvirt
 from corolistener.effects.vm.connections import Connection, plainly
 from corolistener.effects.vm.domain_xml import canonical
 from corolistener.effects.vm.inspection import DEFINITION
+
+DAC = "seclabel[@model='dac']"
 
 
 class Audit(NamedTuple):
@@ -43,6 +45,46 @@ def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> di
             return found
 
     return plainly(work)()
+
+
+class Use(NamedTuple):
+    """A disk that the QEMU of a VM opens as `user` (USER:GROUP). `given`: True if libvirt's hook gives it to that user."""
+
+    vm: str
+    path: str
+    user: str
+    writes: bool
+    given: bool
+
+
+def uses(uri: str, texts: Iterable[bytes]) -> list[Use]:
+    """Return the disks of the VMs that libvirt knows, and of these stored definitions. Raises Fault."""
+
+    def work() -> list[Use]:
+        libvirt.registerErrorHandler(lambda *_: None, None)
+        with contextlib.closing(libvirt.open(uri)) as connection:
+            user = ElementTree.fromstring(connection.getCapabilities()).findtext("host/secmodel[model='dac']/baselabel")
+            defined = [each.XMLDesc(DEFINITION).encode() for each in connection.listAllDomains()]
+            tops = {top.findtext("name", ""): top for top in map(ElementTree.fromstring, (*defined, *texts))}
+            return [use for name in sorted(tops) for use in _uses(connection, tops[name], user)] if user else []
+
+    return plainly(work)()
+
+
+def _uses(connection: Connection, top: ElementTree.Element, default: str) -> Iterator[Use]:
+    user = top.findtext(f"{DAC}[@type='static']/label", default)
+    for disk in top.iterfind("devices/disk"):
+        for source in disk.iter("source"):
+            path, given = source.get("file") or source.get("dev") or "", "dev" in source.attrib
+            if pool := source.get("pool"):
+                with contextlib.suppress(libvirt.libvirtError):  # `_lack` reports it
+                    found = connection.storagePoolLookupByName(pool)
+                    path = found.storageVolLookupByName(source.get("volume", "")).path()
+                    given = ElementTree.fromstring(found.XMLDesc()).get("type") != "scsi"
+            relabels = all(each.find(f"{DAC}[@relabel='no']") is None for each in (top, source))
+            writes = source is disk.find("source") and disk.find("readonly") is None
+            if path.startswith("/"):
+                yield Use(top.findtext("name", ""), path, user, writes, given and relabels)
 
 
 def _missing(connection: Connection, top: ElementTree.Element, groups: Collection[str]) -> Iterator[str]:

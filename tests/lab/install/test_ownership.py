@@ -1,13 +1,19 @@
-"""libvirt's default `dynamic_ownership` takes an image from a running VM. What the setup writes prevents that."""
+"""libvirt's default `dynamic_ownership` takes an image from a running VM. What the setup writes prevents that.
+
+Block devices must still work, and `check` must name a disk that QEMU's user cannot open.
+"""
 
 import sys
+from pathlib import Path
 
 import pytest
 
-from lab.hypervisor import QEMU_UID
+from lab import disk, guest
+from lab.hypervisor import QEMU_UID, domain_xml
 from lab.machine import SHARED
 from lab.node import Node
 from lab.vm_stories import vms
+from lab.waiting import wait_for
 
 SETUP = f"""from corolistener.cli.checks import ownership
 from corolistener.settings.schema import Settings, Vms
@@ -50,3 +56,45 @@ def test_the_end_of_an_instance_takes_the_image_until_the_setup_has_run() -> Non
         n1.run(["chown", str(QEMU_UID), f"{SHARED}/web.img"])
         assert not complaint(n2)
         assert owner_after_a_second_instance() == QEMU_UID
+
+
+LUN, HOOK = "/dev/shm/lun", "/etc/libvirt/hooks/qemu.d/corolistener"
+
+
+def about_disks(node: Node) -> str:
+    """Return what `check` says about QEMU's user. On a busy machine, it gives up after a second."""
+
+    def said() -> str:
+        return "\n".join(line for line in node.cli("check", check=False).stdout.splitlines() if "QEMU's user " in line)
+
+    return wait_for(said, "check has tried the disks")
+
+
+@pytest.mark.skipif(bool(disk.cannot()), reason=disk.cannot())
+def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: Path) -> None:
+    with disk.SharedDisk(tmp_path, faults=False) as lun, vms(nodes=1, verdict=False, vms={"manage": "tagged"}) as made:
+        n1 = made.node(1)
+        with lun.file.open("r+b") as file:
+            file.write(guest.image())
+        n1.run(["cp", "-a", lun.device(n1), LUN])  # a device node of its own
+        n1.run(["chmod", "660", LUN])
+        xml = domain_xml("web", LUN).replace("disk type='file'", "disk type='block'").replace("source file=", "source dev=")
+        n1.hypervisor.define("web", xml)
+        assert "Permission denied" in n1.hypervisor.ask("start", "web").stderr
+        assert about_disks(n1).startswith(f"error    vms: {LUN}: web does not start here")
+
+        made.install_hooks()
+        n1.path(HOOK).write_text(n1.path(HOOK).read_text().replace("give_devices", "as_in_an_earlier_release"))
+        assert about_disks(n1).endswith("`corolistener hooks install`")
+        n1.kill_daemon()
+        wait_for(lambda: "give_devices" in n1.path(HOOK).read_text(), "the next daemon has renewed the hook")
+        assert about_disks(n1).startswith("ok")
+        for _ in ("first start", "after a boot or a new activation"):
+            n1.run(["chown", "0", LUN])
+            n1.hypervisor.virsh("start", "web")
+            n1.hypervisor.virsh("destroy", "web")
+
+        n1.hypervisor.define("db", domain_xml("db", image := made.cluster.storage.create_image("db")))
+        n1.run(["chown", "0", image])
+        assert f"{image}: db does not start here" in about_disks(n1)
+        assert "Permission denied" in n1.hypervisor.ask("start", "db").stderr, "the hook leaves shared files alone"
