@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
-from corolistener.core.vms import activation, reconciler, watchdog
+from corolistener.core.vms import activation, image_locks, reconciler, watchdog
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
@@ -42,6 +42,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.INSTANCES: reconciler.finished,
     Owner.TRANSFERS: watch.finished,
     Owner.VOLUMES: activation.finished,
+    Owner.LOCKS: image_locks.finished,
     Owner.WATCHDOG: watchdog.fed,
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,

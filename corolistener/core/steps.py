@@ -30,7 +30,7 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import disarming, migration, relocation, voluntary
 from corolistener.core.state import State
 from corolistener.core.status import reminders, tolerance
-from corolistener.core.vms import activation, departure, outages, poison, reconciler, self_fencing, watchdog
+from corolistener.core.vms import activation, departure, image_locks, outages, poison, reconciler, self_fencing, watchdog
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
@@ -153,6 +153,7 @@ def _vms(s: State, now: Instant) -> Deadlines:
     """
     poison.obey(s, now)
     reconciler.reconcile(s, now)
+    image_locks.proceed(s, now)
     looks = watch.proceed(s, now)
     activation.proceed(s, reconciler.waiting(s, now), now)
     poison.answer(s, now)

@@ -20,6 +20,7 @@ from corolistener.core.protocol.actions import (
     DropAddress,
     EditVm,
     FollowDatabase,
+    FreeDisks,
     KillService,
     MarkVm,
     MigrateVm,
@@ -93,7 +94,7 @@ def releases(action: TicketedAction) -> bool:
 
 def cancels(action: TicketedAction, earlier: TicketedAction) -> bool:
     """Return whether `action` cancels `earlier`, an unfinished action in the same lane."""
-    if isinstance(action, KillService) or isinstance(earlier, BackgroundAction):
+    if isinstance(action, KillService) or isinstance(earlier, BackgroundAction | FreeDisks):
         return True
     return releases(action) and preemptible(earlier)
 

@@ -329,6 +329,15 @@ CATALOGUE: dict[str, Entry] = {
         "Look at the load of the storage. `corolistener check` compares the beat with the lease.",
         fields=("limit_ms",),
     ),
+    "disks-freed": Entry(
+        INFO, "The storage hook has ended the locks of lost nodes on the disks of VMs that start here.", fields=("nodes", "vms")
+    ),
+    "disks-not-freed": Entry(
+        WARNING,
+        "The storage hook has failed to end the locks of lost nodes. Their VMs wait until the storage ends the locks itself.",
+        "Mend what `why` names. docs/storage.md has what the shipped hook needs for NFS and for Ceph.",
+        fields=("nodes", "why"),
+    ),
     "duty-failed": Entry(
         ERROR,
         "The master's cloud IP, database or service does not work. The master tries to repair it.",

@@ -217,6 +217,7 @@ class Vms:
     migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000)] = VmConfig().migration.downtime_ms
     activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"
     storage_hook: Annotated[str, kinds.PATH] = shipped_hook("storage")
+    release_locks: Annotated[bool, kinds.FLAG] = False
     storage_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER] = VmConfig().storage_ms // 1000
     tolerate: Annotated[int, kinds.whole(0, 64, "nodes")] = 0
     on_overcommit: Annotated[Literal["refuse", "warn"], kinds.one_of("refuse", "warn")] = "refuse"
@@ -408,7 +409,7 @@ class Settings:
     def programs(self) -> tuple[str, ...]:
         """Return the programs that the daemon runs as root: the service's hooks, mgrctl and the fence agents."""
         mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
-        storage = [self.vms.storage_hook] if self.vms.volume_groups() else []
+        storage = [self.vms.storage_hook] if self.vms.volume_groups() or self.vms.release_locks else []
         xapi = [self.xapi.health_check, self.xapi.restart[0]] if self.xapi.config is not None else []
         return (*self.hooks(), *mgrctl, *storage, *xapi, *(agent.program for agent in self.agents))
 

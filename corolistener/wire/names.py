@@ -34,7 +34,7 @@ NAMES: dict[type, str] = {
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",
-    reports.Trouble: "name why given_up elsewhere lag?",
+    reports.Trouble: "name why given_up elsewhere lag? locked?",
     rows.Placed: "vm node generation to on frozen live tried asked later",
     rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",
     rows.Proven: "node boot kind by later",

@@ -157,6 +157,23 @@ def test_status_names_who_is_in_maintenance(typed: Type, scene: Scene) -> None:
 # -- plans
 
 
+@pytest.mark.parametrize(
+    ("locks", "planned", "shown"),
+    [
+        ("90s", "after 90 s at the earliest, because the storage keeps its locks that long", "lock, about 7"),
+        ("never", "NFSv3 may keep its locks", "lock, which NFSv3 does only when n3 has booted"),
+    ],
+)
+def test_the_wait_for_a_dead_nodes_lock_is_told(typed: Type, root: Path, locks: str, planned: str, shown: str) -> None:
+    with simulated(str(root / "run"), "nodes 3", f"{WATCHED} locks={locks}", *BEGIN[2:]) as scene:
+        assert planned in typed("plan", "--lose", "n3").out.splitlines()[-1]
+        scene.play("kill n3", "advance 20s")
+        assert f"waits for the server to release n3's {shown}" in (out := typed("vm", "show", "db").out)
+        assert "Failed to get" not in out
+        scene.play("power n3", "advance 20s")
+        assert "waits" not in typed("vm", "show", "db").out
+
+
 def test_a_plan_changes_nothing_and_says_what_fits_nowhere(typed: Type, scene: Scene, root: Path) -> None:
     scene.play("vm create big memory=14G on n2", "settle")
     done = typed("plan", "--lose", "n3")

@@ -7,12 +7,13 @@ import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from corolistener.cli.checks import ownership
+from corolistener.cli.checks import locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.common import session
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.storages import POOL, Disk, storage_of, written_disks
 from corolistener.errors import EffectError
 from corolistener.host.local_node import node_here
 from corolistener.host.programs import ENVIRONMENT
@@ -31,6 +32,7 @@ def checks(found: Found) -> list[Check]:
     return [
         *[Check("vms", _definitions, "libvirt or the shared storage")] * (vms.uri is not None),
         *[Check("vms", _disks, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
+        *[Check("locks", _locks, "libvirt or the shared storage")] * (vms.uri is not None and kind_of(vms.uri).own_files),
         *[Check("volumes", _volumes, "the daemon")] * bool(vms.volume_groups()),
         *[Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
     ]
@@ -88,6 +90,41 @@ def _disks(found: Found) -> Iterator[Finding]:
     coming = [vm for vm in told["vms"] if vm["nodes"] is None or me in vm["nodes"]] if told else []
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
         yield from ownership.disks(uses(str(found.settings.vms.uri), _texts(found, coming).values()))
+
+
+def _locks(found: Found) -> Iterator[Finding]:
+    """Try one lock on each shared file system. A VM that runs on another node holds it, so nothing is written or locked."""
+    settings = found.settings.vms
+    if settings.release_locks and not os.access(settings.storage_hook, os.X_OK):
+        yield Finding(ERROR, "locks", "no program exists at this path, or it is not executable", settings.storage_hook)
+    if importlib.util.find_spec("libvirt") is None or found.facts is None or (told := _ask(found)) is None:
+        return
+    me, pools = node_here(found.facts.nodes), _pools(found)
+    away = {vm["name"]: vm for vm in told["vms"] if vm["state"] == "running" and vm["node"] != me and vm["to"] is None}
+    yield from _tried(found, away, pools)
+    for path in pools.values():  # cli/checks/vms has the directories
+        yield from locks.of_mount(kind_of(settings.uri), path)
+
+
+def _tried(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[Finding]:
+    done: set[str] = set()
+    for name, text in _texts(found, list(vms.values())).items():
+        for image in written_disks(text, pools):
+            storage = storage_of(Disk("", "file", image), found.settings.vms.shared_storage, pools)
+            if storage is not None and storage not in done and os.path.isfile(image):
+                done.add(storage)
+                yield locks.tried(storage, image, vms[name]["node_name"] or f"node {vms[name]['node']}")
+
+
+def _pools(found: Found) -> dict[str, str]:
+    """Return the paths of the shared pools."""
+    from corolistener.effects.vm.audit import pool_paths
+    from corolistener.effects.vm.connections import Fault
+
+    names = [each for each in found.settings.vms.shared_storage if each.startswith(POOL)]
+    with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
+        return pool_paths(str(found.settings.vms.uri), names) if names else {}
+    return {}
 
 
 def _of_one(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> Iterator[Finding]:

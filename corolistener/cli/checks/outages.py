@@ -5,12 +5,13 @@ from collections.abc import Iterator
 from corolistener.cli.checks.findings import NOTE, OK, Finding
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.fencing import endurance, kinds
-from corolistener.core.model.config import ProofKind, Timing, VmConfig
+from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import kind_of
-from corolistener.effects.vm.storages import unlocked
+from corolistener.effects.vm.storages import lasting, unlocked
 from corolistener.errors import RequestRefused
 from corolistener.settings.schema import Settings
+from corolistener.text.failover_time import restarted, seconds
 from corolistener.wire.answers.vms import Failover
 
 TOPIC = "outage"
@@ -44,7 +45,9 @@ def _told(settings: Settings) -> endurance.Endurance | None:
         return None
     if (told := answer.get("endurance")) is None:  # an older daemon lacks the key
         return None
-    return endurance.Endurance(told["network_ms"], told["with_storage_ms"], told["failover_ms"], told["agents"])
+    lock_ms = told.get("lock_ms", 0)
+    locks = UNTIL_BOOT if lock_ms is None else lock_ms, told.get("releases", False)
+    return endurance.Endurance(told["network_ms"], told["with_storage_ms"], told["failover_ms"], told["agents"], *locks)
 
 
 def expected(settings: Settings, timing: Timing, two_node: bool = False) -> endurance.Endurance:
@@ -60,28 +63,19 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False) -> endu
         locks=not storages or not unlocked(kind_of(settings.vms.uri), storages, {}).issuperset(storages),
         heartbeat=settings.disk.device is not None,
     )
-    return endurance.of([means])
+    lock_ms = max((ms for _, ms in lasting(kind_of(settings.vms.uri), storages, {})), default=0)
+    return endurance.of([means], lock_ms, settings.vms.release_locks)
 
 
 def sentences(figures: endurance.Endurance) -> list[str]:
     """Return the figures for operators."""
     network, both = _length(figures.network_ms), _length(figures.with_storage_ms)
+    lock_ms = None if figures.lock_ms == UNTIL_BOOT else figures.lock_ms
     return [
         f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}",
-        f"the VMs of a dead node are restarted {_failover(figures)}",
+        f"the VMs of a dead node are restarted {restarted(figures.failover_ms, figures.agents, lock_ms, figures.releases)}",
     ]
 
 
 def _length(ms: int | None) -> str:
-    return "of any length" if ms is None else f"of up to {_seconds(ms)}"
-
-
-def _failover(figures: endurance.Endurance) -> str:
-    if figures.failover_ms is None:
-        return "when its fence agent has switched it off" if figures.agents else "after its fence agent or an operator confirms"
-    after = f"after {_seconds(figures.failover_ms)}"
-    return f"when its fence agent has switched it off, or else {after}" if figures.agents else after
-
-
-def _seconds(ms: int) -> str:
-    return f"{ms // 100 / 10:g} s"
+    return "of any length" if ms is None else f"of up to {seconds(ms)}"

@@ -15,8 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
-from corolistener.cli.hooks import hooks
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.vm.settings import GIVES, QEMU, kind_of
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.settings.schema import Settings
@@ -92,8 +91,8 @@ def check(found: Found) -> Iterator[Finding]:
 
 def disks(uses: Sequence["Use"]) -> Iterator[Finding]:
     """Report each of these disks that exists, and that QEMU's user could not open at the start of its VM."""
-    hook = Path(hooks.DIRECTORY, QEMU.hook)
-    gives = os.access(hook, os.X_OK) and hooks.GIVES in hook.read_text(errors="replace")
+    hook = Path(QEMU_CONF).parent / "hooks" / QEMU.hook
+    gives = os.access(hook, os.X_OK) and GIVES in hook.read_text(errors="replace")
     there = [use for use in uses if os.path.exists(use.path)]
     tried = [use for use in there if not (gives and _is_given(use))]
     wrong = [each for user in sorted({use.user for use in tried}) for each in _closed(user, tried)]

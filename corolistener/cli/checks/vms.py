@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import fencing, host, ownership
+from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
 from corolistener.cli.common import session
 from corolistener.client import ClientError, connect_to_read
@@ -67,6 +67,7 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
     """Only look for the path. The daemon reads it, because a read that hangs could keep this command from exiting."""
     if os.path.exists(path):
         yield Finding(OK, "vms", f"the shared storage {'directory' if os.path.isdir(path) else 'device'} exists", path)
+        yield from locks.of_mount(kind_of(found.settings.vms.uri), os.path.realpath(path))
     else:
         yield Finding(WARNING, "vms", "no such directory or device: VMs that are stored in it cannot start on this node", path)
 

@@ -14,7 +14,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager
 from corolistener.effects.vm.managed_list import NAME
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.vm.settings import GIVES, QEMU, kind_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings.schema import PATH, Settings, shipped_hook
 
@@ -27,8 +27,6 @@ MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where coroliste
 
 The line is the same in all versions. A hook without this line belongs to another program.
 """
-GIVES = "\ngive_devices() {"
-"""The text by which to tell that an installed hook gives block devices to QEMU's user."""
 
 
 def arguments(parser: Parser) -> None:

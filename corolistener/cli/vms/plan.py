@@ -5,7 +5,7 @@ import json
 
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, some_nodes
-from corolistener.text import vm_text
+from corolistener.text import failover_time, vm_text
 from corolistener.wire.answers.vms import Layout
 
 ANY_MOST = 64
@@ -52,4 +52,7 @@ def _lose(args: argparse.Namespace) -> int:
     else:
         which = " and ".join(vm_text.called(names, node) for node in lost)
         print("\n".join(vm_text.plan(planned, names, f"if {which} were lost")))
+        if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
+            when = failover_time.restarted(times["failover_ms"], times["agents"], times["lock_ms"], times["releases"])
+            print(f"the VMs of a dead node are restarted {when}")
     return 1 if planned["owed"] or planned["frozen"] or planned["gaps"] or not planned["quorate"] else 0

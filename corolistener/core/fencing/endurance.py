@@ -82,15 +82,20 @@ def failover_ms(means: Means) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class Endurance:
-    """The results of the functions above for the worst node. `agents`: True if every node can be switched off."""
+    """The results of the functions above for the worst node. `agents`: True if every node can be switched off.
+
+    `lock_ms`: how long the storage keeps the locks of a dead node. `releases`: True if the storage hook ends them earlier.
+    """
 
     network_ms: int | None
     with_storage_ms: int | None
     failover_ms: int | None
     agents: bool
+    lock_ms: int = 0
+    releases: bool = False
 
 
-def of(nodes: Sequence[Means]) -> Endurance:
+def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False) -> Endurance:
     """Return what a cluster of these nodes endures."""
     failovers = [failover_ms(each) for each in nodes]
     return Endurance(
@@ -98,6 +103,8 @@ def of(nodes: Sequence[Means]) -> Endurance:
         with_storage_ms=_shortest(map(with_storage_ms, nodes)),
         failover_ms=None if None in failovers else max(filter(None, failovers), default=None),
         agents=all(each.agent for each in nodes),
+        lock_ms=lock_ms,
+        releases=releases,
     )
 
 

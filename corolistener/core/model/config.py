@@ -1,5 +1,6 @@
 """The facts that the core needs about the cluster and its own node. They are passed in: the core reads no files."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from enum import Enum
 
@@ -280,6 +281,10 @@ class VoluntaryConfig:
     hold_off_ms: int = 60_000
 
 
+UNTIL_BOOT = 2**31 - 1
+"""The duration of a lock that ends only when its node boots again. It is longer than any other."""
+
+
 @dataclass(frozen=True, slots=True)
 class VmConfig:
     """The settings for running VMs and for fencing on this node.
@@ -296,6 +301,8 @@ class VmConfig:
     - `activation`: True if the volumes of VMs must be active only where the VMs run.
     - `disk_storage`: the shared storage that contains the heartbeat disk, or ''.
     - `unlocked`: the shared storages on which an instance holds no lock that another node would wait for.
+    - `lock_ms`: the shared storages that keep the locks of a dead node, each with for how long, or with UNTIL_BOOT.
+    - `releases`: True if the storage hook is asked to release a lost node.
     - `storage_ms`: how long a storage may fail on one node before its VMs move; 0 if they move only on request.
     - `tolerate`: the number of lost nodes that all VMs should survive; 0 if requests are not checked.
     - `refuses_overcommit`: True if a request that would give this up is refused; False if it only gets a warning.
@@ -326,6 +333,12 @@ class VmConfig:
     migration: MigrationConfig = MigrationConfig()
     voluntary: VoluntaryConfig = VoluntaryConfig()
     unlocked: frozenset[str] = frozenset()
+    lock_ms: tuple[tuple[str, int], ...] = ()
+    releases: bool = False
+
+    def locked_ms(self, storages: Collection[str]) -> int:
+        """Return how long a dead node's locks last on these storages."""
+        return max((ms for storage, ms in self.lock_ms if storage in storages), default=0)
 
     def locks(self, vm: Vm) -> bool:
         """Return whether an instance of this VM may keep another node from starting it. An undeclared storage may lock."""

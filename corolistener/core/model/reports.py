@@ -74,6 +74,7 @@ class Trouble:
     - `elsewhere`: the VM's generation, if the sender wants another node to take the VM; else 0. Until the VM moves, the sender
       keeps the instance and continues to retry.
     - `lag`: set if the VM's migration from the sender is slow or hung (core/model/migration).
+    - `locked`: True if starts have failed because a disk was locked.
     """
 
     name: VmName
@@ -81,6 +82,7 @@ class Trouble:
     given_up: int = 0
     elsewhere: int = 0
     lag: str = ""
+    locked: bool = False
 
 
 @dataclass(frozen=True)

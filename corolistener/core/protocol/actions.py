@@ -359,6 +359,18 @@ class SetVolumes:
 
 
 @dataclass(frozen=True, slots=True)
+class FreeDisks:
+    """Ask the storage hook to end the locks that lost nodes hold on the disks of these VMs. Lane `release`.
+
+    It cancels an earlier one. So an action without VMs only cancels.
+    """
+
+    ticket: Ticket
+    until: Until
+    held: tuple[tuple[NodeEntry, Vm], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class KeepDefinitions:
     """Write definitions of VMs to disk, so that they survive a loss of power. Lane `store`."""
 
@@ -642,6 +654,7 @@ TicketedAction = (
     | CancelFence
     | PingVms
     | SetVolumes
+    | FreeDisks
     | KillNode
     | TellExpected
     | CancelWaitForAll

@@ -16,6 +16,7 @@ from corolistener.core.protocol.actions import (
     FeedWatchdog,
     Fence,
     FollowDatabase,
+    FreeDisks,
     HoldAddress,
     InstallConfig,
     InstallSettings,
@@ -104,7 +105,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             | SteerMigration()
         ):
             return "vm"
-        case SetVolumes():
+        case SetVolumes() | FreeDisks():
             return "volumes"
         case Fence() | CancelFence() | PingVms():
             return "fence"
@@ -133,6 +134,8 @@ def lane_of(action: TicketedAction) -> str:
             return f"fence:{action.node}"
         case PingVms():
             return f"ping:{action.node}"
+        case FreeDisks():
+            return "release"
         case AccessStateFile():
             return "xapi:file"
         case CheckXapi():

@@ -159,6 +159,8 @@ class NoteCode(Enum):
     AWAITED = "node-awaited"
     VOLUME_AWAITED = "volume-awaited"
     VOLUME_FAILED = "volume-failed"
+    DISKS_FREED = "disks-freed"
+    DISKS_NOT_FREED = "disks-not-freed"
     VOLUME_SET = "volume-set"
     WITNESS_HOLDS = "witness-holds"
     WITNESS_OVERRULED = "witness-overruled"

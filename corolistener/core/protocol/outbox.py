@@ -25,6 +25,7 @@ class Owner(Enum):
     INSTANCES = "instances"
     TRANSFERS = "transfers"
     VOLUMES = "volumes"
+    LOCKS = "locks"
     WATCHDOG = "watchdog"
     DUTIES = "duties"
     STANDBY = "standby"

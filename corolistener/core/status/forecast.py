@@ -2,10 +2,11 @@
 
 from dataclasses import dataclass
 
+from corolistener.core.fencing.endurance import Endurance
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.placement.planner import Plan
-from corolistener.core.status import failover
+from corolistener.core.status import failover, outages
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.vms import undecided
 from corolistener.errors import RequestRefused
@@ -20,6 +21,7 @@ class Forecast:
     - `frozen`: the VMs that the plan leaves out because they are frozen.
     - `quorate`: True if the remaining nodes would keep quorum.
     - `gaps`: what would keep the remaining nodes from carrying out the plan.
+    - `endurance`: how long the VMs would wait after the loss; None for a drain.
     """
 
     plan: Plan
@@ -27,6 +29,7 @@ class Forecast:
     frozen: tuple[Placed, ...]
     quorate: bool
     gaps: tuple[failover.Gap, ...]
+    endurance: Endurance | None = None
 
 
 def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
@@ -39,4 +42,5 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Fore
     sources = {name: row.node for name, row in s.replica.ledger.placements.items() if row.node in nodes}
     quorate = drained or failover.keeps_quorum(s, nodes)
     gaps = () if drained else failover.gaps(s, nodes)
-    return Forecast(what_if(s, nodes, drained), sources, undecided(s, nodes), quorate, gaps)
+    endurance = None if drained else outages.after_loss(s, nodes)
+    return Forecast(what_if(s, nodes, drained), sources, undecided(s, nodes), quorate, gaps, endurance)

@@ -192,7 +192,8 @@ def _unplaced(s: StatusScope) -> list[VmName]:
 def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
     name, state = row.vm.name, _state(s, row, members)
     why, refusals = _owed(s, row, state, members)
-    reports, troubles = sorted(members.reports[name].items()), sorted(members.troubles[name].items())
+    reports = sorted(members.reports[name].items())
+    lock, troubles = _troubles(s, row, state, members)
     held = [report for node, report in reports if node in row.holders]
     pause = next((each.pause for each in held if each.pause), "")
     unmanaged = next((each.unmanaged for each in held if each.unmanaged), "")
@@ -208,11 +209,22 @@ def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
         *(row, state, tuple(reports), tuple(troubles), why, refusals, local, shown, unmanaged, others, unkept, said),
         lacks=lacks,
         bound=_bound(row, members, lacks),
-        advice=_advice(s, row, why) or _blocked(s, row, state) or _disks(s, why, state),
+        advice=lock or _hindrance(s, row, why, state),
         volumes=activation.active_on(s, row),
         witness=vm_witness.finding(s, row.node),
         storage_problem=storages.problem_of(s, row),
     )
+
+
+def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, list[tuple[NodeId, Trouble]]]:
+    """Return the lock of a lost node for which the VM waits, and the troubles that this does not explain."""
+    troubles = members.troubles[row.vm.name]
+    lock = storages.lock_of(s, row, troubles.get(row.node)) if state == "starting" else ""
+    return lock, [(node, each) for node, each in sorted(troubles.items()) if not (lock and each.locked)]
+
+
+def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
+    return _advice(s, row, why) or _blocked(s, row, state) or _disks(s, why, state)
 
 
 def _advice(s: StatusScope, row: Placed, why: str) -> str:

@@ -1,10 +1,27 @@
-"""A leaving node destroys its suspended instances if other nodes need their disk image locks (safety rule 8)."""
+"""Locks on the disks of VMs.
+
+A leaving node destroys its suspended instances if other nodes need their locks (safety rule 8). The locks of a dead node stay
+with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks (design.md#image-locks).
+"""
 
 from corolistener.core.ledger import replication
+from corolistener.core.membership import admission, presence
+from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.vms.instance import Instance
+from corolistener.core.model.reports import VmState
+from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.protocol.actions import FreeDisks, Until
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import VmName
+from corolistener.ids import Instant, NodeId, Ticket, VmName
+
+RETRY_MS = 2000
+"""The longest time between two starts of a VM that waits for the lock of a lost node."""
+COUNTED = 3
+"""Later starts that fail on that lock are not counted. It is no power of two, for which every failure would be logged."""
 
 
 def locks(s: VmsScope, name: VmName, instance: Instance) -> bool:
@@ -37,3 +54,108 @@ def _would_lock(s: VmsScope, name: VmName, instance: Instance) -> bool:
     heard = s.mode is Mode.LEAVING and len({*s.group.here, *s.group.ring_nodes}) > 1 and s.replica.ledger.panic is None
     held = instance.state is not None or instance.doubt or instance.risky
     return heard and held and not instance.rogue and not instance.foreign and row is not None and s.me in row.holders and row.on
+
+
+# -- the locks of lost nodes
+
+
+def holder(s: VmsScope, row: Placed) -> NodeId | None:
+    """Return the lost node whose lock this VM may have to wait for on its new node."""
+    node = s.locks.holders.get(row.vm.name)
+    return node if node not in row.holders and s.config.vms.locked_ms(row.vm.storages) else None
+
+
+def left_ms(s: VmsScope, row: Placed, node: NodeId, now: Instant) -> int | None:
+    """Return about how long the storage still keeps the lock of that node; None if it keeps it until the node boots."""
+    lock_ms = s.config.vms.locked_ms(row.vm.storages)
+    return None if lock_ms == UNTIL_BOOT else max(0, s.fencing.gone.get(node, now) + lock_ms - now)
+
+
+def excuse(s: VmsScope, instance: Instance, outcome: Outcome, now: Instant) -> None:
+    """Take back the count of a start that a lost node's lock has spoilt, because it would spoil it on every other node too.
+
+    A start can also hang until the lease has ended, if the lost node had a delegation of the file.
+    """
+    row = s.replica.ledger.row_of(instance.vm)
+    if instance.operation is not Operation.START or row is None or (node := holder(s, row)) is None:
+        return
+    if outcome.result is Result.TIMED_OUT and left_ms(s, row, node, now):
+        instance.locked += 1
+    elif outcome.result is not Result.LATER:
+        return
+    if instance.locked > COUNTED:
+        instance.locked -= 1
+        instance.failures -= 1
+    instance.retry_at = min(instance.retry_at, Instant(now + RETRY_MS))
+
+
+def proceed(s: VmsScope, now: Instant) -> None:
+    """Follow which lost nodes may hold locks, and have the storage hook end them. No start waits for the hook."""
+    locks, ledger = s.locks, s.replica.ledger
+    if not (s.config.vms.lock_ms or s.config.vms.releases or locks.holders):
+        return
+    _track(s)
+    if s.config.vms.releases:
+        _release(s, now)
+    if locks.ticket is None and replication.committed(s) >= s.replica.version.index:
+        locks.holders = {name: node for name, node in locks.holders.items() if not _runs(s, ledger.placements[name])}
+
+
+def _track(s: VmsScope) -> None:
+    locks, ledger = s.locks, s.replica.ledger
+    for node in ledger.holders():
+        if not presence.here(s, node):
+            locks.holders.update((row.vm.name, node) for row in ledger.on(node) if row.on)
+    locks.holders = {name: node for name, node in locks.holders.items() if name in ledger.placements and _is_lost(s, node)}
+    proven = (node for node in sorted(set(locks.holders.values())) if ledger.proven(node) is not None)
+    locks.proven_at = {node: locks.proven_at.get(node, s.replica.version) for node in proven}
+
+
+def _is_lost(s: VmsScope, node: NodeId) -> bool:
+    """A node that has said farewell has ended its instances, and may still use the storage."""
+    proof = s.replica.ledger.proven(node)
+    return not presence.here(s, node) and (proof is None or proof.kind is not ProofKind.FAREWELL)
+
+
+def _runs(s: VmsScope, row: Placed) -> bool:
+    report = s.group.peers[row.node].inventory.instance_of(row.vm) if row.node in s.group.peers else None
+    return report is not None and report.state is VmState.RUNNING
+
+
+def _release(s: VmsScope, now: Instant) -> None:
+    """Ask once for each VM that has come to this node. Cancel that if its reason ends, such as by the node's return."""
+    locks, rows = s.locks, s.replica.ledger.placements
+    free = admission.may_run_vms(s, now) and s.replica.ledger.panic is None
+    due = frozenset((name, node) for name, node in locks.holders.items() if free and _may_release(s, rows[name], node))
+    if due - locks.asked or (locks.ticket is not None and locks.asked - due):
+        held = tuple((entry, rows[name].vm) for name, node in sorted(due) if (entry := s.entry(node)) is not None)
+        locks.ticket = s.out.ticket(Owner.LOCKS)
+        s.out.do(FreeDisks(locks.ticket, Until(s.group.ring, s.lease.ends or now), held))
+    locks.asked = due
+
+
+def _may_release(s: VmsScope, row: Placed, node: NodeId) -> bool:
+    """Return whether both the proof about an absent node and the VM's place on this node are committed."""
+    upto, proven_at = replication.committed(s), s.locks.proven_at.get(node)
+    if proven_at is None or node in s.group.ring_nodes or row.holders != (s.me,) or not row.on:
+        return False
+    if row.vm.definition and (row.vm.name, row.vm.definition) not in s.definitions.on_disk:
+        return False
+    sure = not same_term(proven_at, s.replica.version) or upto >= proven_at.index
+    return sure and replication.is_committed(s, row.vm.name, upto)
+
+
+def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Log what the hook has done. After a failure, the VMs wait as they would without a hook."""
+    locks = s.locks
+    if ticket != locks.ticket:
+        return True
+    locks.ticket = None
+    nodes = ",".join(map(str, sorted({node for _, node in locks.asked})))
+    if outcome.result is Result.SUPERSEDED:
+        locks.asked = frozenset()
+    elif outcome.result is not Result.DONE:
+        s.out.note(NoteCode.DISKS_NOT_FREED, nodes=nodes, why=outcome.why)
+    elif nodes:
+        s.out.note(NoteCode.DISKS_FREED, nodes=nodes, vms=len(locks.asked))
+    return True

@@ -112,7 +112,7 @@ def _troubles(instances: Instances, leaves: bool) -> Iterator[Trouble]:
             yield Trouble(name, instance.transfer.note, lag=instance.transfer.lag)
         elif instance.failing:
             elsewhere = instance.elsewhere if instance.state is VmState.SUSPENDED else 0
-            yield Trouble(name, instance.why, instance.exhausted, elsewhere)
+            yield Trouble(name, instance.why, instance.exhausted, elsewhere, locked=instance.locked > 0)
         elif leaves and instance.unmoved:
             yield Trouble(name, f"it could not be moved: {instance.unmoved}")
 

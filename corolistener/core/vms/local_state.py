@@ -6,6 +6,7 @@ from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import VmState
+from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import SetVolumes
 from corolistener.core.protocol.messages import VolumeReport
 from corolistener.core.vms.instance import Instance
@@ -121,3 +122,18 @@ class Volumes:
     reports: dict[NodeId, VolumeReport] = field(default_factory=dict)
     current: set[NodeId] = field(default_factory=set)
     told: VolumeReport | None = None
+
+
+@dataclass(slots=True)
+class LostLocks:
+    """The locks that lost nodes may still hold (core/vms/image_locks).
+
+    - `holders`: for each VM that has not run since its node was lost, that node.
+    - `proven_at`: for each of these nodes, the version of the ledger in which this node first saw its proof.
+    - `asked`: the VMs for which the storage hook was asked, each with its holder. `ticket`: that action, while in flight.
+    """
+
+    holders: dict[VmName, NodeId] = field(default_factory=dict)
+    proven_at: dict[NodeId, Version] = field(default_factory=dict)
+    asked: frozenset[tuple[VmName, NodeId]] = frozenset()
+    ticket: Ticket | None = None

@@ -353,6 +353,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
     if instance is None or instance.operation is None:
         return False
     instance.end(outcome, now, s.config.timing)
+    image_locks.excuse(s, instance, outcome, now)
     s.instances.turn += 1
     name, code = instance.vm.name, DONE.get(instance.operation)
     if outcome.result is Result.DONE:

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.local_state import Leaving, Storages, Volumes, Watchdog
+from corolistener.core.vms.local_state import Leaving, LostLocks, Storages, Volumes, Watchdog
 
 
 @dataclass(slots=True, kw_only=True)
@@ -16,3 +16,4 @@ class VmsScope(ConfigurationScope):
     watchdog: Watchdog = field(default_factory=Watchdog)
     departure: Leaving = field(default_factory=Leaving)
     volumes: Volumes = field(default_factory=Volumes)
+    locks: LostLocks = field(default_factory=LostLocks)

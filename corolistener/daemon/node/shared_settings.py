@@ -22,7 +22,7 @@ KEYS = {
     "database": ("directory", "port", "user", "max_lag"),
     "vms": (
         *("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls", "migrate_network"),
-        *("activation", "storage_timeout_s", "tolerate", "on_overcommit"),
+        *("activation", "release_locks", "storage_timeout_s", "tolerate", "on_overcommit"),
         *VOLUNTARY,
     ),
 }

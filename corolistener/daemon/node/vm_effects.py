@@ -11,17 +11,19 @@ from typing import TYPE_CHECKING
 from corolistener.core.model.config import Cluster, EvictionPolicy, MigrationConfig, OnShutdown, VmConfig
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import (
     CancelFence,
     DisarmWatchdog,
     EditVm,
     FeedWatchdog,
     Fence,
+    FreeDisks,
     KeepDefinitions,
     PingVms,
     ReadDefinition,
     Record,
+    SetVolumes,
     ShortenWatchdog,
     SwitchWatchdog,
     TicketedAction,
@@ -40,7 +42,7 @@ from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.peer.links import linked
 from corolistener.effects.vm.settings import kind_of
-from corolistener.effects.vm.storages import Disk, storage_of, unlocked
+from corolistener.effects.vm.storages import Disk, lasting, storage_of, unlocked, written_disks
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import shares
@@ -102,7 +104,8 @@ class VmEffects:
         self._found: Capacity | None = None
         self._needs: frozenset[str] = frozenset()
         groups = settings.vms.volume_groups()
-        self.volumes = StorageHook(settings.vms.storage_hook, groups, lambda: self._measured(self._found)) if groups else None
+        self._hook = StorageHook(settings.vms.storage_hook, groups, lambda: self._measured(self._found))
+        self.volumes = self._hook if groups else None
         self._addresses: GuestAddresses | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
@@ -153,12 +156,22 @@ class VmEffects:
 
     def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
-        found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch}
-        if self.volumes is not None:
-            found["volumes"] = self.volumes.perform
+        found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch, "volumes": self._call_hook}
         if self.hypervisor is not None:
             found["vm"] = self.starts.watching(self.guarded.watching(self.hypervisor.perform))
         return found
+
+    async def _call_hook(self, action: SetVolumes | FreeDisks) -> Outcome:
+        if isinstance(action, FreeDisks):
+            return await self._hook.release(action, self._disks_of)
+        return await self._hook.perform(action)
+
+    def _disks_of(self, vm: Vm) -> list[str]:
+        return written_disks(self.definitions.text(vm.name, vm.definition), self._pools) if vm.definition else []
+
+    @property
+    def _pools(self) -> Mapping[str, str]:
+        return self.hypervisor.pools if self.hypervisor is not None else {}
 
     async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
         return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
@@ -213,6 +226,8 @@ class VmEffects:
             voluntary=self.settings.vms.voluntary(),
             disk_storage=self._disk_storage,
             unlocked=self._unlocked(),
+            lock_ms=lasting(kind_of(self._started.uri), self._started.shared_storage, self._pools),
+            releases=self._started.release_locks,
             migration=MigrationConfig(
                 watched=kind_of(self._started.uri).aborts,
                 timeout_ms=self.settings.vms.migrate_timeout_s * 1000,

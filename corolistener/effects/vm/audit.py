@@ -11,6 +11,7 @@ import libvirt
 from corolistener.effects.vm.connections import Connection, plainly
 from corolistener.effects.vm.domain_xml import canonical
 from corolistener.effects.vm.inspection import DEFINITION
+from corolistener.effects.vm.storages import POOL
 
 DAC = "seclabel[@model='dac']"
 
@@ -85,6 +86,17 @@ def _uses(connection: Connection, top: ElementTree.Element, default: str) -> Ite
             writes = source is disk.find("source") and disk.find("readonly") is None
             if path.startswith("/"):
                 yield Use(top.findtext("name", ""), path, user, writes, given and relabels)
+
+
+def pool_paths(uri: str, storages: Collection[str]) -> dict[str, str]:
+    """Return the path of each of these storages, which are pools. Raises Fault."""
+
+    def work() -> dict[str, str]:
+        with contextlib.closing(libvirt.open(uri)) as connection:
+            tops = {POOL + each.name(): ElementTree.fromstring(each.XMLDesc()) for each in connection.listAllStoragePools()}
+            return {name: path for name, top in tops.items() if name in storages and (path := top.findtext("target/path"))}
+
+    return plainly(work)()
 
 
 def _missing(connection: Connection, top: ElementTree.Element, groups: Collection[str]) -> Iterator[str]:

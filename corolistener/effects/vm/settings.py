@@ -5,6 +5,8 @@ from enum import Enum
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 UNSAFE = "unsafe"
+GIVES = "\ngive_devices() {"
+"""The text by which to tell that an installed hook of libvirt gives block devices to QEMU's user."""
 ENCRYPTED = ("", "tls", "ssh", "libssh", "libssh2")
 """The transports of a libvirt URI that encrypt."""
 

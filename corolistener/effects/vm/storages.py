@@ -1,12 +1,15 @@
-"""Finds which configured shared storage contains a disk, and which storages have locks between nodes."""
+"""Finds which shared storage contains a disk, which storages have locks between nodes, and for how long."""
 
+import contextlib
 import glob
 import os
 import re
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
+from xml.etree import ElementTree
 
+from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.host.storage_probe import mount_of, names_devices, volume_path
 
@@ -17,6 +20,9 @@ LVMLOCKD = "/run/lvm/lvmlockd.socket"
 MANAGER = re.compile(r"""^[ \t]*lock_manager[ \t]*=[ \t]*["'](?!nop["'])""", re.MULTILINE)
 LOCAL_LOCKS = frozenset({"nolock", "local_lock=all", "local_lock=posix"})
 """The options of an NFS mount that keep QEMU's locks on this host (nfs(5))."""
+MOUNT_STATS = "/proc/self/mountstats"
+LEASE_MS, WATCH_MS = 90_000, 30_000
+"""The default lease of Linux's NFS server, and Ceph's default osd_client_watch_timeout."""
 
 
 class Disk(NamedTuple):
@@ -76,6 +82,22 @@ def _on_device(device: str, storage: str) -> bool:
     return os.path.realpath(device) in map(os.path.realpath, entries)
 
 
+def written_disks(text: bytes, pools: Mapping[str, str]) -> list[str]:
+    """Return the images that only this definition's VM writes: paths, and rbd:POOL/IMAGE."""
+    found = []
+    for disk in ElementTree.fromstring(text).iterfind("devices/disk[source]"):
+        source = next(disk.iter("source")).attrib
+        if disk.find("readonly") is not None or disk.find("shareable") is not None:
+            continue
+        if source.get("protocol") == "rbd":
+            found.append(f"rbd:{source.get('name')}")
+        elif directory := pools.get(POOL + source.get("pool", "")):
+            found.append(f"{directory}/{source.get('volume')}")
+        elif path := source.get("file") or source.get("dev"):
+            found.append(path)
+    return found
+
+
 def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> frozenset[str]:
     """Return the declared storages without locks between nodes (design.md#image-locks). In doubt, a storage locks.
 
@@ -104,3 +126,29 @@ def _locks(kind: Kind, place: str) -> bool:
         _, options = mount_of(place)
         return LOCAL_LOCKS.isdisjoint(options)
     return place.startswith(POOL)  # its path is not known yet; the others are network protocols
+
+
+def lasting(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> tuple[tuple[str, int], ...]:
+    """Return the declared storages that keep the locks of a dead node, each with for how long (ms). Only /proc is read."""
+    free = unlocked(kind, declared, pools)
+    found = {each: _nfs_ms(pools.get(each, each)) for each in declared if each not in free}
+    found |= {each: WATCH_MS for each in declared if each.partition(":")[0] == "rbd"}
+    return tuple((each, ms) for each, ms in sorted(found.items()) if ms)
+
+
+def _nfs_ms(place: str) -> int:
+    system, options = mount_of(place)
+    if system not in ("nfs", "nfs4") or not LOCAL_LOCKS.isdisjoint(options):
+        return 0
+    return _lease_ms(options) if system == "nfs4" or any(each.startswith("vers=4") for each in options) else UNTIL_BOOT
+
+
+def _lease_ms(options: list[str]) -> int:
+    """Return the lease that the server of this mount has granted. Linux shows it since 5.6."""
+    server = {each for each in options if each.startswith("addr=")}
+    with contextlib.suppress(OSError):
+        for mount in Path(MOUNT_STATS).read_text(errors="replace").split("\ndevice "):
+            lease = re.search(r"\blease_time=([0-9]+)", mount)
+            if lease and server <= set(re.split(r"[,\s]", mount)):
+                return int(lease[1]) * 1000
+    return LEASE_MS

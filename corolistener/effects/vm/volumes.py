@@ -1,18 +1,20 @@
-"""The effect of lane `volumes`: runs the storage hook. vmmgr_hooks/storage describes the contract."""
+"""The effects of the lanes `volumes` and `release`: they run the storage hook. vmmgr_hooks/storage describes the contract."""
 
 import asyncio
 import os
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 
+from corolistener.core.model.config import NodeEntry
 from corolistener.core.model.needs import VOLUME, bounded
-from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import ACTIVE, SetVolumes
+from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.protocol.actions import ACTIVE, FreeDisks, SetVolumes
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.errors import EffectError
 from corolistener.host.programs import Program, Programs, how, remedy
+from corolistener.host.threads import detached
 
-CHANGE_S, STATUS_S = 45.0, 15.0
+CHANGE_S, STATUS_S, RELEASE_S = 45.0, 15.0, 20.0
 
 
 class StorageHook:
@@ -33,6 +35,21 @@ class StorageHook:
         finally:
             self._record(lines)
         return Outcome(Result.DONE, facts=(*((word, path) for word, path in lines if word == ACTIVE), *errors))
+
+    async def release(self, action: FreeDisks, disks_of: Callable[[Vm], Iterable[str]]) -> Outcome:
+        """Call the hook for all lost nodes at once. `disks_of` may block, or raise EffectError."""
+
+        async def one(node: NodeEntry) -> str:
+            vms = [vm for holder, vm in action.held if holder == node]
+            try:
+                disks = await detached(lambda: sorted({disk for vm in vms for disk in disks_of(vm)}))
+                ended, _ = await self._run("release", [node.name or node.address, node.address, *disks], RELEASE_S)
+            except EffectError as error:
+                return error.why
+            return f"{self._hook} release: {_why(ended)}" if ended.code else ""
+
+        whys = await asyncio.gather(*map(one, dict.fromkeys(node for node, _ in action.held)))
+        return Outcome(Result.FAILED, "; ".join(filter(None, whys))) if any(whys) else Outcome(Result.DONE)
 
     def completed(self, capacity: Capacity, needs: Iterable[str]) -> Capacity:
         """Add the groups that this node reaches, and the needed volumes that they lack. An inactive volume is not missing."""

@@ -136,6 +136,7 @@ class ProgressChecker(Rule):
     def _unlocked_at(self, vm_world: VmWorld, row: Placed) -> Iterator[int | None]:
         """Yield when each lost node must have destroyed the instance that locks the VM's image; None if the node cannot."""
         world, now = self.world, self.world.heap.now
+        yield vm_world.volumes.locks.until(row.vm.name)
         for node, at in vm_world.nodes.items() if vm_world.options.locks else ():
             instance, daemon = at.hypervisor.instances.get(row.vm.name), world.daemons.get(node)
             if instance is None or self.health.works(node):

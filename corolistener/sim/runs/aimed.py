@@ -388,6 +388,8 @@ def draw(name: str, seed: int) -> Plan:
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
     words += _settings(name, dice)
+    if name == "storage" and "locks" in words:
+        words += ((), ("locks=90s",), ("locks=90s", "release"), ("locks=never", "release"))[seed % 4]
     options = _options(name, dice, kind, words)
     aim = Aim(dice, nodes, victim, kind.votes == "device")
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](aim)]

@@ -7,6 +7,7 @@ from corolistener.core.protocol.actions import (
     CancelWaitForAll,
     EditVm,
     Fence,
+    FreeDisks,
     KeepDefinitions,
     KillNode,
     MarkVm,
@@ -78,6 +79,8 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"EditVm({action.name})"
         case MarkVm() | KeepDefinitions() | ReadDefinition() | PingVms() | SetVolumes() | SteerMigration():
             return None
+        case FreeDisks():
+            return f"FreeDisks({', '.join(f'{vm.name} of n{node.id}' for node, vm in action.held)})"
         case Fence():
             return f"Fence(n{action.node})"
         case CancelFence() | KillNode():

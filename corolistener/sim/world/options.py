@@ -6,6 +6,7 @@ from typing import Any
 
 from corolistener.core.model import preferences
 from corolistener.core.model.config import (
+    UNTIL_BOOT,
     CloudAddress,
     DiskConfig,
     EvictionPolicy,
@@ -60,6 +61,9 @@ class VmOptions:
     disallowed: EvictionPolicy = EvictionPolicy.KILL
     locks: bool = False
     """True if disk images are locked. A VM then cannot be started while another machine has an instance of that VM."""
+    lock_ms: int = 0
+    """How long the storage keeps the locks of a machine that has lost its power, unless the machine boots before."""
+    releases: bool = False
     weak: str = ""
     weak_watchdogs: bool = False
     storage_ms: int = VmConfig().storage_ms
@@ -83,6 +87,8 @@ class VmOptions:
             storage_ms=self.storage_ms,
             disk_storage=self.disk_storage,
             unlocked=frozenset() if self.locks else self.storages,
+            lock_ms=tuple((each, self.lock_ms) for each in sorted(self.storages) if self.lock_ms),
+            releases=self.releases,
             witness_hold_ms=self.witness_hold_ms,
             voluntary=self.voluntary,
             tolerate=self.tolerate,
@@ -123,14 +129,14 @@ def read_options(words: Sequence[str]) -> VmOptions:
     """Parse the options of the command `vms`. Raises ValueError.
 
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
-    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks] [weak[=known]] [witness=30s] [lvm]
+    [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
     [balance=rules|memory] [hold-off=60s] [overcommit=150]`
     """
     named = dict(word.partition("=")[::2] for word in words)
     known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
     known |= {"witness", "lvm", "storage-timeout", "two-storages", "disk-on-storage", "tolerate", "only-warn", "progress"}
-    known |= {"return", "balance", "hold-off", "overcommit"}
+    known |= {"return", "balance", "hold-off", "overcommit", "release"}
     if unknown := sorted(named.keys() - known):
         raise ValueError(f"no option named {unknown[0]!r}")
     usual = VmOptions()
@@ -147,6 +153,8 @@ def read_options(words: Sequence[str]) -> VmOptions:
         on_shutdown=OnShutdown(named.get("shutdown", usual.on_shutdown.value)),
         disallowed=EvictionPolicy(named.get("disallowed", usual.disallowed.value)),
         locks="locks" in named,
+        lock_ms=_lock_ms(named.get("locks", "")),
+        releases="release" in named,
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
         lvm="lvm" in named,
@@ -162,6 +170,10 @@ def read_options(words: Sequence[str]) -> VmOptions:
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
     )
+
+
+def _lock_ms(text: str) -> int:
+    return (span_ms(text) or UNTIL_BOOT) if text else 0
 
 
 def read_vm(name: VmName, words: Sequence[str]) -> Vm:

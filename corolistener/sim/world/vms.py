@@ -19,6 +19,7 @@ from corolistener.core.protocol.actions import (
     EditVm,
     FeedWatchdog,
     Fence,
+    FreeDisks,
     MarkVm,
     MigrateVm,
     PingVms,
@@ -91,7 +92,7 @@ class VmWorld:
         self.world, self.options = world, options
         self.executions = Executions()
         self.users = Users()
-        self.volumes = Volumes(world, lambda node: self.nodes[node].hypervisor)
+        self.volumes = Volumes(world, lambda node: self.nodes[node].hypervisor, options.lock_ms)
         self.pings = Pings(world.heap, self.executions)
         self.nodes = {node: self._node(node) for node in world.machines}
         self.off_since: dict[NodeId, int] = {}
@@ -135,7 +136,7 @@ class VmWorld:
         """Return whether another machine holds the lock on the VM's image."""
         others = [each.hypervisor.instances.get(vm.name) for other, each in self.nodes.items() if other != node]
         there = (instance for instance in others if instance is not None and not instance.arriving)
-        return self.options.locks and any(instance.vm.is_same(vm.uuid) for instance in there)
+        return self.options.locks and (self.volumes.locks.until(vm.name) > 0 or any(each.vm.is_same(vm.uuid) for each in there))
 
     def _reset(self, node: NodeId, why: str) -> None:
         machine = self.world.machines[node]
@@ -178,6 +179,7 @@ class VmWorld:
         self.nodes[node].hypervisor.disconnect()
 
     def power_off(self, node: NodeId) -> None:
+        self.volumes.locks.power_off(node, self.nodes[node].hypervisor)
         self.nodes[node].hypervisor.power_off()
         self.volumes.power_off(node)
         self.nodes[node].watchdog.disarm()
@@ -220,8 +222,8 @@ class VmWorld:
             case Fence(node=target):
                 boot = machine.boot
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
-            case SetVolumes():
-                self.volumes.start(machine.id, action, answer)
+            case SetVolumes() | FreeDisks():
+                return self.volumes.start(machine.id, action, answer)
             case PingVms():
                 self.pings.start(action, machine.hung, answer)
             case CancelFence():

@@ -4,11 +4,12 @@ from collections.abc import Callable, Collection
 
 from corolistener.core.model import needs
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.actions import ACTIVE, SetVolumes
+from corolistener.core.protocol.actions import ACTIVE, FreeDisks, SetVolumes
 from corolistener.core.protocol.events import Outcome, Result
-from corolistener.engine.ports import Finish
+from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId
 from corolistener.sim.machine.hypervisor import Hypervisor
+from corolistener.sim.world.dead_locks import DeadLocks
 from corolistener.sim.world.nodes import Nodes
 
 VOLUMES_MS = 120
@@ -17,8 +18,9 @@ VOLUMES_MS = 120
 class Volumes:
     """Changes `Hypervisor.volumes`, which holds the active volumes of a machine."""
 
-    def __init__(self, world: Nodes, hypervisor: Callable[[NodeId], Hypervisor]) -> None:
+    def __init__(self, world: Nodes, hypervisor: Callable[[NodeId], Hypervisor], lock_ms: int = 0) -> None:
         self.world, self.hypervisor = world, hypervisor
+        self.locks = DeadLocks(world, lock_ms)
         self.all: set[str] = set()
 
     def created(self, vm: Vm) -> Vm:
@@ -32,8 +34,10 @@ class Volumes:
     def power_off(self, node: NodeId) -> None:
         self.hypervisor(node).volumes = set(self.all)
 
-    def start(self, node: NodeId, action: SetVolumes, finish: Finish) -> None:
+    def start(self, node: NodeId, action: SetVolumes | FreeDisks, finish: Finish) -> Cancel:
         """Run the storage hook. With the fault `volumes`, it hangs."""
+        if isinstance(action, FreeDisks):
+            return self.locks.release(node, action, finish)
         machine, boot = self.world.machines[node], self.world.machines[node].boot
 
         def end() -> None:
@@ -42,6 +46,7 @@ class Volumes:
 
         if "volumes" not in machine.hung:
             self.world.heap.after(VOLUMES_MS, end)
+        return lambda: None
 
 
 def _carry_out(hypervisor: Hypervisor, action: SetVolumes, faults: Collection[str]) -> Outcome:

@@ -256,6 +256,8 @@ class Endurance(TypedDict):
     with_storage_ms: Annotated[int | None, "The longest outage of network and storage together. Null: any."]
     failover_ms: Annotated[int | None, "The time from a node's death to the proof by a timeout. Null: no timeout is a proof."]
     agents: Annotated[bool, "Whether each node with VMs can be switched off by every other member."]
+    lock_ms: Annotated[int | None, "How long the storage keeps the locks of a dead node. Null: until that node boots."]
+    releases: Annotated[bool, "Whether the storage hook is asked to end these locks after the proof."]
 
 
 class Failover(TypedDict):
@@ -283,6 +285,7 @@ class Plan(TypedDict):
     frozen: Annotated[list[Frozen], "VMs about which the cluster makes no decisions."]
     quorate: Annotated[bool, "Whether the other nodes would have a quorum. Without one, nothing starts."]
     gaps: Annotated[list[Gap], "What would keep the other nodes from carrying out the plan by themselves."]
+    endurance: Annotated[Endurance | None, "The figures for these nodes and their VMs. Null for a drain, or without a VM."]
 
 
 class Migration(FromNode):

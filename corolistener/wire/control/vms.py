@@ -2,7 +2,9 @@
 
 from collections.abc import Iterable
 
+from corolistener.core.fencing.endurance import Endurance
 from corolistener.core.model import addresses, preferences
+from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
 from corolistener.core.placement.breaches import Breach
@@ -215,6 +217,7 @@ def plan_frame(core: Questions, args: Frame) -> answers.Plan:
         "frozen": [_frozen(row) for row in forecast.frozen],
         "quorate": forecast.quorate,
         "gaps": _gaps(forecast.gaps),
+        "endurance": endurance_frame(forecast.endurance) if forecast.endurance is not None else None,
     }
 
 
@@ -239,15 +242,20 @@ def balance_frame(core: Questions, most: int) -> answers.Balance:
 def failover_frame(core: Questions) -> answers.Failover:
     """Return the answer to `failover`."""
     losses: list[answers.Loss] = [{"lose": list(lost), "gaps": _gaps(gaps)} for lost, gaps in core.failover()]
-    if (figures := core.endurance()) is None:
-        return {"losses": losses, "endurance": None}
-    endurance = answers.Endurance(
+    figures = core.endurance()
+    return {"losses": losses, "endurance": endurance_frame(figures) if figures is not None else None}
+
+
+def endurance_frame(figures: Endurance) -> answers.Endurance:
+    """Return the figures as the answers have them."""
+    return answers.Endurance(
         network_ms=figures.network_ms,
         with_storage_ms=figures.with_storage_ms,
         failover_ms=figures.failover_ms,
         agents=figures.agents,
+        lock_ms=None if figures.lock_ms == UNTIL_BOOT else figures.lock_ms,
+        releases=figures.releases,
     )
-    return {"losses": losses, "endurance": endurance}
 
 
 def _gaps(gaps: tuple[Gap, ...]) -> list[answers.Gap]:

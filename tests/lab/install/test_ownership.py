@@ -12,7 +12,7 @@ from lab import disk, guest
 from lab.hypervisor import QEMU_UID, domain_xml
 from lab.machine import SHARED
 from lab.node import Node
-from lab.vm_stories import vms
+from lab.vm_stories import checked, vms
 from lab.waiting import wait_for
 
 SETUP = f"""from corolistener.cli.checks import ownership
@@ -26,7 +26,7 @@ def can(machine_can: None) -> None:
 
 
 def complaint(node: Node) -> list[str]:
-    return [line for line in node.cli("check", check=False).stdout.splitlines() if "dynamic_ownership" in line]
+    return [line for line in checked(node) if "dynamic_ownership" in line]
 
 
 def test_the_end_of_an_instance_takes_the_image_until_the_setup_has_run() -> None:
@@ -62,12 +62,7 @@ LUN, HOOK = "/dev/shm/lun", "/etc/libvirt/hooks/qemu.d/corolistener"
 
 
 def about_disks(node: Node) -> str:
-    """Return what `check` says about QEMU's user. On a busy machine, it gives up after a second."""
-
-    def said() -> str:
-        return "\n".join(line for line in node.cli("check", check=False).stdout.splitlines() if "QEMU's user " in line)
-
-    return wait_for(said, "check has tried the disks")
+    return "\n".join(line for line in checked(node) if "QEMU's user " in line)
 
 
 @pytest.mark.skipif(bool(disk.cannot()), reason=disk.cannot())

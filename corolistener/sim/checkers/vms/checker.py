@@ -13,7 +13,7 @@ from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, same_term
-from corolistener.core.protocol.actions import FeedWatchdog, Fence, ResumeVm, StartVm, StopVm, TicketedAction, Until
+from corolistener.core.protocol.actions import FeedWatchdog, Fence, FreeDisks, ResumeVm, StartVm, StopVm, TicketedAction, Until
 from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Recover, Term
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
@@ -228,6 +228,11 @@ class VmChecker(VmRule):
                 self.found(changes.old_memory(self.vm_world, machine.id, action))
                 self._former_holders_stopped(machine.id, name_of(action), type(action).__name__)
                 self._placement_committed(machine.id, name_of(action), type(action).__name__)
+            case FreeDisks(held=held):
+                self.found(volumes.frees_a_member(self.vm_world, machine.id, action))
+                for _, vm in held:
+                    self._former_holders_stopped(machine.id, vm.name, "FreeDisks")
+                    self._placement_committed(machine.id, vm.name, "FreeDisks")
             case Fence(node=node):
                 self.found(witness.fenced_early(self.vm_world, node))
             case StopVm(name=name) if self._never_managed(machine.id, name):

@@ -1,7 +1,7 @@
 """Checks that a VM starts only with a volume that no other member has active, and migrates only to an active volume."""
 
 from corolistener.core.model.needs import volumes_of
-from corolistener.core.protocol.actions import MigrateVm, StartVm, TicketedAction
+from corolistener.core.protocol.actions import FreeDisks, MigrateVm, StartVm, TicketedAction
 from corolistener.ids import NodeId
 from corolistener.sim.world.vms import VmWorld
 
@@ -24,3 +24,10 @@ def out_of_place(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str
 def _has_told(vm_world: VmWorld, node: NodeId, other: NodeId) -> bool:
     daemon = vm_world.world.daemons.get(other)
     return daemon is not None and vm_world.world.totem.hears(node, other) and daemon.pump.core.state.volumes.told is not None
+
+
+def frees_a_member(vm_world: VmWorld, node: NodeId, action: FreeDisks) -> str | None:
+    """Return a violation if the storage is asked to end the locks of a node that is not both absent and proven."""
+    s = vm_world.world.daemons[node].pump.core.state
+    wrong = [each.id for each, _ in action.held if s.replica.ledger.proven(each.id) is None or each.id in s.group.peers]
+    return f"node {node} ends the locks of node {wrong[0]}, which is a member or not proven" if wrong else None

@@ -1,0 +1,48 @@
+"""Image locks that outlive their machine (`vms locks=90s`), and the storage hook that ends them (`vms release`)."""
+
+from corolistener.core.protocol.actions import FreeDisks
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.engine.ports import Cancel, Finish
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.machine.hypervisor import Hypervisor
+from corolistener.sim.world.nodes import Nodes
+
+RELEASE_MS = 700
+
+
+class DeadLocks:
+    """`held`: for each VM, the machine that lost its power with an instance, and the end of the server's lease."""
+
+    def __init__(self, world: Nodes, lock_ms: int) -> None:
+        self.world, self.lock_ms = world, lock_ms
+        self.held: dict[VmName, tuple[NodeId, int]] = {}
+
+    def power_off(self, node: NodeId, hypervisor: Hypervisor) -> None:
+        if self.lock_ms:
+            names = [name for name, each in hypervisor.instances.items() if not each.arriving]
+            self.held = {name: each for name, each in self.held.items() if each[0] != node}
+            self.held |= dict.fromkeys(names, (node, self.world.heap.now + self.lock_ms))
+
+    def until(self, name: VmName) -> int:
+        """Return when the lock on the VM's image ends; 0 if it has ended. A machine that has booted has ended its locks."""
+        node, until = self.held.get(name, (NodeId(0), 0))
+        return until if until > self.world.heap.now and not self.world.machines[node].powered else 0
+
+    def release(self, caller: NodeId, action: FreeDisks, finish: Finish) -> Cancel:
+        """Run the hook. With the fault `volumes`, it hangs. With `activate-fails`, it fails."""
+        machine, cancelled = self.world.machines[caller], list[bool]()
+        boot = machine.boot
+
+        def end() -> None:
+            if cancelled or not machine.powered or machine.boot != boot:
+                return
+            if "activate-fails" in machine.hung:
+                finish(Outcome(Result.FAILED, "release: exit 1"))
+                return
+            asked = {(vm.name, node.id) for node, vm in action.held}
+            self.held = {name: each for name, each in self.held.items() if (name, each[0]) not in asked}
+            finish(Outcome(Result.DONE))
+
+        if "volumes" not in machine.hung or not action.held:
+            self.world.heap.after(RELEASE_MS, end)
+        return lambda: cancelled.append(True)

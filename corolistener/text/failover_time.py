@@ -1,0 +1,26 @@
+"""How long the VMs of a dead node wait, for `check`, `plan` and `init` (docs/storage.md#the-time-of-a-failover)."""
+
+
+def restarted(failover_ms: int | None, agents: bool, lock_ms: int | None, releases: bool) -> str:
+    """Return when the VMs are restarted. The arguments are keys of the answer `Endurance`."""
+    proven = _proven(failover_ms, agents)
+    if lock_ms is None:
+        return f"{proven}, but NFSv3 may keep its locks, and its VMs down, until it has booted again"
+    if not lock_ms:
+        return proven
+    if releases:
+        return f"{proven}; the storage hook then ends its locks, which would last {seconds(lock_ms)}"
+    if failover_ms is not None and lock_ms <= failover_ms and not agents:
+        return f"{proven}; its locks have ended after {seconds(lock_ms)}"
+    return f"after {seconds(lock_ms)} at the earliest, because the storage keeps its locks that long; the proof comes {proven}"
+
+
+def _proven(failover_ms: int | None, agents: bool) -> str:
+    if failover_ms is None:
+        return "when its fence agent has switched it off" if agents else "after its fence agent or an operator confirms"
+    after = f"after {seconds(failover_ms)}"
+    return f"when its fence agent has switched it off, or else {after}" if agents else after
+
+
+def seconds(ms: int) -> str:
+    return f"{ms // 100 / 10:g} s"

@@ -1,0 +1,78 @@
+"""Whose locks the shipped storage hook ends. The servers are files here; tests/lab/rack/test_locks.py has real ones."""
+
+import asyncio
+import os
+import subprocess
+from pathlib import Path
+
+from corolistener.core.model.config import NodeEntry
+from corolistener.core.model.view import RingId
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import FreeDisks, Until
+from corolistener.core.protocol.events import Result
+from corolistener.effects.vm.storages import written_disks
+from corolistener.effects.vm.volumes import StorageHook
+from corolistener.ids import Instant, NodeId, Ticket, VmName
+from corolistener.settings.schema import shipped_hook
+
+HOOK = shipped_hook("storage")
+MOUNTS = "/dev/sda1 / ext4 rw 0 0\n[fd00::1]:/a /srv/my\\040vms nfs4 rw 0 0\nold:/b /srv/v3 nfs rw 0 0\n"
+STATE = '- 0x01: {{ type: {}, access: rw, deny: --, superblock: "fd:10:13649", filename: "vms/{}", owner: "open id:\\x00" }}\n'
+CLIENTS = {
+    "by-name": ("10.1.0.3", "n3.example.org", "open", "web 1.img"),
+    "by-address": ("[fd00::3]", "localhost", "open", "web 1.img"),
+    "another-node": ("10.1.0.30", "n30", "open", "web 1.img"),
+    "another-file": ("10.1.0.3", "n3", "open", "old web 1.img"),
+    "has-closed-it": ("10.1.0.3", "n3", "deleg", "web 1.img"),
+}
+
+
+def program(directory: Path, name: str, lines: str) -> str:
+    (directory / name).write_text(f"#!/bin/sh\ncd {directory}\n{lines}\n")
+    (directory / name).chmod(0o755)
+    return str(directory / name)
+
+
+def release(directory: Path, *disks: str) -> int:
+    (directory / "mounts").write_text(MOUNTS)
+    places = {"COROLISTENER_MOUNTS": f"{directory}/mounts", "COROLISTENER_NFS_CLIENTS": f"{directory}/clients"}
+    environment = {**places, "PATH": f"{directory}:{os.environ['PATH']}"}
+    return subprocess.run([HOOK, "release", "n3", "fd00::3", *disks], env=environment, check=False).returncode
+
+
+def test_only_the_lost_node_is_expired_and_only_if_it_has_the_image_open(tmp_path: Path) -> None:
+    for client, (address, name, kind, file) in CLIENTS.items():
+        (place := tmp_path / "clients" / client).mkdir(parents=True)
+        (place / "info").write_text(f'clientid: 0x1\naddress: "{address}:712"\nname: "Linux NFSv4.2 {name}"\n')
+        (place / "states").write_text(STATE.format(kind, file))
+    program(tmp_path, "ssh", f'echo "$@" >>asked; exec {HOOK} expire')
+    assert release(tmp_path, "/srv/my vms/web 1.img", "/srv/v3/old web 1.img", "/dev/vg0/web") == 0
+    assert (tmp_path / "asked").read_text() == "-o BatchMode=yes -- fd00::1 corolistener-storage expire\n"
+    assert {each.parent.name: each.read_text() for each in tmp_path.glob("clients/*/ctl")} == {
+        "by-name": "expire\n",
+        "by-address": "expire\n",
+    }
+    program(tmp_path, "ssh", "exit 255")
+    assert release(tmp_path, "/srv/my vms/web 1.img") == 1
+
+
+def test_only_an_instance_on_another_host_is_blocklisted(tmp_path: Path) -> None:
+    owners = "vms/old) at=192.0.2.3 ;; vms/new) at=127.0.0.1 ;; *) exit 0 ;;"
+    program(tmp_path, "rbd", f'case $4 in {owners} esac\necho "Locker ID Address"; echo "client.4 auto 139  $at:0/77"')
+    program(tmp_path, "ceph", 'echo "$@" >>asked')
+    assert release(tmp_path, "rbd:vms/old", "rbd:vms/new", "rbd:vms/free") == 0
+    assert (tmp_path / "asked").read_text() == "osd blocklist add 192.0.2.3:0/77\n"
+
+
+def test_the_hook_gets_the_disks_that_only_the_vm_writes(tmp_path: Path) -> None:
+    text = b"""<domain><devices>
+        <disk><source file='/srv/a b'/><backingStore><source file='/srv/base'/></backingStore></disk>
+        <disk><source protocol='rbd' name='vms/a'/></disk><disk><source pool='nas' volume='c'/></disk><disk/>
+        <disk><source file='/srv/iso'/><readonly/></disk><disk><source file='/srv/both'/><shareable/></disk>
+    </devices></domain>"""
+    hook = StorageHook(program(tmp_path, "hook", "printf '%s|' \"$@\" >asked; echo no route >&2; exit 1"), (), lambda: None)
+    held = (NodeEntry(NodeId(3), "n3", "192.0.2.3"), Vm(VmName("a"), 1, 1))
+    action = FreeDisks(Ticket(1), Until(RingId(NodeId(1), 1), Instant(0)), (held,))
+    outcome = asyncio.run(hook.release(action, lambda _: written_disks(text, {"pool:nas": "/mnt"})))
+    assert (outcome.result, outcome.why.endswith("release: exit 1: no route")) == (Result.FAILED, True)
+    assert (tmp_path / "asked").read_text() == "release|n3|192.0.2.3|/mnt/c|/srv/a b|rbd:vms/a|"
