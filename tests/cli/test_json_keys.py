@@ -19,7 +19,9 @@ from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.verbs import AGENT, VERBS, module_of
 from corolistener.client import connect
-from corolistener.ids import NodeId
+from corolistener.core.model.health import StorageFailure
+from corolistener.core.protocol.events import StoragesChanged
+from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.cluster import world
 
 from .conftest import Type
@@ -134,7 +136,10 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), "nodes 3 database postgresql commits=1", "boot", "advance 12s"):
         found |= asked(typed, ("status", "database status"))
     failures = "fault storage-hangs n3 notice=1", "memory n2 reserve", "advance 3s"
-    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", *failures):
+    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", *failures) as scene:
+        device = StorageFailure("disk vda of a", "it fails", vm=VmName("a"))
+        scene.teller.w.observe(NodeId(1), StoragesChanged((device,), slow=("shared",)))
+        scene.play("advance 1s")
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *COUNTDOWN, "disarm n1 cables", "advance 3s"):
         found |= asked(typed, ("status", "arm"))
