@@ -11,7 +11,13 @@ from lab.rack.rack import Rack
 from bench.figures import Figure
 
 ROUNDS = 3
-KINDS = {"nfs4": "NFSv4", "nolock": "NFSv3, nolock", "iscsi": "iSCSI and LVM", "ceph": "Ceph"}
+KINDS = {
+    "nfs4": "NFSv4",
+    "released": "NFSv4 with release_locks",
+    "nolock": "NFSv3 with nolock",
+    "iscsi": "iSCSI and LVM",
+    "ceph": "Ceph",
+}
 NOTE = (
     "Storage: three nodes of the rack, with the timers of `init` and a watchdog of 30 s as the proof. Detection ends with the"
     " new ring. Lock ends when libvirt launches the QEMU that boots, so it includes libvirt's preparation. Start ends when the"

@@ -140,8 +140,7 @@ class Rack:
             f"--vms qemu:///system {self.storage.init}"
         )
         words, token = invitation(said)
-        for node in others:
-            node.sh(f"echo {token.strip()} | {shlex.join(words)}")
+        on_all(others, lambda node: node.sh(f"echo {token.strip()} | {shlex.join(words)}"))
         first.sh("virsh define /root/web.xml; virsh start web")
         on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()

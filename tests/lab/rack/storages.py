@@ -18,7 +18,7 @@ from typing import ClassVar
 from lab.cluster import Cluster
 from lab.guest import COUNTS, SECTOR
 from lab.host import Host
-from lab.machine import SHARED, Machine
+from lab.machine import CHECKOUT, SHARED, Machine
 from lab.rack.computer import LIMIT_S, STORAGE, Computer
 from lab.rack.witness import sector_of
 
@@ -85,6 +85,29 @@ class Nfs(Served):
             mkdir {SHARED}
             echo '{ADDRESS}:/srv/vms {SHARED} nfs {options}' >>/etc/fstab
             mount {SHARED}
+        """
+
+
+class ReleasingNfs(Nfs):
+    """NFSv4 whose server ends the locks of a lost node when the storage hook asks for that."""
+
+    serve = f"""{Nfs.serve}
+        cp {CHECKOUT}/vmmgr_hooks/storage /usr/local/sbin/corolistener-storage
+        ssh-keygen -q -t ed25519 -N '' -f /root/key
+        mkdir -p /root/.ssh
+        echo "restrict,command=\\"/usr/local/sbin/corolistener-storage expire\\" $(cat /root/key.pub)" >/root/.ssh/authorized_keys
+        systemctl enable --now ssh
+        sync
+    """
+    settings: ClassVar = {"release_locks": True}
+
+    def start(self) -> None:
+        """Set the server up. All nodes get the same key."""
+        super().start()
+        self.attach += f"""
+            mkdir -p /root/.ssh
+            (umask 077; echo '{self.server.sh("cat /root/key")}' >/root/.ssh/id_ed25519)
+            ssh-keyscan -t ed25519 {ADDRESS} >/root/.ssh/known_hosts
         """
 
 
@@ -191,6 +214,7 @@ class Ceph:
         self.attach = f"""
             printf '[global]\\nmon_host = {ADDRESS}\\n' >/etc/ceph/ceph.conf
             echo "<secret><uuid>{self.SECRET}</uuid><usage type='ceph'><name>libvirt</name></usage></secret>" >/root/secret.xml
+            printf '[client.libvirt]\\nkey = {key}\\n' >/etc/ceph/ceph.client.libvirt.keyring
             echo {key} >/root/key
             virsh secret-define /root/secret.xml
             virsh secret-set-value {self.SECRET} --file /root/key
@@ -219,6 +243,7 @@ class Ceph:
 Storage = Nfs | Iscsi | Ceph
 KINDS: dict[str, Callable[[Cluster], Storage]] = {
     "nfs4": lambda lab: Nfs(lab, "vers=4.2,hard"),
+    "released": lambda lab: ReleasingNfs(lab, "vers=4.2,hard"),
     "nfs3": lambda lab: Nfs(lab, "vers=3,hard"),
     "nolock": lambda lab: Nfs(lab, "vers=3,hard,nolock"),
     "iscsi": Iscsi,
