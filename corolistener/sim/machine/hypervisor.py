@@ -28,8 +28,9 @@ from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine import vm_jobs as times
 from corolistener.sim.machine.executions import Executions
 from corolistener.sim.machine.instances import Instance, image_of
-from corolistener.sim.machine.vm_events import EventSource, Tell
+from corolistener.sim.machine.vm_events import Tell
 from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Copy, Guest, Job, VmAction, kind_of, name_of
+from corolistener.sim.machine.vm_storage import StorageClient
 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
 """A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
@@ -37,7 +38,7 @@ True, the function returns the hypervisor even then."""
 LOCKED = 'Failed to get "write" lock: is another process using the image?'
 
 
-class Hypervisor(EventSource):
+class Hypervisor(StorageClient):
     """The hypervisor of one machine. `faults` is the set of active faults, shared with the machine. For example, `vm-start`
     makes VM starts hang, and `vm-start-fails` makes them fail."""
 
@@ -46,20 +47,6 @@ class Hypervisor(EventSource):
     ) -> None:
         super().__init__(heap, chance, faults)
         self.node, self.executions, self.reach = node, executions, reach
-        self.locked: Callable[[Vm], bool] = lambda vm: False
-        self.storages: set[str] = set()  # the storages that this machine can access
-        self.volumes: set[str] = set()  # the active volumes
-        self.broken: dict[str, str] = {}
-        """How each storage has failed (sim/world/storage)."""
-        self.writing: set[VmName] = set()
-        """The VMs whose process waits for a write to a storage that hangs. The write lands when the storage is back."""
-        self.forgets = False  # True if such a process is no longer listed once it was killed
-        self.lingering: dict[VmName, Callable[[], None]] = {}
-        """The processes that have ended before their writes, each with the report of its end (effects/vm/late_writes)."""
-        self.full = False
-        """True if the storage is full, so that an I/O error pauses every running VM at once."""
-        self.stumbles: list[tuple[int, VmName]] = []
-        """The I/O errors that followed a resume: (time, VM)."""
 
     def disconnect(self) -> None:
         """Disconnect the daemon. The first job of each VM can still finish, even if it hangs now. The others are dropped."""
@@ -72,10 +59,6 @@ class Hypervisor(EventSource):
             kept = list(jobs)[:1]
             self._give_up(job for job in jobs if job not in kept)
             self.jobs[name] = deque(kept)
-
-    def cut(self, vm: Vm) -> str:
-        """Return how a storage of the VM has failed, or ''."""
-        return next((state for storage, state in self.broken.items() if storage in vm.storages), "")
 
     def set_path(self, storage: str, state: str) -> None:
         """Break or repair a storage."""
@@ -240,9 +223,7 @@ class Hypervisor(EventSource):
             case SuspendVm():
                 self._suspend(name, instance)
             case StopVm() if name in self.writing:
-                if instance is not None and name not in self.lingering:
-                    self._halt(instance)
-                    self._destroy(action, instance) if self.forgets else self.changed(name)
+                self._kill_writer(action, instance)
                 return Outcome(Result.FAILED, "its process does not end")
             case StopVm():
                 self._destroy(action, instance)
@@ -260,6 +241,11 @@ class Hypervisor(EventSource):
                 pass
         self.changed(name)
         return Outcome(Result.DONE)
+
+    def _kill_writer(self, action: StopVm, instance: Instance | None) -> None:
+        if instance is not None and action.name not in self.lingering:
+            self._halt(instance)
+            self._destroy(action, instance) if self.forgets else self.changed(action.name)
 
     def _start(self, action: StartVm, instance: Instance | None) -> str:
         """Start a VM. Returns the reason for a failure, or '' on success."""

@@ -1,0 +1,33 @@
+"""What a virtual hypervisor knows of the shared storage, and the writes of its VMs that wait for it."""
+
+from collections.abc import Callable
+
+from corolistener.core.model.vm import Vm
+from corolistener.ids import VmName
+from corolistener.sim.heap import Chance, Heap
+from corolistener.sim.machine.vm_events import EventSource
+
+
+class StorageClient(EventSource):
+    """The storage of one hypervisor. The faults in sim/faults/vms change it."""
+
+    def __init__(self, heap: Heap, chance: Chance, faults: set[str]) -> None:
+        super().__init__(heap, chance, faults)
+        self.locked: Callable[[Vm], bool] = lambda vm: False
+        self.storages: set[str] = set()  # the storages that this machine can access
+        self.volumes: set[str] = set()  # the active volumes
+        self.broken: dict[str, str] = {}
+        """How each storage has failed (sim/world/storage)."""
+        self.writing: set[VmName] = set()
+        """The VMs whose process waits for a write to a storage that hangs. The write lands when the storage is back."""
+        self.forgets = False  # True if such a process is no longer listed once it was killed
+        self.lingering: dict[VmName, Callable[[], None]] = {}
+        """The processes that have ended before their writes, each with the report of its end (effects/vm/late_writes)."""
+        self.full = False
+        """True if the storage is full, so that an I/O error pauses every running VM at once."""
+        self.stumbles: list[tuple[int, VmName]] = []
+        """The I/O errors that followed a resume: (time, VM)."""
+
+    def cut(self, vm: Vm) -> str:
+        """Return how a storage of the VM has failed, or ''."""
+        return next((state for storage, state in self.broken.items() if storage in vm.storages), "")
