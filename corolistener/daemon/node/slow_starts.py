@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from corolistener.core.protocol.actions import StartVm, TicketedAction
 from corolistener.core.protocol.events import Outcome
-from corolistener.effects.vm import leftovers
+from corolistener.effects.vm.drivers import leftovers
 from corolistener.host.threads import detached
 from corolistener.ids import Ticket
 

@@ -258,7 +258,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             state, reason = call.driver.state(domain)
             if _stays_still(state, reason, starting):
                 if starting or state != libvirt.VIR_DOMAIN_PAUSED or not call.driver.occupied(domain):
-                    return ABSENT if state == libvirt.VIR_DOMAIN_SHUTOFF else DONE
+                    return _found_still(state)
                 time.sleep(SETTLE_S)
                 continue
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
@@ -279,6 +279,11 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             call.driver.pause(domain)
             _unlabel(domain, "user")
         raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
+
+
+def _found_still(state: int) -> Outcome:
+    """Return the outcome of a suspend that had nothing to do."""
+    return ABSENT if state == libvirt.VIR_DOMAIN_SHUTOFF else DONE
 
 
 def _stays_still(state: int, reason: int, starting: bool) -> bool:

@@ -7,8 +7,9 @@ from typing import NamedTuple
 import libvirt
 
 from corolistener.core.protocol.actions import MigrateVm
-from corolistener.effects.vm import jobs, leftovers, settings
+from corolistener.effects.vm import jobs, settings
 from corolistener.effects.vm.connections import Connection, Domain, code
+from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.stop_causes import Ends
 from corolistener.ids import VmName
