@@ -2,7 +2,7 @@
 
 Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
 it, and the last known mount point. The answer is why the storage has failed (or ""), and the mount point. Before it, PROGRESS
-is sent after each answer of the storage.
+is sent after each answer of the storage. For Ceph, the request has the storage's name, and the monitors instead of disks.
 
 With paths as arguments, the program flushes them instead (effects/vm/late_writes).
 """
@@ -13,8 +13,11 @@ import json
 import mmap
 import os
 import re
+import select
+import socket
 import stat
 import sys
+import time
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -23,6 +26,7 @@ BLOCK = 4096
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
 PROGRESS = b"."
 NFS = ("nfs", "nfs4")
+NO_SERVER, CONNECT_S = "no monitor answers", 5.0
 NO_DEVICE = "there is no such device"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
@@ -113,6 +117,30 @@ def flush(path: str) -> None:
         _read(path)
 
 
+def _accepts(servers: list[str]) -> bool:
+    """Return whether one of these servers, each "HOST PORT", accepts a connection. Raises OSError if no name resolves."""
+    with contextlib.ExitStack() as stack:
+        waiting, deadline = select.poll(), time.monotonic() + CONNECT_S
+        connections, unknown = dict[int, socket.socket](), list[OSError]()
+        for host, _, port in (each.rpartition(" ") for each in servers):
+            try:
+                family, kind, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+            except OSError as error:
+                unknown.append(OSError(error.errno, error.strerror, host))
+                continue
+            connection = stack.enter_context(socket.socket(family, kind | socket.SOCK_NONBLOCK))
+            if connection.connect_ex(address) in (0, errno.EINPROGRESS):
+                connections[connection.fileno()] = connection
+                waiting.register(connection, select.POLLOUT)
+        if len(unknown) == len(servers):
+            raise unknown[0]
+        while connections and (ready := waiting.poll(max(0, deadline - time.monotonic()) * 1000)):
+            waiting.unregister(ready[0][0])
+            if not connections.pop(ready[0][0]).getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                return True
+    return False
+
+
 class Probe:
     """Tests a storage. `mounted_at`: its mount point when it last worked. `answered` is called after each request."""
 
@@ -127,6 +155,8 @@ class Probe:
     def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
         """Return why the storage has failed, or ''."""
         try:
+            if not path.startswith("/"):
+                return "" if _accepts([each for each, _ in disks]) else NO_SERVER
             if names_devices(path) or self._ask(_kind, path) == stat.S_IFBLK:
                 self._devices(path, [each for each, _ in disks])
             else:

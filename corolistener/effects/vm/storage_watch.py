@@ -1,4 +1,4 @@
-"""Watches the shared storages that have a path on this node, and reports those that have failed.
+"""Watches the shared storages that have a path on this node, and Ceph, and reports those that have failed.
 
 Each storage has a worker process (host/storage_probe), because a thread that hangs in the kernel would keep the daemon from
 exiting. The watch needs no connection to libvirt, which may hang on the same storage.
@@ -10,7 +10,7 @@ import json
 import socket
 import subprocess
 import zlib
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import lru_cache, partial
 from pathlib import Path
 from xml.etree import ElementTree
@@ -18,7 +18,7 @@ from xml.etree import ElementTree
 from corolistener.core.model.health import WHY_MOST, StorageFailure
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import Event, StoragesChanged
-from corolistener.effects.vm.domain_xml import content
+from corolistener.effects.vm.domain_xml import content, disk_of
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storages import storage_of
 from corolistener.errors import EffectError
@@ -34,6 +34,9 @@ FIRST_S = 3.0
 DISKS_MOST = 32
 """At most this number of disks of VMs is examined on each storage."""
 HANGS = f"it hangs: no answer within {HANG_S:g} s"
+WAITING = (HANGS, storage_probe.NO_SERVER)
+"""The failures in which requests wait."""
+CEPH, MONITOR_PORTS = "rbd", ("6789", "3300")
 
 Disks = list[tuple[str, bool]]
 """Paths of disks, each with whether its VM writes to it."""
@@ -41,6 +44,15 @@ Disks = list[tuple[str, bool]]
 
 def _mounts() -> bytes:
     return Path(storage_probe.MOUNTS).read_bytes()
+
+
+def _monitors(xml: str, storage: str) -> Iterator[str]:
+    """Yield "HOST PORT" for each monitor of a definition's disks on this storage."""
+    for source in ElementTree.fromstring(xml).iterfind("devices/disk/source[@protocol='rbd']"):
+        if storage_of(disk_of("", "network", source), [storage], {}):
+            for host in source.iterfind("host[@name]"):
+                ports = [host.attrib["port"]] if "port" in host.attrib else MONITOR_PORTS
+                yield from (f"{host.attrib['name']} {port}" for port in ports)
 
 
 class Worker:
@@ -166,16 +178,16 @@ class StorageWatch:
         worker, last, inputs, disks = Worker(lock, partial(self._record, storage, "")), None, object(), Disks()
         with contextlib.closing(worker):
             while True:
-                if path := storage if storage.startswith("/") else self.pools.get(storage):
+                if path := storage if storage.startswith(("/", CEPH)) else self.pools.get(storage):
                     if inputs is not self.rows:
                         disks, inputs = await detached(partial(self._disks, storage, self.rows))
-                    why = await worker.test(path, disks)
+                    why = await worker.test(path, disks) if disks or path.startswith("/") else ""
                     if why == storage_probe.NO_DEVICE and storage in self._settings.volume_groups:
                         why = ""  # no volume is active here; the storage hook reports whether the group is reached
                     # A single error may be an image that is being replaced.
-                    if why is not None and (why in ("", HANGS) or last != ""):
+                    if why is not None and (why in ("", *WAITING) or last != ""):
                         self._record(storage, why)
-                    self._note_speed(storage, worker.slow)
+                    self._note_speed(storage, worker.slow and not why)
                     last = why
                 await asyncio.sleep(EVERY_S)
 
@@ -193,7 +205,7 @@ class StorageWatch:
             self._report()
 
     def _report(self) -> None:
-        failed = (StorageFailure(name, text, text == HANGS) for name, text in sorted(self._found.items()) if text)
+        failed = (StorageFailure(name, text, text in WAITING) for name, text in sorted(self._found.items()) if text)
         self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow))))
 
     def _disks(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
@@ -205,9 +217,12 @@ class StorageWatch:
                 found += self._disks_of(storage, row.vm.name, row.vm.definition)
             except (EffectError, LookupError, OSError, ElementTree.ParseError, ValueError):
                 complete = False  # the definition may not be stored yet
-        return found[:DISKS_MOST], rows if complete else None
+        return list(dict.fromkeys(found))[:DISKS_MOST], rows if complete else None
 
     def _parse(self, storage: str, name: VmName, definition: str) -> Disks:
-        written = content(self._definition(name, definition).decode())
+        text = self._definition(name, definition).decode()
+        if storage.startswith(CEPH):
+            return [(monitor, True) for monitor in _monitors(text, storage)]
+        written = content(text)
         paths = (each for each in written.disks if each.kind in ("file", "block") and storage_of(each, [storage], self.pools))
         return [(each.place, each.place in written.data) for each in paths]

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -121,3 +122,17 @@ def test_a_block_device_has_several_names(device: str, storage: str, holds: bool
 
 def test_a_device_that_is_missing_has_failed() -> None:
     assert Probe().test("/dev/disk/by-id/no-such-wwn", []) == "there is no such device"
+
+
+def test_ceph_has_failed_if_no_monitor_accepts():
+    with socket.create_server(("127.0.0.1", 0)) as up, socket.socket() as down:
+        down.bind(("127.0.0.1", 0))
+        hosts = [f"<host name='127.0.0.1' port='{each.getsockname()[1]}'/>" for each in (down, up)]
+        sources = {"vms/web": hosts[0], "other/db": "".join(hosts)}
+        disks = "".join(f"<disk><source protocol='rbd' name='{name}'>{it}</source></disk>" for name, it in sources.items())
+
+        def test(storage):
+            monitors = storage_watch._monitors(f"<domain><devices>{disks}</devices></domain>", storage)
+            return Probe().test(storage, [(each, True) for each in monitors])
+
+        assert (test("rbd"), test("rbd:other"), test("rbd:vms")) == ("", "", "no monitor answers")
