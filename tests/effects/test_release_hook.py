@@ -17,6 +17,7 @@ from corolistener.settings.schema import shipped_hook
 
 HOOK = shipped_hook("storage")
 MOUNTS = "/dev/sda1 / ext4 rw 0 0\n[fd00::1]:/a /srv/my\\040vms nfs4 rw 0 0\nold:/b /srv/v3 nfs rw 0 0\n"
+MOUNTS += "old:/c /srv/free nfs rw,nolock 0 0\n"
 STATE = '- 0x01: {{ type: {}, access: rw, deny: --, superblock: "fd:10:13649", filename: "vms/{}", owner: "open id:\\x00" }}\n'
 CLIENTS = {
     "by-name": ("10.1.0.3", "n3.example.org", "open", "web 1.img"),
@@ -46,12 +47,13 @@ def test_only_the_lost_node_is_expired_and_only_if_it_has_the_image_open(tmp_pat
         (place / "info").write_text(f'clientid: 0x1\naddress: "{address}:712"\nname: "Linux NFSv4.2 {name}"\n')
         (place / "states").write_text(STATE.format(kind, file))
     program(tmp_path, "ssh", f'echo "$@" >>asked; exec {HOOK} expire')
-    assert release(tmp_path, "/srv/my vms/web 1.img", "/srv/v3/old web 1.img", "/dev/vg0/web") == 0
+    assert release(tmp_path, "/srv/my vms/web 1.img", "/srv/free/old web 1.img", "/dev/vg0/web") == 0
     assert (tmp_path / "asked").read_text() == "-o BatchMode=yes -- fd00::1 corolistener-storage expire\n"
     assert {each.parent.name: each.read_text() for each in tmp_path.glob("clients/*/ctl")} == {
         "by-name": "expire\n",
         "by-address": "expire\n",
     }
+    assert release(tmp_path, "/srv/v3/web.img") == 1
     program(tmp_path, "ssh", "exit 255")
     assert release(tmp_path, "/srv/my vms/web 1.img") == 1
 
