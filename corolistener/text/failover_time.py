@@ -6,12 +6,10 @@ def restarted(failover_ms: int | None, agents: bool, lock_ms: int | None, releas
     proven = _proven(failover_ms, agents)
     if lock_ms is None:
         return f"{proven}, but NFSv3 may keep its locks, and its VMs down, until it has booted again"
-    if not lock_ms:
+    if not lock_ms or (not agents and failover_ms is not None and lock_ms <= failover_ms):
         return proven
     if releases:
         return f"{proven}; the storage hook then ends its locks, which would last {seconds(lock_ms)}"
-    if failover_ms is not None and lock_ms <= failover_ms and not agents:
-        return f"{proven}; its locks have ended after {seconds(lock_ms)}"
     return f"after {seconds(lock_ms)} at the earliest, because the storage keeps its locks that long; the proof comes {proven}"
 
 
