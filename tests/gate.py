@@ -89,7 +89,7 @@ GUESTS = {
 def mark(item: pytest.Function) -> None:
     """Mark a test of tests/lab with `hosts` and `long`, where they apply."""
     file = item.path.name
-    if file in GUESTS or {"rack", "real", "package"} & set(item.fixturenames):
+    if file in GUESTS or item.path.parent.name == "rack" or {"rack", "package"} & set(item.fixturenames):
         item.add_marker("hosts")
     if not {(file, ""), (file, item.originalname)} & IN_GATE:
         item.add_marker("long")
