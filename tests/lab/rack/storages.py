@@ -52,9 +52,11 @@ class Served:
         self.server.power_off()
 
     def come_back(self) -> None:
-        """Boot the server again."""
+        """Boot the server again. Its link returns last: iscsid can get stuck if a starting tgt drops it during its login."""
+        self.server.cut(STORAGE)
         self.server.power_up()
         self.server.await_up()
+        self.server.heal()
 
     def reader(self) -> Callable[[], bytes]:
         """Return a function that reads the guest's counters."""
