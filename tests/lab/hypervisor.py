@@ -186,7 +186,6 @@ class Hypervisor:
         identity = uuid.uuid5(NAMESPACE, f"node {self.node.directory}")
         self.node.path("/etc/libvirt/libvirtd.conf").write_text(LIBVIRTD_CONF.format(uuid=identity))
         self.node.path("/etc/libvirt/qemu.conf").write_text(QEMU_CONF.replace('"root"', f'"{user()}"'))
-        give(storage.directory)
         for file, line in USERS.items():  # replaces the links to this machine's own files
             self.node.path(file).unlink()
             self.node.path(file).write_text(line + Path(file).read_text())
