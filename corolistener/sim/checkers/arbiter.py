@@ -49,6 +49,8 @@ class ArbiterChecker(Rule):
             if until <= max(self.world.heap.now, self.whole_at + LOOK_MS + s.lease.duration_ms):
                 continue
             if sync.named(s.replica.ledger):  # an operator has overruled the disk
+                if s.replica.stored.recovery < s.replica.version.recovery:
+                    continue  # a loss of power may still undo that, before any VM has started
                 self.winner = s.group.ring_nodes
             if self.winner and node not in self.winner:
                 return f"node {node} has a new lease, although the nodes {list(self.winner)} have had one without it"

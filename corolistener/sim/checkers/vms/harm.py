@@ -35,7 +35,7 @@ class HarmChecker(VmRule):
     - `replaceable`: for each node, the last time at which another side could have run its VMs.
     - `succeeded`: the same for the service, which needs no storage.
     - `failed`: for each node, the last time at which its hypervisor, or the core of its daemon, had a fault.
-    - `stalled`: the same for a fault of its daemon, its corosync or its service.
+    - `stalled`: the same for a fault of its daemon, its corosync or its service, or an order to leave without a quorum.
     - `unflushed`: for each node, the last time at which it had pending writes or no storage, in too long an outage.
     - `fenced`: the nodes whose last fence was justified when its agent was started.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
@@ -85,7 +85,7 @@ class HarmChecker(VmRule):
                 self.succeeded[node] = now
             if machine.powered and self._fails(machine):
                 self.failed[node] = now
-            if machine.powered and self._stalls(machine):
+            if machine.powered and (self._stalls(machine) or self._made_to_leave(node)):
                 self.stalled[node] = now
             if self._writes(node) and self._outlasts(node, endurance.with_storage_ms(self._means(node))):
                 self.unflushed[node] = now
@@ -249,7 +249,7 @@ class HarmChecker(VmRule):
         """Return whether a fault of the node has starved its watchdog, or a write that would land over another instance's."""
         options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
         starved_at = self.world.heap.now - options.watchdog_ms - SLACK_MS
-        if max(self.failed.get(node, -1), self.stalled.get(node, -1)) >= max(0, starved_at) or self._made_to_leave(node):
+        if max(self.failed.get(node, -1), self.stalled.get(node, -1)) >= max(0, starved_at):
             return True
         if any(self._taken_over(node, each) for each in hypervisor.instances.values()):
             return True
