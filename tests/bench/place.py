@@ -74,6 +74,10 @@ def put(text: str, section: str) -> str:
     return text[: old.start()] + section + (f"\n{rest}" if rest else "")
 
 
+STORAGE = """The VMs' disks are in a local directory, whose locks end with their node. On NFSv4, a VM also waits for
+[the server's lease](docs/storage.md#the-time-of-a-failover)."""
+
+
 def headlines(figures: Sequence[Figure]) -> str:
     """Return the section for README.md."""
     measured = {figure.name: figure for figure in figures}
@@ -81,7 +85,7 @@ def headlines(figures: Sequence[Figure]) -> str:
     rows = [f"| {each.name} | {number(statistics.median(each.values))} {each.unit} |" for each in shown]
     intro = f"Medians from the run in [{PAGE}]({PAGE}), which has the machine, the method and all other figures."
     own = ["", "| figure | median |", "| --- | ---: |", *rows] if rows else []
-    return "\n".join([TITLE, "", intro, *comparison(figures), *own]) + "\n"
+    return "\n".join([TITLE, "", intro, STORAGE, *comparison(figures), *own]) + "\n"
 
 
 def comparison(figures: Sequence[Figure]) -> list[str]:
