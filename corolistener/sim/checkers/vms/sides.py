@@ -75,6 +75,8 @@ class Sides:
             return False
         if accounts.recovered(world, group, first):
             return True
+        if accounts.outvoted(world, group):
+            return False
         if any(world.machines[node].memory.abstains for node in group) and not accounts.kept(world, group):
             return False  # the other half may have gone on alone (safety rule 44)
         device = world.totem.arbiter.votes_for(world.totem.nodes[first].ring)
