@@ -83,8 +83,8 @@ class LateWrites:
     def observe(self, event: Event) -> None:
         """Pass a report on, or hold it back."""
         match event:
-            case InstanceChanged(name, None) if name in self._writers:
-                self._ended(name).ends.append(event)
+            case InstanceChanged(name, None) as end if name in self._writers:
+                self._ended(name).ends.append(end)
                 return
             case InstanceChanged(_, ObservedInstance() as instance):
                 self._exists(instance)
@@ -95,6 +95,8 @@ class LateWrites:
                 for writer in gone:
                     writer.ends.append(InstanceChanged(writer.vm.name, None, None))
                 event = replace(event, instances=(*instances, *(writer.lingering for writer in gone)))
+            case _:
+                pass
         self._observe(event)
 
     async def catch_up(self, running: Collection[str]) -> None:
