@@ -26,6 +26,17 @@ def qemu(cluster: Cluster) -> Iterator[Qemu]:
 
 
 @pytest.fixture
+def privileged(monkeypatch):
+    """Real QEMU as root, because this machine's /dev/kvm may be closed to other users."""
+    if reason := cannot() or cannot_carry():
+        pytest.skip(f"no lab here: {reason}")
+    monkeypatch.setenv("LAB_QEMU_USER", "root")
+    with Cluster(nodes=1, hypervisor=True) as cluster:
+        cluster.start_hypervisors()
+        yield from clean(Qemu(cluster.nodes[0].hypervisor))
+
+
+@pytest.fixture
 def pair(cluster: Cluster) -> Iterator[tuple[Qemu, Qemu]]:
     """Two nodes, each with its own hypervisor effect."""
     yield from two_of(Qemu, cluster)

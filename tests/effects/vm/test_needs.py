@@ -93,7 +93,9 @@ def test_a_machine_type_or_a_cpu_is_missing(qemu: Qemu) -> None:
 
 
 @pytest.mark.skipif(not Path("/dev/kvm").exists(), reason="needs KVM")
-def test_a_vm_with_the_model_of_its_host_needs_that_cpu_only_for_a_migration(qemu: Qemu) -> None:
+def test_a_vm_with_the_model_of_its_host_needs_that_cpu_only_for_a_migration(privileged: Qemu) -> None:
+    qemu = privileged
+
     async def story() -> None:
         async with opened(qemu):
             vm = qemu.vm("modelled")

@@ -4,7 +4,7 @@ import asyncio
 
 import libvirt
 
-from .stages import RUNNING, Libvirt, opened
+from .stages import RUNNING, Libvirt, eventually, opened
 
 
 def test_a_look_from_before_the_end_does_not_lose_its_cause(pretended: Libvirt) -> None:
@@ -21,6 +21,7 @@ def test_a_look_from_before_the_end_does_not_lose_its_cause(pretended: Libvirt) 
             effect._ends.stopped(vm.name, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
             effect._tell(vm.name, before)
             effect._tell(vm.name, None)
+            await eventually(lambda: vm.name in pretended.told.ended, "its disks are flushed")
             assert pretended.told.ended[vm.name] is True
 
     asyncio.run(story())

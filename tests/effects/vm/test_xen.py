@@ -323,4 +323,4 @@ def test_a_guest_that_only_xen_knows_is_destroyed_and_counts_until_xen_has_let_i
     assert (driver.instances(), driver.end(number + 1, WEB.uuid), asked) == ({WEB.uuid: number}, False, [])
     assert (driver.end(number, WEB.uuid), asked) == (False, [str(number)])
     listed.append(STATES["off"]["xl"])
-    assert driver.kill(WEB.uuid)
+    assert driver.kill(WEB.uuid, force=True)
