@@ -241,13 +241,18 @@ def _node_frame(node: NodeStatus, status: Status) -> answers.Node:
     }
     if node.disarmed:
         frame["disarmed"] = node.disarmed
+    _add_disk(frame, node)
+    return frame
+
+
+def _add_disk(frame: answers.Node, node: NodeStatus) -> None:
+    """Add the keys that only a cluster with a heartbeat disk has."""
     if node.disk:
         frame["disk"] = node.disk
     if node.disk_error:
         frame["disk_error"] = node.disk_error
     if node.disk_beat_ms is not None:
         frame["disk_beat_ms"] = node.disk_beat_ms
-    return frame
 
 
 def events(old: Outlook, new: Outlook) -> Iterator[Frame]:

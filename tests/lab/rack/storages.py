@@ -97,7 +97,8 @@ class ReleasingNfs(Nfs):
         cp {CHECKOUT}/vmmgr_hooks/storage /usr/local/sbin/corolistener-storage
         ssh-keygen -q -t ed25519 -N '' -f /root/key
         mkdir -p /root/.ssh
-        echo "restrict,command=\\"/usr/local/sbin/corolistener-storage expire\\" $(cat /root/key.pub)" >/root/.ssh/authorized_keys
+        only='restrict,command="/usr/local/sbin/corolistener-storage expire"'
+        echo "$only $(cat /root/key.pub)" >/root/.ssh/authorized_keys
         systemctl enable --now ssh
         sync
     """

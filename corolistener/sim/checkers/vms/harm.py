@@ -83,12 +83,16 @@ class HarmChecker(VmRule):
                 self.replaceable[node] = now
             if node == self.served and not self.sides.includes(node) and self.sides.heirs(node):
                 self.succeeded[node] = now
-            if machine.powered and self._fails(machine):
-                self.failed[node] = now
-            if machine.powered and (self._stalls(machine) or self._made_to_leave(node)):
-                self.stalled[node] = now
-            if self._writes(node) and self._outlasts(node, endurance.with_storage_ms(self._means(node))):
-                self.unflushed[node] = now
+            self._record_faults(machine, now)
+
+    def _record_faults(self, machine: Machine, now: int) -> None:
+        node = machine.id
+        if machine.powered and self._fails(machine):
+            self.failed[node] = now
+        if machine.powered and (self._stalls(machine) or self._made_to_leave(node)):
+            self.stalled[node] = now
+        if self._writes(node) and self._outlasts(node, endurance.with_storage_ms(self._means(node))):
+            self.unflushed[node] = now
 
     def _writes(self, node: NodeId) -> bool:
         hypervisor = self.vm_world.nodes[node].hypervisor
