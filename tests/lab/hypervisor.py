@@ -67,6 +67,12 @@ dynamic_ownership = 0
 remember_owner = 0
 stdio_handler = "file"
 """
+# Debian opens /dev/kvm to QEMU's user; this machine may not. libvirt probes QEMU with privileges, and discards the result if
+# that user lacks KVM. It would then probe again in every call, for up to minutes.
+OPEN_KVM = f"""
+[ -c /dev/kvm ] && ! mountpoint -q /dev/kvm || exit 0
+mknod -m 660 /dev/shm/kvm c $(stat -c '%Hr %Lr' /dev/kvm) && chgrp {QEMU_UID} /dev/shm/kvm && mount --bind /dev/shm/kvm /dev/kvm
+"""
 # Only what the guest needs: no network card (its firmware would try to boot from it), no USB, no balloon.
 DOMAIN = """\
 <domain type='{kind}' xmlns:qemu='http://libvirt.org/schemas/domain/qemu/1.0'>
@@ -104,8 +110,7 @@ def user() -> str:
 def hardware() -> bool:
     """Return whether the processor itself runs guests. If not, a guest boots in 3 s with /dev/kvm, in 0.1 s with TCG."""
     flags = re.search(r"^flags\s*:(.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    opens = Path("/dev/kvm").exists() and (user() == "root" or Path("/dev/kvm").stat().st_mode & 0o006 == 0o006)
-    return opens and bool(flags and {"vmx", "svm"} & set(flags[1].split()))
+    return Path("/dev/kvm").exists() and bool(flags and {"vmx", "svm"} & set(flags[1].split()))
 
 
 def give(path: Path) -> Path:
@@ -210,6 +215,7 @@ class Hypervisor:
             raise LabError(f"{self.node.name} has no storage for VMs: Cluster(hypervisor=True)")
         self.node.path(MONITORS).mkdir(exist_ok=True)
         give(self.node.path(MONITORS))
+        self.node.run(["sh", "-c", OPEN_KVM], check=False)
         environment = {"LIBVIRT_DRIVER_DIR": DRIVERS}
         self.supervised = supervised
         restart = "always" if supervised else "no"

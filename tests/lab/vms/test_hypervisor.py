@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import CHECKOUT, Cluster, LabError, stays, wait_for
-from lab.hypervisor import Hypervisor, domain_xml
+from lab.hypervisor import CAPABILITIES, Hypervisor, domain_xml
 
 UNLOCKED, SHARED_LOCK = ("file.locking=off", ""), ("", "share-rw=on")
 OWNER = """
@@ -94,8 +94,7 @@ def test_a_vm_executes_stands_still_and_turns_itself_off(make_cluster):
     witness.assert_never_twice()
 
 
-def test_kvm(make_cluster, monkeypatch):
-    monkeypatch.setenv("LAB_QEMU_USER", "root")  # this machine's /dev/kvm may be closed to other users
+def test_kvm(make_cluster):
     if not os.path.exists("/dev/kvm"):
         pytest.skip("no /dev/kvm here")
     cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)
@@ -106,6 +105,16 @@ def test_kvm(make_cluster, monkeypatch):
     counting(cluster)
     one.virsh("shutdown", "web")
     wait_for(lambda: not one.processes(), "the guest has turned itself off")
+
+
+def test_libvirt_probes_qemu_once(make_cluster):
+    cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)
+    node = cluster.node(1)
+    node.hypervisor.define("web")
+    probed = {path: path.stat().st_mtime_ns for path in node.path(CAPABILITIES).iterdir()}
+    node.hypervisor.define("db")
+    assert probed
+    assert probed == {path: path.stat().st_mtime_ns for path in probed}
 
 
 def test_vms_survive_their_libvirtd(make_cluster):
