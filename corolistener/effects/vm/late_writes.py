@@ -169,12 +169,13 @@ class LateWrites:
 
         timer = asyncio.get_running_loop().call_later(PATIENCE_S, tell)
         try:
-            while self._hangs(name) or not await self._flushed(writer.paths):  # noqa: ASYNC110 - a retry
-                await asyncio.sleep(AGAIN_S)
+            while self._writers.get(name) is writer:
+                if self._hangs(name) or not await self._flushed(writer.paths):
+                    await asyncio.sleep(AGAIN_S)
+                elif self._writers.get(name) is writer:
+                    self._forget(name)
         finally:
             timer.cancel()
-        if self._writers.get(name) is writer:
-            self._forget(name)
 
     async def _flushed(self, paths: tuple[str, ...]) -> bool:
         """Run a worker for as long as the storage needs. Return False if the worker has failed."""
