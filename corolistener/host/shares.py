@@ -3,41 +3,19 @@
 import contextlib
 import os
 import re
-from typing import NamedTuple
 
-from corolistener.host import storage_probe
+from corolistener.host.storage_probe import listed_point, mount_of
 
-REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
 LOCKING = re.compile(r"cifs|smb3|ceph|gfs2|ocfs2|fuse\.(ceph|ceph-fuse|glusterfs)")
 """File systems that lock a file for each write, or lease it to a client. The lock of a dead node blocks the others."""
 STEPS_MOST = 64
-
-
-class Mount(NamedTuple):
-    """A row of the table of mounts. `point` is '' for the root."""
-
-    number: str = ""
-    point: str = ""
-    kind: str = ""
-    options: tuple[str, ...] = ()
-
-    @property
-    def remote(self) -> bool:
-        """True if a call can hang for as long as another machine is away."""
-        return bool(REMOTE.fullmatch(self.kind))
-
-
-def mount_of(path: str) -> Mount:
-    """Return the mount that contains a path. Links are not followed."""
-    row = storage_probe.mount_row(path)
-    return Mount(row[0], row[4].rstrip("/"), row[row.index("-") + 1], tuple(row[-1].split(","))) if row else Mount()
 
 
 def refusal(path: str) -> str:
     """Return why a heartbeat file must not lie at this path, or ''. Blocks while the share hangs."""
     real = os.path.realpath(path)
     mount = mount_of(real)
-    if len(listed := storage_probe.listed_point(real)) > len(mount.point):
+    if len(listed := listed_point(real)) > len(mount.point):
         return f"{listed} is not mounted"
     if LOCKING.fullmatch(mount.kind):
         return f"on {mount.kind}, the lock of a dead node can stall the heartbeats of the others: use NFS or a block device"

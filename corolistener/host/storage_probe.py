@@ -19,13 +19,14 @@ import stat
 import sys
 import time
 from collections.abc import Callable
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 T = TypeVar("T")
 BLOCK = 4096
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
 PROGRESS = b"."
 NFS = ("nfs", "nfs4")
+REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
 NO_SERVER, CONNECT_S = "no monitor answers", 5.0
 NO_DEVICE = "there is no such device"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
@@ -35,6 +36,20 @@ MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)+)-((?:[^-/]|--)+)")
 
 class Failed(Exception):
     """The storage has failed, for the reason given."""
+
+
+class Mount(NamedTuple):
+    """A row of the table of mounts. `point` is '' for the root."""
+
+    number: str = ""
+    point: str = ""
+    kind: str = ""
+    options: tuple[str, ...] = ()
+
+    @property
+    def remote(self) -> bool:
+        """True if a call can hang for as long as another machine is away."""
+        return bool(REMOTE.fullmatch(self.kind))
 
 
 def volume_path(path: str) -> str:
@@ -64,16 +79,13 @@ def names_devices(path: str) -> bool:
     return path.startswith("/dev/") and not path.startswith("/dev/shm")
 
 
-def mount_of(path: str) -> tuple[str, list[str]]:
-    """Return the type and the options of the file system that contains a path. Links are not followed: the storage may hang."""
-    row = mount_row(path)
-    return (row[row.index("-") + 1], row[-1].split(",")) if row else ("", [])
-
-
-def mount_row(path: str) -> list[str]:
-    """Return the row of the mount that contains a path, or []. Links are not followed."""
+def mount_of(path: str) -> Mount:
+    """Return the mount that contains a path. Links are not followed: the storage may hang."""
     mounts = {row[4].rstrip("/"): row for row in _rows(MOUNTS)}
-    return mounts.get(_deepest([f"{point}/" for point in mounts], path), [])
+    point = _deepest([f"{point}/" for point in mounts], path)
+    if (row := mounts.get(point)) is None:
+        return Mount()
+    return Mount(row[0], point, row[row.index("-") + 1], tuple(row[-1].split(",")))
 
 
 def listed_point(path: str) -> str:
@@ -180,7 +192,7 @@ class Probe:
         read_only = self._ask(os.statvfs, path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server, unlike for stat
         if read_only and any(written for _, written in disks):
             raise Failed("it is mounted read-only")
-        if mount_of(point)[0] not in NFS:  # there, a file may be delegated to a lost node, and block for the server's lease
+        if mount_of(point).kind not in NFS:  # there, a file may be delegated to a lost node, and block for the server's lease
             self._files(path, disks)
         self.mounted_at = point
 

@@ -39,7 +39,7 @@ def _servers(storage: str) -> list[str] | None:
         return _pool_servers(storage.removeprefix("pool:"))
     if not storage.startswith("/"):
         return None
-    kind, options = storage_probe.mount_of(storage)
+    _, _, kind, options = storage_probe.mount_of(storage)
     if storage_probe.names_devices(storage) or kind in ON_DEVICES:
         return _targets()
     addresses = [each.removeprefix("addr=") for each in options if each.startswith("addr=")]

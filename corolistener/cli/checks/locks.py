@@ -29,7 +29,7 @@ the image's owner, because the server may squash root."""
 
 def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
     """Judge the options of a directory on NFS, and report the server's lease."""
-    system, options = mount_of(path)
+    _, _, system, options = mount_of(path)
     if system not in ("nfs", "nfs4"):
         return
     if soft := SOFT.intersection(options):

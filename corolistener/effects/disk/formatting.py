@@ -120,7 +120,7 @@ class Formatting:
             return why
         if not directory.is_dir():
             return f"there is no directory {directory}"
-        mount = shares.mount_of(str(directory))
+        mount = storage_probe.mount_of(str(directory))
         if not (force or mount.remote or mount.point == str(directory)):
             return f"{directory} is a local directory: mount the share there, or give --force if other nodes reach it"
         if not os.access(parent if parent.exists() else directory, os.W_OK):

@@ -123,8 +123,7 @@ def _locks(kind: Kind, place: str) -> bool:
     if not kind.locks:
         return False
     if place.startswith("/"):
-        _, options = mount_of(place)
-        return LOCAL_LOCKS.isdisjoint(options)
+        return LOCAL_LOCKS.isdisjoint(mount_of(place).options)
     return place.startswith(POOL)  # its path is not known yet; the others are network protocols
 
 
@@ -137,13 +136,13 @@ def lasting(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> 
 
 
 def _nfs_ms(place: str) -> int:
-    system, options = mount_of(place)
+    _, _, system, options = mount_of(place)
     if system not in ("nfs", "nfs4") or not LOCAL_LOCKS.isdisjoint(options):
         return 0
     return _lease_ms(options) if system == "nfs4" or any(each.startswith("vers=4") for each in options) else UNTIL_BOOT
 
 
-def _lease_ms(options: list[str]) -> int:
+def _lease_ms(options: tuple[str, ...]) -> int:
     """Return the lease that the server of this mount has granted. Linux shows it since 5.6."""
     server = {each for each in options if each.startswith("addr=")}
     with contextlib.suppress(OSError):
