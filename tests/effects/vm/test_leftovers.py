@@ -1,0 +1,22 @@
+"""The end of a QEMU process whose storage has failed."""
+
+import signal
+import subprocess
+import uuid
+
+from corolistener.effects.vm.drivers import leftovers
+
+
+def test_a_process_that_waits_for_its_writes_is_killed_only_by_force(monkeypatch):
+    monkeypatch.setattr(leftovers, "TERM_MS", 50)
+    which, killer = str(uuid.uuid4()), leftovers.Killer()
+    argv = ["sh", "-c", "trap '' TERM; echo; read line", "guest=web", "-uuid", which]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        with monkeypatch.context() as patch:
+            patch.setattr(leftovers, "KILL_MS", 50)
+            assert not killer.kill(which, force=False)
+        assert process.poll() is None
+        assert killer.kill(which, force=True)
+        assert process.wait() == -signal.SIGKILL
+    assert killer.kill(which, force=False)
