@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import Any, NamedTuple, get_args, get_origin
 
 import corolistener.daemon.main  # noqa: F401 - fills VERBS
+from corolistener.answers.typed import keys_of
 from corolistener.cli.common.outputs import OBJECTS, OUTPUTS
 from corolistener.daemon.control.verbs import VERBS, Verb
 from corolistener.logs.pages import escaped
-from corolistener.wire.answers.typed import keys_of
 
 PAGE = Path(__file__).parents[1] / "docs/man/corolistener-json.7"
 WORDS = {str: "string", int: "number", float: "number", bool: "boolean"} | {kind: name for name, kind in OBJECTS.items()}

@@ -91,7 +91,7 @@ def test_without_a_daemon_the_bindings_are_all_there_is(tmp_path: Path) -> None:
     assert "corolistener.corosync.cmap_reader" in modules
     foreign = {name for name in modules - bare if not name.startswith("corolistener")}
     assert foreign == {"__future__", "_cffi_backend", "_socket", "itertools", "select"}
-    assert not [name for name in modules if name.startswith(("corolistener.wire.control", "corolistener.wire.answers"))]
+    assert not [name for name in modules if name.startswith(("corolistener.wire.control", "corolistener.answers"))]
 
 
 def test_the_client_library_costs_socket_and_json(tmp_path: Path) -> None:

@@ -2,9 +2,9 @@
 
 import argparse
 
+from corolistener.answers.changes import Prepared
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
-from corolistener.wire.answers.changes import Prepared
 
 
 def arguments(parser: Parser) -> None:

@@ -6,6 +6,9 @@ import json
 from collections.abc import Iterator
 from typing import cast
 
+from corolistener.answers.losses import Tolerance
+from corolistener.answers.status import Address, Debt, Ledger, Status
+from corolistener.answers.vms import VmCounts
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.common.parser import Parser
@@ -13,9 +16,6 @@ from corolistener.client import Client
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.errors import RequestRefused
 from corolistener.text import arming_text, database_text, health_text, render, vm_text
-from corolistener.wire.answers.losses import Tolerance
-from corolistener.wire.answers.status import Address, Debt, Ledger, Status
-from corolistener.wire.answers.vms import VmCounts
 
 LABEL = 14
 

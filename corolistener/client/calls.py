@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
+    from corolistener.answers.status import Status
     from corolistener.client.link import Steps
-    from corolistener.wire.answers.status import Status
 
 
 def describe(method: Callable[..., object], call: Callable[..., object]) -> None:

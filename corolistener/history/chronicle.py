@@ -8,6 +8,8 @@ import json
 from collections.abc import Callable, Iterator, Mapping
 from enum import Enum
 
+from corolistener.answers.status import Status
+from corolistener.answers.vms import Vm
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Action, Answer, BeatDisk, FeedWatchdog, Multicast, SetDeadline
@@ -20,8 +22,6 @@ from corolistener.history.incident_tracker import Tracker, Write
 from corolistener.history.memory import Findings, Memory
 from corolistener.history.overview import overview, waits
 from corolistener.ids import NodeId
-from corolistener.wire.answers.status import Status
-from corolistener.wire.answers.vms import Vm
 from corolistener.wire.control.vms import vms_frame
 
 PAGE = 50

@@ -3,9 +3,9 @@
 The event store records the same facts, so the command can also explain past states.
 """
 
-from corolistener.wire.answers.status import FileVersion, Health, Node, Status
-from corolistener.wire.answers.typed import TypedDict
-from corolistener.wire.answers.vms import Carrier, Vm
+from corolistener.answers.status import FileVersion, Health, Node, Status
+from corolistener.answers.typed import TypedDict
+from corolistener.answers.vms import Carrier, Vm
 
 
 class ClusterFacts(FileVersion):

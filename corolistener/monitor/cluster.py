@@ -7,12 +7,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from corolistener.answers.status import Debt, Status
+from corolistener.answers.vms import Vm
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.history.overview import NodeFacts, overview
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import arming_text, health_text, render, vm_text, why_text
-from corolistener.wire.answers.status import Debt, Status
-from corolistener.wire.answers.vms import Vm
 
 TONES = ("bad", "warn", "ok", "idle")
 """The most urgent tone is first."""

@@ -16,14 +16,14 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
+from corolistener.answers.history import Incident, Report
+from corolistener.answers.status import Status
 from corolistener.client import ClientError
 from corolistener.errors import RequestRefused
 from corolistener.history.incidents import RING_LINK, STORAGE, UPLINK
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import POLL_S, Snapshot, Watcher
 from corolistener.text import health_text, render, vm_text
-from corolistener.wire.answers.history import Incident, Report
-from corolistener.wire.answers.status import Status
 
 PREFIX, MIB = "corolistener_", 1 << 20
 GAUGES = {

@@ -10,13 +10,13 @@ from urllib.parse import urlencode
 import jinja2
 from markupsafe import Markup
 
+from corolistener.answers.history import Incident
+from corolistener.answers.status import Status
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
 from corolistener.monitor.timeline import Picture
 from corolistener.text import database_text, health_text, history_text, incident_text, render, vm_text, why_text
-from corolistener.wire.answers.history import Incident
-from corolistener.wire.answers.status import Status
 from corolistener.wire.control.arguments import one_line
 
 Query = dict[str, list[str]]

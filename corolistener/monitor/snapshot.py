@@ -14,17 +14,17 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from corolistener.answers.history import Event, Incident, Report
+from corolistener.answers.losses import Tolerance
+from corolistener.answers.members import Info
+from corolistener.answers.statistics import Statistics
+from corolistener.answers.status import Status
+from corolistener.answers.vms import Carrier, Unmanaged, Vm
 from corolistener.client import ClientError, aio
 from corolistener.effects.store.record import FAILURE, LOSS, OVER
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
 from corolistener.text import tolerance, vm_text
-from corolistener.wire.answers.history import Event, Incident, Report
-from corolistener.wire.answers.losses import Tolerance
-from corolistener.wire.answers.members import Info
-from corolistener.wire.answers.statistics import Statistics
-from corolistener.wire.answers.status import Status
-from corolistener.wire.answers.vms import Carrier, Unmanaged, Vm
 
 POLL_S, STALE_S = 1.0, 4.0
 RENEW_S = 120.0

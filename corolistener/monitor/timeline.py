@@ -6,8 +6,8 @@ Positions are percentages of the width, so the picture fits any screen while its
 from collections import defaultdict
 from typing import NamedTuple
 
+from corolistener.answers.history import Downtime, Milestone, Outage, Report
 from corolistener.text import incident_text, render, vm_text
-from corolistener.wire.answers.history import Downtime, Milestone, Outage, Report
 
 LANES_MOST, NODES_MOST, TICKS_MOST = 10, 4, 6
 LEFT, RIGHT = 5.0, 93.0

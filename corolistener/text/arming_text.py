@@ -2,9 +2,9 @@
 
 from collections.abc import Iterable, Iterator
 
+from corolistener.answers.changes import Armed, Followed
+from corolistener.answers.status import Status
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.changes import Armed, Followed
-from corolistener.wire.answers.status import Status
 
 FINDINGS = {
     "elsewhere": "is on a node where it does not belong: destroy that instance, or see `corolistener why vm`",

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from corolistener.answers.status import Replica, Status
 from corolistener.core.model.databases import size
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.status import Replica, Status
 
 STATES = {
     "primary": "primary",

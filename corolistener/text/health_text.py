@@ -3,8 +3,8 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from corolistener.answers.status import Duty, Health, LostUplink
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.status import Duty, Health, LostUplink
 
 CONDITION = {
     "ok": "works",

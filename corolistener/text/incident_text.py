@@ -3,11 +3,11 @@
 from collections.abc import Iterator
 from math import ceil
 
+from corolistener.answers import history as answers
 from corolistener.history.incidents import DUTY, HANDOVER, NODES, POWER, STORAGE, UPLINK
 from corolistener.logs.line import fields_of_nodes, line_of
 from corolistener.text import render, vm_text
 from corolistener.text.history_text import last_words, meaning, seconds, when
-from corolistener.wire.answers import history as answers
 
 SAME_MS = 100
 """Identical log entries from several nodes are merged into one line if they are at most this many ms apart."""

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
 
-from corolistener.wire.answers.changes import Changed
-from corolistener.wire.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
+from corolistener.answers.changes import Changed
+from corolistener.answers.status import Appeared, FileVersion, Node, Panic, RolledBack, Status
 from corolistener.wire.control.arguments import one_line
 
 WHY = {

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Iterator
 from typing import Literal
 
-from corolistener.wire.answers.changes import SettingsUser, SharedSettings
+from corolistener.answers.changes import SettingsUser, SharedSettings
 
 Topic = Literal["overrides", "restart", "behind", "away"]
 AGENTS = "fencing.agent"

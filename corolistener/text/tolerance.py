@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator
 
+from corolistener.answers.losses import AnyLosses, Stage, Tolerance
+from corolistener.answers.vms import Layout, Refusal
 from corolistener.core.placement import losses, obstacles
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.losses import AnyLosses, Stage, Tolerance
-from corolistener.wire.answers.vms import Layout, Refusal
 from corolistener.wire.control.layout import layout_in
 
 WORK = 500_000

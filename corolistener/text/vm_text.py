@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable, Iterator, Sequence
 
+from corolistener.answers.status import Node
+from corolistener.answers.vms import Balance, Carrier, Gap, Plan, Refusal, Vm, VmList
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import explained
 from corolistener.text import render
-from corolistener.wire.answers.status import Node
-from corolistener.wire.answers.vms import Balance, Carrier, Gap, Plan, Refusal, Vm, VmList
 from corolistener.wire.control.arguments import one_line
 
 LABEL = 14

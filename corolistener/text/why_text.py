@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from corolistener.answers.vms import Candidate, Plan, Vm
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.history.overview import NodeFacts
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.vms import Candidate, Plan, Vm
 
 
 def missing(node: NodeFacts) -> str:

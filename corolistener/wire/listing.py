@@ -6,7 +6,7 @@ request.
 
 TYPE_CHECKING = False  # `corolistener -l` may import this module, and typing is slow to import
 if TYPE_CHECKING:
-    from corolistener.wire.answers.status import Node, Status, Table
+    from corolistener.answers.status import Node, Status, Table
 
 TITLE = "VMmanager-cloud node list"
 RULE = "=" * 61

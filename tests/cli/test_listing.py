@@ -7,12 +7,12 @@ from pathlib import Path
 import pytest
 from daemon.serving import STATUS, Told
 
+from corolistener.answers.status import Status
+from corolistener.answers.typed import keys_of
 from corolistener.cli.common import list_from_corosync, listing, run_directory
 from corolistener.client import connect_admin
 from corolistener.settings import schema
 from corolistener.wire import listing as wire_listing
-from corolistener.wire.answers.status import Status
-from corolistener.wire.answers.typed import keys_of
 from corolistener.wire.control import frames as control
 from corolistener.wire.listing import table
 

@@ -153,7 +153,7 @@ def control() -> Iterator[str]:
 def outputs() -> Iterator[str]:
     """Yield the documented JSON keys, if the release has types or a catalogue of them."""
     found = []
-    if (PACKAGE / "wire/answers").is_dir():
+    if (PACKAGE / "answers").is_dir() or (PACKAGE / "wire/answers").is_dir():
         page = _json_page()
         found += [(name, page["entries"](kind)) for name, kind in page["OBJECTS"].items()]
         found += [(name, page["described"](kind)[1]) for name, (kind, _) in page["OUTPUTS"].items()]

@@ -17,6 +17,7 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
+from corolistener.answers.status import Status
 from corolistener.cli.checks import (
     database,
     disk,
@@ -54,7 +55,6 @@ from corolistener.host.threads import started
 from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
 from corolistener.text import health_text, render, vm_text
-from corolistener.wire.answers.status import Status
 
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
 FUTURE_S = 60

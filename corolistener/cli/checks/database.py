@@ -7,6 +7,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from corolistener.answers.status import Status
 from corolistener.cli.checks import host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.client import ClientError, connect_to_read
@@ -14,7 +15,6 @@ from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.systemd import systemd
 from corolistener.settings.schema import shipped_hook
 from corolistener.text import database_text, vm_text
-from corolistener.wire.answers.status import Status
 
 HOOK_S = 5.0
 

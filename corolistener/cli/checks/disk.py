@@ -13,8 +13,8 @@ from corolistener.settings.schema import Settings
 from corolistener.text import render
 
 if TYPE_CHECKING:
+    from corolistener.answers.status import Status
     from corolistener.effects.disk.layout import Table
-    from corolistener.wire.answers.status import Status
 
 TOPIC = "disk"
 DAEMON_S = 0.4

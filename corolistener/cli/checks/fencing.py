@@ -4,6 +4,8 @@ import os
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from corolistener.answers.status import Node
+from corolistener.answers.vms import Failover, Gap, Layout, Loss
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.placement.obstacles import loss_of
@@ -15,8 +17,6 @@ from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
 from corolistener.text import render, tolerance, vm_text
-from corolistener.wire.answers.status import Node
-from corolistener.wire.answers.vms import Failover, Gap, Layout, Loss
 
 TOPIC = "fence agent"
 DAEMON_S = 0.8

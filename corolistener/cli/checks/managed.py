@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from corolistener.answers.vms import Vm, Vms
 from corolistener.cli.checks import locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.common import session
@@ -20,7 +21,6 @@ from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.vm_addresses import located
 from corolistener.ids import VmName
 from corolistener.text import vm_text
-from corolistener.wire.answers.vms import Vm, Vms
 
 DAEMON_S, LOOK_UP_S = 0.8, 0.5
 NAMES_MOST = 5

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from corolistener.answers.vms import Failover
 from corolistener.cli.checks.findings import NOTE, OK, Finding
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.fencing import endurance, kinds
@@ -12,7 +13,6 @@ from corolistener.effects.vm.storages import lasting, unlocked
 from corolistener.errors import RequestRefused
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted, seconds
-from corolistener.wire.answers.vms import Failover
 
 TOPIC = "outage"
 DAEMON_S = 0.5

@@ -4,12 +4,12 @@ import contextlib
 import os
 from collections.abc import Iterator
 
+from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
 from corolistener.client import connect_to_read
 from corolistener.errors import CorolistenerError
 from corolistener.settings.schema import PATH
 from corolistener.text import settings_text
-from corolistener.wire.answers.changes import SharedSettings
 
 TOPIC = "settings"
 LEVELS = {"overrides": OK, "away": OK, "restart": WARNING, "behind": WARNING}

@@ -3,10 +3,10 @@
 import os
 from collections.abc import Iterator
 
+from corolistener.answers.status import Status
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.effects.xapi import xhad_conf
 from corolistener.text import render
-from corolistener.wire.answers.status import Status
 
 TOPIC = "xapi"
 LEVELS = {"online": OK, "disarmed": WARNING, "fencing": ERROR}

@@ -6,10 +6,10 @@ import json
 import time
 from collections.abc import Callable, Iterator, Sequence
 
+from corolistener.answers.members import Member, Members
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.text import render
-from corolistener.wire.answers.members import Member, Members
 from corolistener.wire.control.arguments import one_line
 
 HEAD = "Node  Sts   Inc   Joined               Name"

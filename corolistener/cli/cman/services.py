@@ -3,10 +3,10 @@
 import argparse
 import json
 
+from corolistener.answers.programs import Programs
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.text import render
-from corolistener.wire.answers.programs import Programs
 
 
 def arguments(parser: Parser) -> None:

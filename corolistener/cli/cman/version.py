@@ -3,9 +3,9 @@
 import argparse
 import json
 
+from corolistener.answers.members import Info, Versions
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
-from corolistener.wire.answers.members import Info, Versions
 
 
 def arguments(parser: Parser) -> None:

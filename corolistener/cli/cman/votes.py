@@ -3,10 +3,10 @@
 import argparse
 from typing import Any
 
+from corolistener.answers.changes import Changed
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.text import render
-from corolistener.wire.answers.changes import Changed
 
 
 def arguments(parser: Parser) -> None:

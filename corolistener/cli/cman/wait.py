@@ -2,12 +2,12 @@
 
 import argparse
 
+from corolistener.answers.members import Info
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import ClientError
 from corolistener.text import render
-from corolistener.wire.answers.members import Info
 
 EX_TIMEOUT = 2
 """The exit status after a timeout. It is the same as cman_tool's, because existing start scripts expect that status."""

@@ -60,8 +60,8 @@ def status_from_corosync(why: str) -> Listing:
 
 def with_all_keys(listing: Listing) -> Any:
     """Add the keys that only a daemon knows, as null. The table needs none of them, and their list is slow to import."""
-    from corolistener.wire.answers.status import Node, Status
-    from corolistener.wire.answers.typed import keys_of
+    from corolistener.answers.status import Node, Status
+    from corolistener.answers.typed import keys_of
 
     status, node = ({name: None for name, key in keys_of(kind).items() if key.required} for kind in (Status, Node))
     return {"source": None, **status, **listing, "nodes": [{**node, **row} for row in listing["nodes"]]}

@@ -1,13 +1,13 @@
-"""The `--json` output of each command, as types (see wire/answers). scripts/json-page makes the manual page from them."""
+"""The `--json` output of each command, as types (see corolistener.answers). scripts/json-page makes the manual page from them."""
 
-from corolistener.wire.answers.changes import Armed, Recovery, SettingsUser
-from corolistener.wire.answers.history import Event, Incident, Incidents, Report
-from corolistener.wire.answers.losses import AnyLosses, Tolerance
-from corolistener.wire.answers.members import Info, Member, Versions
-from corolistener.wire.answers.programs import Program
-from corolistener.wire.answers.status import Database, FileVersion, RolledBack, Status
-from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
-from corolistener.wire.answers.vms import Balance, Carrier, Plan, Refusal, Vm, VmCounts, VmList
+from corolistener.answers.changes import Armed, Recovery, SettingsUser
+from corolistener.answers.history import Event, Incident, Incidents, Report
+from corolistener.answers.losses import AnyLosses, Tolerance
+from corolistener.answers.members import Info, Member, Versions
+from corolistener.answers.programs import Program
+from corolistener.answers.status import Database, FileVersion, RolledBack, Status
+from corolistener.answers.typed import Annotated, NotRequired, TypedDict
+from corolistener.answers.vms import Balance, Carrier, Plan, Refusal, Vm, VmCounts, VmList
 
 
 class Listing(Status):

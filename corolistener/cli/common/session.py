@@ -7,6 +7,9 @@ import re
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
+from corolistener.answers.changes import Changed
+from corolistener.answers.status import Status
+from corolistener.answers.vms import Plan, Vm, Vms
 from corolistener.cli.common.parser import complain, nearest
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
 from corolistener.core.protocol import commands
@@ -14,9 +17,6 @@ from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import last_good, schema
 from corolistener.settings.schema import Settings
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.changes import Changed
-from corolistener.wire.answers.status import Status
-from corolistener.wire.answers.vms import Plan, Vm, Vms
 from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
@@ -68,7 +68,7 @@ def request(
 ) -> Any:
     """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused.
 
-    Assign the answer to a variable of its type (wire/answers), so that mypy checks the keys.
+    Assign the answer to a variable of its type (corolistener.answers), so that mypy checks the keys.
     """
     with admin(config) as daemon:
         tell_panic(status := daemon.status())

@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
+from corolistener.answers.vms import Accepted
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain, exclude
 from corolistener.client import Client
-from corolistener.wire.answers.vms import Accepted
 from corolistener.wire.control.arguments import one_line
 
 if TYPE_CHECKING:

@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from corolistener.answers.status import Database, Status
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, nearest
 from corolistener.cli.common.waiting import Seen
@@ -15,7 +16,6 @@ from corolistener.integrations.postgresql import kept
 from corolistener.integrations.postgresql.contract import Failure
 from corolistener.integrations.postgresql.directory import Directory
 from corolistener.text import database_text, render, vm_text
-from corolistener.wire.answers.status import Database, Status
 
 NOT_USED = "corolistener controls no database: `corolistener database setup` sets one up"
 

@@ -11,6 +11,7 @@ import struct
 from functools import partial
 from pathlib import Path
 
+from corolistener.answers.status import Database, Status
 from corolistener.cli.checks import check
 from corolistener.cli.checks.findings import ERROR, WARNING
 from corolistener.cli.common import session
@@ -26,7 +27,6 @@ from corolistener.integrations.postgresql.provision import Step
 from corolistener.settings import schema
 from corolistener.settings.schema import Settings
 from corolistener.text import database_text, vm_text
-from corolistener.wire.answers.status import Database, Status
 from corolistener.wire.control.frames import ADMIN
 
 CREDENTIALS = struct.Struct("3i")

@@ -5,6 +5,7 @@ import json
 import time
 from collections.abc import Iterator
 
+from corolistener.answers.history import Event
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, nearest
 from corolistener.cli.history import times
@@ -16,7 +17,6 @@ from corolistener.logs.catalogue import CATALOGUE
 from corolistener.logs.line import line_of
 from corolistener.text import vm_text
 from corolistener.wire import former
-from corolistener.wire.answers.history import Event
 
 PAGE = 1000
 FIRST = 10

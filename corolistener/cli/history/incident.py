@@ -7,6 +7,7 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 
+from corolistener.answers import history as answers
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.history.stores import QUICK_S, Found, Stores
@@ -29,7 +30,6 @@ from corolistener.history.incidents import (
     timeline,
 )
 from corolistener.text import incident_text, render, vm_text
-from corolistener.wire.answers import history as answers
 from corolistener.wire.control.arguments import one_line
 
 SPARE_MS = 5000

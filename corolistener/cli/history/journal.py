@@ -7,13 +7,13 @@ import re
 from datetime import UTC, datetime
 from pathlib import Path
 
+from corolistener.answers.changes import Dumped
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import Journal, Journals
 from corolistener.cli.common.parser import Parser, complain, redaction
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.text import render
-from corolistener.wire.answers.changes import Dumped
 
 NAME = re.compile(r"journal-(?P<why>[a-z]+)-[0-9T]+(?P<secrets>-secrets)?")
 WHY = {"asked": "an operator asked for it", "broken": "an invariant was violated"}

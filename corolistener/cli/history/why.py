@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from itertools import chain
 from typing import NamedTuple
 
+from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.history import times, why_past
@@ -19,7 +20,6 @@ from corolistener.errors import RequestRefused
 from corolistener.history.overview import ClusterFacts, NodeFacts, overview
 from corolistener.text import database_text, health_text, render, vm_text, why_text
 from corolistener.text.history_text import when
-from corolistener.wire.answers.vms import Vm
 from corolistener.wire.control import older
 from corolistener.wire.control.arguments import one_line
 

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from datetime import datetime
 
+from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
 from corolistener.cli.history.stores import QUICK_S, Stores
 from corolistener.effects.store.reader import Past, Row, Wanted
@@ -11,7 +12,6 @@ from corolistener.effects.store.sharing import At, Newest
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.text import render, vm_text, why_text
 from corolistener.text.history_text import last_words, when
-from corolistener.wire.answers.vms import Vm
 
 CAUSES = {
     "node-lost": "{} was lost",

@@ -8,6 +8,7 @@ import subprocess
 from collections.abc import Iterable
 from typing import Any, NamedTuple
 
+from corolistener.answers.status import Status
 from corolistener.cli.common import outputs, session
 from corolistener.cli.common.parser import EX_USAGE, complain, nearest
 from corolistener.cli.hooks import vmmanager
@@ -17,7 +18,6 @@ from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import trust
 from corolistener.settings.schema import Settings, shipped_hook
 from corolistener.text import render
-from corolistener.wire.answers.status import Status
 
 COPYING = ("follow", "rejoin")
 

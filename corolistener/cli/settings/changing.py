@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from corolistener.answers.changes import SharedSettings
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.core.model.config import ConfigId
@@ -17,7 +18,6 @@ from corolistener.host import text_files
 from corolistener.settings import schema, shared, toml_text
 from corolistener.settings.shared_store import SharedStore
 from corolistener.text import settings_text
-from corolistener.wire.answers.changes import SharedSettings
 
 AGAIN_S, TRIES = 0.25, 40
 SECRET_MOST = 4096

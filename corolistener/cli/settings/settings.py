@@ -12,6 +12,7 @@ import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
+from corolistener.answers.changes import SharedSettings
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ShownSettings
 from corolistener.cli.common.parser import Parser, complain, nearest
@@ -22,7 +23,6 @@ from corolistener.host import text_files
 from corolistener.settings import editing, shared, showing
 from corolistener.settings.types import Kind
 from corolistener.text import settings_text
-from corolistener.wire.answers.changes import SharedSettings
 
 ACTIONS = ("show", "get", "set", "unset", "edit", "diff")
 EMPTY = "# The settings of all nodes. corolistener.toml(5) explains the keys.\n"

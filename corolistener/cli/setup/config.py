@@ -12,12 +12,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from corolistener.answers.status import RolledBack
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ConfigVersion
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.errors import ConfigError, CorolistenerError, RequestRefused
 from corolistener.text import render
-from corolistener.wire.answers.status import RolledBack
 
 if TYPE_CHECKING:
     from corolistener.effects.peer.pull import Pull, PullResult

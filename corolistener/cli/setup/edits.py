@@ -5,11 +5,11 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from corolistener.answers.changes import Changed
 from corolistener.cli.common import session, waiting
 from corolistener.confchange.apply import unlabelled
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.wire.answers.changes import Changed
 
 AGAIN_S = 25.0
 """For how many seconds an edit is retried."""

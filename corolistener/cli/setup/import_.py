@@ -10,6 +10,7 @@ import socket
 from collections.abc import Sequence
 from pathlib import Path
 
+from corolistener.answers.status import Status
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
@@ -26,7 +27,6 @@ from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import addresses, rivals
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
-from corolistener.wire.answers.status import Status
 
 PROXMOX = Path("/etc/pve/corosync.conf")
 """Proxmox's copy of corosync.conf. Proxmox overwrites corosync.conf with this copy if the copy's version is equal or higher."""

@@ -9,6 +9,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from corolistener.answers.members import Left, Members
+from corolistener.answers.status import Status
 from corolistener.cli.checks import ring
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
@@ -25,8 +27,6 @@ from corolistener.host import files, systemd
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.members import Left, Members
-from corolistener.wire.answers.status import Status
 
 
 def arguments(parser: Parser) -> None:

@@ -5,13 +5,13 @@ import ipaddress
 import json
 from typing import Any, cast
 
+from corolistener.answers.changes import JoinToken
+from corolistener.answers.vms import Carrier
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedNode
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.changes import JoinToken
-from corolistener.wire.answers.vms import Carrier
 
 ACTIONS = ("list", "add", "edit", "remove")
 PRIORITY_MOST, NODEID_MOST = 2**31 - 1, 2**32 - 1

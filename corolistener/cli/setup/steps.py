@@ -10,6 +10,8 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from corolistener.answers.changes import JoinToken
+from corolistener.answers.status import Status
 from corolistener.cli.checks import check, ownership, ports
 from corolistener.cli.checks.findings import ERROR, WARNING
 from corolistener.cli.common import session, tls, waiting
@@ -32,8 +34,6 @@ from corolistener.settings import editing, shared
 from corolistener.settings import schema as settings_module
 from corolistener.settings.schema import PATH, Settings, shipped
 from corolistener.text import render
-from corolistener.wire.answers.changes import JoinToken
-from corolistener.wire.answers.status import Status
 
 PLACES = {
     "conf/corolistener.service": "systemd/system/corolistener.service",

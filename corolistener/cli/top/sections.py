@@ -5,14 +5,14 @@ from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import cast
 
+from corolistener.answers.status import Debt, Node, Status
+from corolistener.answers.vms import Carrier, Vm
 from corolistener.cli import status as status_verb
 from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import database_text, health_text, history_text, incident_text, render, vm_text
-from corolistener.wire.answers.status import Debt, Node, Status
-from corolistener.wire.answers.vms import Carrier, Vm
 
 Names = dict[int, str]
 INCIDENTS, EVENTS, BAR = 3, 15, 10

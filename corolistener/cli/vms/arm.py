@@ -3,10 +3,10 @@
 import argparse
 import json
 
+from corolistener.answers.changes import Armed
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.text import arming_text
-from corolistener.wire.answers.changes import Armed
 
 
 def arguments(parser: Parser) -> None:

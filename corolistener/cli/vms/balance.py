@@ -3,13 +3,13 @@
 import argparse
 import json
 
+from corolistener.answers.vms import Balance
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
-from corolistener.wire.answers.vms import Balance
 
 MOVES, MOVES_MOST = 100, 1000
 

@@ -3,10 +3,10 @@ Nothing is suspended, fenced, restarted or moved, and the watchdogs are stopped,
 
 import argparse
 
+from corolistener.answers.changes import Followed
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
 from corolistener.text import arming_text
-from corolistener.wire.answers.changes import Followed
 
 
 def arguments(parser: Parser) -> None:

@@ -3,13 +3,13 @@ nodes at once, or an old write can damage its disk. `fence agent add|list|remove
 
 import argparse
 
+from corolistener.answers.changes import Confirmed
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.ids import NodeId
 from corolistener.text import render
-from corolistener.wire.answers.changes import Confirmed
 
 
 def arguments(parser: Parser) -> None:

@@ -2,9 +2,9 @@
 
 import argparse
 
+from corolistener.answers.changes import Committed
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
-from corolistener.wire.answers.changes import Committed
 
 
 def arguments(parser: Parser) -> None:

@@ -3,10 +3,10 @@
 import argparse
 import json
 
+from corolistener.answers.vms import Layout
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.text import failover_time, vm_text
-from corolistener.wire.answers.vms import Layout
 
 ANY_MOST = 64
 

@@ -1,12 +1,12 @@
 """The lines that a command prints while the cluster starts, stops or moves VMs (`Operation` in cli/common/waiting)."""
 
+from corolistener.answers.statistics import Statistics
+from corolistener.answers.vms import Vm
 from corolistener.cli.common import session
 from corolistener.cli.common.waiting import Seen, draws
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
-from corolistener.wire.answers.statistics import Statistics
-from corolistener.wire.answers.vms import Vm
 
 OBSTACLES_MOST = 3
 """The maximum number of blocked VMs that `drain` lists, with reasons, in its progress line."""

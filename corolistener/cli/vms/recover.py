@@ -6,12 +6,12 @@ import json
 import sys
 from collections.abc import Iterable
 
+from corolistener.answers.changes import Committed, Recovery
+from corolistener.answers.status import Status
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, some_nodes
 from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
-from corolistener.wire.answers.changes import Committed, Recovery
-from corolistener.wire.answers.status import Status
 
 WAIT_S = 3600.0
 """The daemon is silent while it waits for the lease and the grace period of the named nodes, which are settings."""

@@ -5,6 +5,7 @@ import json
 import re
 from typing import Any
 
+from corolistener.answers.vms import Vm, VmList
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, exclude, some_nodes
 from corolistener.cli.vms import progress
@@ -12,7 +13,6 @@ from corolistener.core.model.preferences import SCORE_MOST
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
 from corolistener.text import render, vm_text
-from corolistener.wire.answers.vms import Vm, VmList
 
 ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")

@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from corolistener.answers.programs import XapiReply
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.client import ClientError, connect_admin
@@ -25,7 +26,6 @@ from corolistener.host.corosync_conf import Versions
 from corolistener.host.rawdevice import RawDevice
 from corolistener.integrations.xapi.programs import PROGRAMS
 from corolistener.settings.schema import Settings
-from corolistener.wire.answers.programs import XapiReply
 
 AWAY_S, AGAIN_S = 15.0, 0.1
 """How long a call waits for a daemon that is starting or restarting, and how often it tries."""

@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, NamedTuple
 
+from corolistener.answers.programs import Program, Programs, Subscribed
 from corolistener.daemon.control.verbs import VERBS, verb
-from corolistener.wire.answers.programs import Program, Programs, Subscribed
 from corolistener.wire.control.arguments import yes_in
 from corolistener.wire.control.frames import ADMIN, CLIENT
 from corolistener.wire.control.programs import name_in

@@ -4,7 +4,7 @@
     async def _dump(self, request: Request) -> Dumped:
         '''Save the journal. Arguments: `secrets`, ...'''
 
-The method returns the answer (wire/answers) or raises RequestRefused. It is cancelled if the client disconnects. Its
+The method returns the answer (corolistener.answers) or raises RequestRefused. It is cancelled if the client disconnects. Its
 object must be passed to `Sessions.serve`. The control server checks the permission and the size of the arguments, and writes
 the audit line. The first paragraph of the docstring and the return type describe the verb in corolistener-json(7).
 """

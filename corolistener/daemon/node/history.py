@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from corolistener.answers.status import Status
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import FeedWatchdog
 from corolistener.daemon.node.last_words import LastWords
@@ -20,7 +21,6 @@ from corolistener.history import memory
 from corolistener.history.chronicle import Chronicle
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
-from corolistener.wire.answers.status import Status
 
 CLOSE_S = 1.0
 """Seconds that a stopping daemon waits for pending disk writes. Short, because a restart must take less than restart_ms."""

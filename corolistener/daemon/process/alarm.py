@@ -4,7 +4,7 @@ import asyncio
 from bisect import bisect_left
 from collections.abc import Callable
 
-from corolistener.wire.answers.statistics import LoopDelay
+from corolistener.answers.statistics import LoopDelay
 
 BOUNDS_MS = (1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000)
 

@@ -5,13 +5,13 @@ import itertools
 from collections.abc import Collection
 from functools import partial
 
+from corolistener.answers.programs import NodeIds
 from corolistener.core.status.outlook import Outlook
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import Entry, PortRing, disallowed, no_corosync
 from corolistener.daemon.programs.port_table import BarrierEnded, Outcome
 from corolistener.errors import RequestRefused
-from corolistener.wire.answers.programs import NodeIds
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.programs import barrier_in
 from corolistener.wire.ports import Reached, Withdrawn

@@ -5,12 +5,12 @@ from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
 
+from corolistener.answers.programs import NodeIds
 from corolistener.daemon.control.sessions import Frame, Request, Session, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.programs.port_ring import ENTRY_COST, Entry, PortRing, disallowed
 from corolistener.daemon.programs.port_table import Arrived, Outcome, PortChanged
 from corolistener.errors import RequestRefused
-from corolistener.wire.answers.programs import NodeIds
 from corolistener.wire.control.frames import CLIENT, RING_S
 from corolistener.wire.control.programs import message_of, name_in, port_in
 from corolistener.wire.ports import Messages

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TypeVar
 
+from corolistener.answers.programs import Counted, OwnDevice
 from corolistener.coroconf.facts import ARBITER
 from corolistener.corosync import votequorum
 from corolistener.corosync.cmap import Cmap
@@ -18,7 +19,6 @@ from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import started
-from corolistener.wire.answers.programs import Counted, OwnDevice
 from corolistener.wire.control.arguments import yes_in
 from corolistener.wire.control.programs import device_in
 

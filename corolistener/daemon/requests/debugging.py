@@ -4,6 +4,7 @@ import asyncio
 import logging
 from functools import partial
 
+from corolistener.answers.changes import LogLevel
 from corolistener.core.protocol.actions import BeatDisk, FeedWatchdog, Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Heartbeat
@@ -16,7 +17,6 @@ from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
 from corolistener.logs.levels import LEVELS, ROOMS
 from corolistener.wire import values
-from corolistener.wire.answers.changes import LogLevel
 from corolistener.wire.control.arguments import choice_in
 
 OF_CORE = frozenset(("step", *(code.value for code in NoteCode)))

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import corolistener
+from corolistener.answers.history import Decision, Event, Events, Incidents, Report, Revision
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
@@ -20,7 +21,6 @@ from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.history.incidents import ID, key_of
 from corolistener.host.programs import Programs
 from corolistener.host.threads import started
-from corolistener.wire.answers.history import Decision, Event, Events, Incidents, Report, Revision
 from corolistener.wire.control.arguments import node_in, shown
 from corolistener.wire.control.frames import CLIENT, MOST
 

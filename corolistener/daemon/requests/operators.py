@@ -7,6 +7,20 @@ from collections.abc import Awaitable, Callable, Iterable
 from datetime import UTC, datetime
 from functools import partial
 
+from corolistener.answers.changes import (
+    Armed,
+    Changed,
+    Committed,
+    Confirmed,
+    Dumped,
+    Followed,
+    JoinToken,
+    Prepared,
+    Recovery,
+)
+from corolistener.answers.programs import XapiReply
+from corolistener.answers.status import Status, Table
+from corolistener.answers.vms import Accepted, Balance, Failover, Layout, MayStart, Plan, Vms
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
 from corolistener.core.model.xapi import ExitCode, XapiCall
@@ -54,20 +68,6 @@ from corolistener.effects.xapi.xhad_conf import XapiError
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
 from corolistener.wire import listing
-from corolistener.wire.answers.changes import (
-    Armed,
-    Changed,
-    Committed,
-    Confirmed,
-    Dumped,
-    Followed,
-    JoinToken,
-    Prepared,
-    Recovery,
-)
-from corolistener.wire.answers.programs import XapiReply
-from corolistener.wire.answers.status import Status, Table
-from corolistener.wire.answers.vms import Accepted, Balance, Failover, Layout, MayStart, Plan, Vms
 from corolistener.wire.control import requests
 from corolistener.wire.control.arguments import Frame, choice_in, node_in, nodes_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT

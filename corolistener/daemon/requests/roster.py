@@ -3,6 +3,7 @@
 import contextlib
 from collections.abc import Callable
 
+from corolistener.answers.members import Info, Members
 from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
@@ -12,7 +13,6 @@ from corolistener.daemon.node.node import Node
 from corolistener.errors import CorolistenerError
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
-from corolistener.wire.answers.members import Info, Members
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.roster import info_frame, nodes_frame
 

@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from corolistener.answers.changes import SettingsUser, SharedSettings
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.requests.operators import Operators
@@ -9,7 +10,6 @@ from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import files
 from corolistener.host.threads import detached
 from corolistener.settings import shared
-from corolistener.wire.answers.changes import SettingsUser, SharedSettings
 from corolistener.wire.control.frames import CLIENT
 
 

@@ -9,6 +9,7 @@ import os
 from collections.abc import Coroutine
 from typing import Any
 
+from corolistener.answers.members import Left, Veto
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.status import vote_plans
@@ -22,7 +23,6 @@ from corolistener.daemon.ring import shutdown_tracker
 from corolistener.errors import CorolistenerError, EffectError, RequestRefused
 from corolistener.host import systemd
 from corolistener.host.threads import detached
-from corolistener.wire.answers.members import Left, Veto
 from corolistener.wire.control.cman import leave_in
 
 VOTE_SHARE = 0.6

@@ -3,12 +3,12 @@
 import asyncio
 import contextlib
 
+from corolistener.answers.members import Veto
+from corolistener.answers.programs import Counted
 from corolistener.daemon.control.sessions import Frame, Request, Session, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.process.clock import now
 from corolistener.errors import RequestRefused
-from corolistener.wire.answers.members import Veto
-from corolistener.wire.answers.programs import Counted
 from corolistener.wire.control.cman import shutdown_reply_in
 from corolistener.wire.control.frames import CLIENT
 

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Mapping
 from itertools import islice
 
+from corolistener.answers.statistics import Statistics
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
-from corolistener.wire.answers.statistics import Statistics
 from corolistener.wire.control.frames import CLIENT
 
 WAITING_MOST = 1000

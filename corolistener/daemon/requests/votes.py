@@ -5,6 +5,7 @@ import time
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from corolistener.answers.changes import Changed
 from corolistener.confchange.apply import PUSHED, unlabelled
 from corolistener.core.model.edits import Change, PushText
 from corolistener.core.status import vote_plans
@@ -21,7 +22,6 @@ from corolistener.daemon.process.waiting import until
 from corolistener.daemon.ring import membership
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
-from corolistener.wire.answers.changes import Changed
 from corolistener.wire.control.arguments import node_in, yes_in
 from corolistener.wire.control.cman import kill_reason_in, votes_in
 

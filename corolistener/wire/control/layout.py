@@ -5,9 +5,9 @@ import zlib
 
 import msgspec
 
+from corolistener.answers import vms as answers
 from corolistener.core.placement.layout import Layout
 from corolistener.errors import RequestRefused
-from corolistener.wire.answers import vms as answers
 from corolistener.wire.codec import Codec
 from corolistener.wire.control.frames import MOST
 from corolistener.wire.names import NAMES

@@ -1,19 +1,19 @@
 """Makes the daemon of an earlier release look like the present one to the client, as needed during each package upgrade.
 
-A key that the daemon does not send gets the empty value of its type (wire/answers). A key is never removed: if it is
+A key that the daemon does not send gets the empty value of its type (corolistener.answers). A key is never removed: if it is
 renamed, the daemon sends both names, and RENAMED lists them.
 """
 
 from __future__ import annotations
 
+from corolistener.answers.typed import keys_of
 from corolistener.errors import RequestRefused
-from corolistener.wire.answers.typed import keys_of
 
 TYPE_CHECKING = False  # avoids importing typing, which takes longer than a request to the daemon
 if TYPE_CHECKING:
     from typing import Any, TypeVar
 
-    from corolistener.wire.answers.status import Status
+    from corolistener.answers.status import Status
 
     Frame = dict[str, Any]
     T = TypeVar("T")
@@ -32,7 +32,7 @@ TYPES = {
     "services": "programs.Programs",
     "fence-confirm": "changes.Confirmed",
 }
-"""The answers that are completed, with their types in wire/answers. A type is imported when it is first needed."""
+"""The answers that are completed, with their types in corolistener.answers. A type is imported when it is first needed."""
 RESTART = "`systemctl restart corolistener` starts the installed version"
 
 
@@ -45,7 +45,7 @@ def complete(verb: str, answer: Frame) -> Frame:
             if (old in each) != (new in each):
                 each[old] = each[new] = each.get(new, each.get(old))
     module, _, name = TYPES[verb].partition(".")
-    filled(getattr(__import__(f"corolistener.wire.answers.{module}", fromlist=[name]), name), answer)
+    filled(getattr(__import__(f"corolistener.answers.{module}", fromlist=[name]), name), answer)
     return answer
 
 

@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 
 import corolistener
+from corolistener.answers.members import Info, Member, Members
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.status.node import Status
 from corolistener.core.status.roster import Presence, Roster, Seat
 from corolistener.ids import NodeId
-from corolistener.wire.answers.members import Info, Member, Members
 
 Links = Mapping[NodeId, tuple[str, ...]]
 """The link addresses of each node, as listed in corosync.conf."""

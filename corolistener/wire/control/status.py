@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import corolistener
+from corolistener.answers import status as answers
 from corolistener.core.mastership.differences import Difference
 from corolistener.core.model import arming
 from corolistener.core.model.config import CloudAddress
@@ -14,7 +15,6 @@ from corolistener.core.status.database import DatabaseStatus
 from corolistener.core.status.health import HealthStatus
 from corolistener.core.status.node import Debt, LedgerStatus, NodeStatus, RolledBack, Status
 from corolistener.core.status.outlook import Outlook
-from corolistener.wire.answers import status as answers
 from corolistener.wire.control.arguments import Frame
 
 NAMES_MOST = 20

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from corolistener.answers import vms as answers
 from corolistener.core.fencing.endurance import Endurance
 from corolistener.core.model import addresses, preferences
 from corolistener.core.model.config import UNTIL_BOOT
@@ -14,7 +15,6 @@ from corolistener.core.status.failover import Gap
 from corolistener.core.status.vms import IN_DOUBT, CarrierStatus, Selection, VmStatus
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
-from corolistener.wire.answers import vms as answers
 from corolistener.wire.control.arguments import Frame, node_in, nodes_in, shown, yes_in
 
 MOST = 500

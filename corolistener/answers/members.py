@@ -1,6 +1,6 @@
 """The answers about membership and votes (docs/cman.md)."""
 
-from corolistener.wire.answers.typed import Annotated, TypedDict
+from corolistener.answers.typed import Annotated, TypedDict
 
 
 class Versions(TypedDict):

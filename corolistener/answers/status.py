@@ -1,6 +1,6 @@
 """The answer to `status`."""
 
-from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
+from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 
 
 class FileVersion(TypedDict):

@@ -1,6 +1,6 @@
 """The answers about VMs and the nodes that run them."""
 
-from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
+from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 
 
 class Capacity(TypedDict):

@@ -1,6 +1,6 @@
 """The answer to `statistics`."""
 
-from corolistener.wire.answers.typed import Annotated, TypedDict
+from corolistener.answers.typed import Annotated, TypedDict
 
 
 class LoopDelay(TypedDict):

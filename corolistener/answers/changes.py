@@ -1,6 +1,6 @@
 """The answers to requests that change corosync.conf, the ledger as a whole, or the daemon."""
 
-from corolistener.wire.answers.typed import Annotated, NotRequired, TypedDict
+from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 
 
 class Changed(TypedDict):

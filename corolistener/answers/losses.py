@@ -1,7 +1,7 @@
 """What a client computes from the answer to `layout`."""
 
-from corolistener.wire.answers.typed import Annotated, TypedDict
-from corolistener.wire.answers.vms import FromNode, Gap, Refusal, Unplaced
+from corolistener.answers.typed import Annotated, TypedDict
+from corolistener.answers.vms import FromNode, Gap, Refusal, Unplaced
 
 
 class Tolerance(TypedDict):

@@ -1,6 +1,6 @@
 """Events and incidents."""
 
-from corolistener.wire.answers.typed import Annotated, TypedDict
+from corolistener.answers.typed import Annotated, TypedDict
 
 
 class Event(TypedDict):

@@ -1,6 +1,6 @@
 """The answers to the requests of local programs (docs/client.md)."""
 
-from corolistener.wire.answers.typed import Annotated, TypedDict
+from corolistener.answers.typed import Annotated, TypedDict
 
 
 class Program(TypedDict):
