@@ -1,39 +1,36 @@
 """Read-only queries that the daemon can run on the core. They never affect a decision."""
 
-from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 
+from corolistener.answers.status import Status
+from corolistener.answers.vms import Balance, Failover, Plan, Vms
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
-from corolistener.core.fencing.endurance import Endurance
 from corolistener.core.mastership import delegation, health
 from corolistener.core.membership import connectivity
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import SETTINGS_SINCE
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.operators import lost_majority
 from corolistener.core.placement import contradictions
-from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.layout import Layout
 from corolistener.core.protocol.messages import SettingsReport
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
 from corolistener.core.status import rules, tolerance
-from corolistener.core.status.candidates import Destination, candidates_of
 from corolistener.core.status.comparison import Comparison, comparison_of
 from corolistener.core.status.database import unwell
-from corolistener.core.status.failover import Bearable, Gap, survey
+from corolistener.core.status.failover import Bearable, survey
 from corolistener.core.status.files import Files, files_of
-from corolistener.core.status.forecast import Forecast, forecast_of
-from corolistener.core.status.node import Status, status_of
+from corolistener.core.status.forecast import forecast_of
+from corolistener.core.status.node import status_of
 from corolistener.core.status.outages import endured
 from corolistener.core.status.outlook import Outlook, outlook_of
 from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_the_way
 from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
-from corolistener.core.status.vms import CarrierStatus, Selection, VmStatus, carriers_of, counts_of, unmanaged_of, vms_of
+from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms import start_check
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -91,8 +88,10 @@ class Questions:
 
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""
-        s = self.state
-        return status_of(s, now, None if s.config.xapi is None else s.xapi.own.stage)
+        status = status_of(self.state, now)
+        if self.state.config.xapi is not None:
+            status["xapi"] = self.state.xapi.own.stage.value
+        return status
 
     def comparison(self) -> Comparison:
         """Return how the instances of the members differ from the ledger."""
@@ -165,9 +164,9 @@ class Questions:
         """Return the VMs that should run on a node."""
         return vms_lost_with(self.state, node)
 
-    def vms(self, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
-        """Return the status of the selected VMs, sorted by name, and whether another page of results follows."""
-        return vms_of(self.state, selection)
+    def vms(self, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
+        """Return the answer to `vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
+        return vms_of(self.state, selection, unmanaged)
 
     def vm_sources(self) -> object:
         """Return a value that is cheap to compare, and that changes with the ledger, the members and their reports."""
@@ -175,33 +174,13 @@ class Questions:
         peers = [(node, group.peers[node].inventory, group.peers[node].capacity) for node in sorted(group.present)]
         return self.state.replica.version, peers
 
-    def vm_counts(self) -> tuple[Counter[str], Counter[str]]:
-        """Return the number of VMs in each state, and the number of VMs that wait to run, grouped by reason."""
-        return counts_of(self.state)
-
-    def unmanaged(self) -> list[tuple[NodeId, Report]]:
-        """Return the unmanaged instances that members report, with their nodes."""
-        return unmanaged_of(self.state)
-
-    def carriers(self) -> tuple[CarrierStatus, ...]:
-        """Return the nodes with their capacity for VMs, sorted by id."""
-        return carriers_of(self.state)
-
-    def candidates(self, name: VmName) -> tuple[Destination, ...]:
-        """Return for each other node whether it could take this VM, and if not, why."""
-        return candidates_of(self.state, name)
-
-    def plan(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
+    def plan(self, nodes: frozenset[NodeId], drained: bool) -> Plan:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
         return forecast_of(self.state, nodes, drained)
 
-    def failover(self) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
-        """Return the losses that the cluster should survive, each with what would prevent its failover."""
-        return survey(self.state)
-
-    def endurance(self) -> Endurance | None:
-        """Return which outages the VMs survive, and how long a failover takes; None if the members cannot tell."""
-        return endured(self.state)
+    def failover(self) -> Failover:
+        """Return what would prevent a failover after each loss, which outages the VMs survive, and the time of a failover."""
+        return {"losses": survey(self.state), "endurance": endured(self.state)}
 
     def layout(self) -> tuple[Layout, Bearable, int]:
         """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""
@@ -215,11 +194,7 @@ class Questions:
         """Return why no placement can satisfy this policy, if the VMs `also` get it too; '' if it can be satisfied."""
         return contradictions.objection(self.state, request, also)
 
-    def breaches(self) -> dict[VmName, list[Breach]]:
-        """Return the VMs that run against `nodes`, `together` or `apart`."""
-        return rules.broken(self.state)
-
-    def balance(self, most: int) -> rules.BalancePreview:
+    def balance(self, most: int) -> Balance:
         """Return what `corolistener balance` would do, or still has to do. Raises RequestRefused."""
         return rules.preview(self.state, most)
 

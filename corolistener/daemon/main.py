@@ -266,10 +266,10 @@ async def _feed(notifier: Notifier, node: Node) -> None:
     while True:
         alive = node.step()
         status = node.status()
-        words = "quorate" if status.quorate else "not quorate"
-        master = f"node {status.master}" if status.master is not None else "nobody"
+        words = "quorate" if status["quorate"] else "not quorate"
+        master = next((each["name"] or each["ip"] for each in status["nodes"] if each["role"] == "M"), "nobody")
         if node.pump.broken is None:
-            notifier.status(f"{'master' if status.acting else 'not master'}, {words}, master is {master}")
+            notifier.status(f"{'master' if status['acting'] else 'not master'}, {words}, master is {master}")
         if alive:
             notifier.feed()
         await asyncio.sleep(notifier.watchdog_s or 10)

@@ -17,12 +17,12 @@ from corolistener.core.protocol.events import Delivered, Event, Finished, Instan
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.questions import Questions
+from corolistener.core.status.vms import Selection
 from corolistener.engine.journal import Entry
 from corolistener.history.incident_tracker import Tracker, Write
 from corolistener.history.memory import Findings, Memory
 from corolistener.history.overview import overview, waits
-from corolistener.ids import NodeId
-from corolistener.wire.control.vms import vms_frame
+from corolistener.ids import NodeId, VmName
 
 PAGE = 50
 """The number of VMs that `Chronicle.survey` checks for changes before it yields to other work."""
@@ -104,7 +104,7 @@ class Chronicle:
         piece of work, so that the core can take steps in between."""
         self._tracker.observe(self._now())
         self.flush()
-        status, page = self._status(), vms_frame(self._core, {"most": PAGE}, ())
+        status, page = self._status(), self._core.vms(Selection(most=PAGE))
         cluster, nodes = overview(status, page["nodes"])
         self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
         for node in nodes:
@@ -121,7 +121,7 @@ class Chronicle:
                 break
             yield
             self.flush()
-            page = vms_frame(self._core, {"most": PAGE, "after": page["more"]}, ())
+            page = self._core.vms(Selection(after=VmName(page["more"]), most=PAGE))
         self._findings.stuck = tuple(stuck)
         for key in self._answers.keys() - seen:
             del self._answers[key]

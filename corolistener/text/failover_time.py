@@ -1,14 +1,17 @@
 """How long the VMs of a dead node wait, for `check`, `plan` and `init` (docs/storage.md#the-time-of-a-failover)."""
 
+from corolistener.answers.vms import Endurance
 
-def restarted(failover_ms: int | None, agents: bool, lock_ms: int | None, releases: bool) -> str:
-    """Return when the VMs are restarted. The arguments are keys of the answer `Endurance`."""
+
+def restarted(figures: Endurance) -> str:
+    """Return when the VMs are restarted."""
+    failover_ms, agents, lock_ms = figures["failover_ms"], figures["agents"], figures["lock_ms"]
     proven = _proven(failover_ms, agents)
     if lock_ms is None:
         return f"{proven}, but NFSv3 may keep its locks, and its VMs down, until it has booted again"
     if not lock_ms or (not agents and failover_ms is not None and lock_ms <= failover_ms):
         return proven
-    if releases:
+    if figures["releases"]:
         return f"{proven}; the storage hook then ends its locks, which would last {seconds(lock_ms)}"
     return f"after {seconds(lock_ms)} at the earliest, because the storage keeps its locks that long; the proof comes {proven}"
 

@@ -1,9 +1,9 @@
 """How many nodes can be lost, for `plan --any`, `status` and `check`. The search runs here, on the daemon's snapshot."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 
 from corolistener.answers.losses import AnyLosses, Stage, Tolerance
-from corolistener.answers.vms import Layout, Refusal
+from corolistener.answers.vms import Layout
 from corolistener.core.placement import losses, obstacles
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.text import render, vm_text
@@ -58,15 +58,16 @@ def judged(answer: Layout, count: int) -> AnyLosses:
         "lose": [] if borne else answer["lose"],
         "gaps": [] if borne else answer["gaps"],
         "worst": [{"lose": sorted(lost), "proven": sorted(proven)} for lost, proven in worst.stages],
-        "owed": [{"vm": each.vm.name, "from": homes[each.vm.name], "refusals": _plain(each.refusals)} for each in worst.owed],
+        "owed": [
+            {"vm": each.vm.name, "from": homes[each.vm.name], "refusals": obstacles.listed(each.refusals)}
+            for each in worst.owed
+        ],
         "free_mib": worst.free_kib // 1024,
         "waiting": list(layout.waiting(pinned)),
-        "pinned": [{"vm": name, "from": homes[name], "refusals": _plain(why)} for name, why in sorted(pinned.items())],
+        "pinned": [
+            {"vm": name, "from": homes[name], "refusals": obstacles.listed(why)} for name, why in sorted(pinned.items())
+        ],
     }
-
-
-def _plain(refusals: Iterable[obstacles.Refusal]) -> list[Refusal]:
-    return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]
 
 
 def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:

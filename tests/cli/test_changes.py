@@ -88,7 +88,7 @@ def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Pat
     assert [row["rolled_back"] is None for row in json.loads(typed("config", "log", "--json").out)] == [False, True]
 
     tomorrow = Instant(scene.node.daemon.now() + 24 * 3_600_000)
-    assert scene.node.core.status(tomorrow).rolled_back is None
+    assert scene.node.core.status(tomorrow)["rolled_back"] is None
 
 
 def test_a_change_that_cost_the_quorum(typed: Type, scene: Scene, root: Path) -> None:

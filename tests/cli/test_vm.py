@@ -24,7 +24,7 @@ from corolistener.ids import NodeId
 from corolistener.settings.schema import Paths, Settings, Vms
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
-from corolistener.wire.control.vms import vms_frame
+from corolistener.wire.control.requests import selection_in
 
 from .conftest import Type
 from .test_config import CONF
@@ -113,7 +113,7 @@ def test_more_vms_than_one_answer_holds_are_all_listed(typed: Type, daemon: Told
     teller.play(["nodes 1", WATCHED, "boot", "settle", "vm create a b c on n1", "settle"])
 
     async def two_at_once(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
-        return vms_frame(teller.w.daemons[NodeId(1)].pump.core, {**args, "most": 2}, [])
+        return teller.w.daemons[NodeId(1)].pump.core.vms(selection_in({**args, "most": 2}))
 
     daemon.answer = two_at_once
     told = json.loads(typed("vm", "list", "--json").out)

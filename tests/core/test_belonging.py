@@ -44,7 +44,7 @@ def test_what_runs_is_what_the_file_says(runs: CorosyncConfigVersion, why: str) 
     assert foreign(core.state) == "", "corosync has not reported its configuration yet"
     core.step(runs, Instant(1))
     assert foreign(core.state) == why
-    assert core.status(Instant(1)).foreign == why
+    assert core.status(Instant(1))["foreign"] == (why or None)
 
 
 def test_the_address_may_change_in_a_file_that_skips_versions() -> None:

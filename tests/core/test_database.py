@@ -31,11 +31,11 @@ def test_every_member_warns_of_a_broken_replication_within_15_s_and_the_journal_
     teller = played(cluster(), "at 12000ms server-cut n3", "advance 15s")
     for daemon in teller.w.daemons.values():
         core = daemon.pump.core
-        found = core.status(daemon.now()).database
+        found = core.status(daemon.now())["database"]
         assert found is not None
-        assert [each.state for each in found.replicas] == ["primary", "streaming", "not-streaming"]
-        assert found.replicas[2].lag_bytes
-        assert len(found.warnings) == 1
+        assert [each["state"] for each in found["replicas"]] == ["primary", "streaming", "not-streaming"]
+        assert found["replicas"][2]["lag_bytes"]
+        assert len(found["warnings"]) == 1
         assert values.unpack(values.pack(core.state.databases)) == core.state.databases
 
 

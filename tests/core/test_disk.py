@@ -10,7 +10,6 @@ from corolistener.core.protocol.messages import DiskReport
 from corolistener.sim.machine.shared_disk import SharedDisk
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
-from corolistener.wire.control.status import status_frame
 
 
 def played(commands, nodes="nodes 3 disk", on="n3"):
@@ -24,7 +23,7 @@ def state(teller, node):
 
 
 def frame(teller, node):
-    return status_frame(teller.w.daemons[node].pump.core.status(teller.w.clock(node)), 0, None)
+    return teller.w.daemons[node].pump.core.status(teller.w.clock(node))
 
 
 def lines(teller, node):

@@ -7,10 +7,10 @@ import pytest
 
 from corolistener.core.status import failover
 from corolistener.core.status.failover import Lack
+from corolistener.core.status.vms import Selection
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
-from corolistener.wire.control.vms import failover_frame, plan_frame, vms_frame
 
 AGENTS, DOG, NOTHING = "agents watchdog=off", "watchdog=10s", "watchdog=off"
 OLD = ("install 3 n2", "daemon-kill n2", "daemon-start n2", "settle")
@@ -47,19 +47,19 @@ def core(teller: Teller, node: int):
 )
 def test_a_failover_is_promised_exactly_if_it_happens(nodes, fencing, before, lose, gaps) -> None:
     teller, survivor = cluster(nodes, fencing, *before), max(lose) + 1
-    assert [each["why"] for each in plan_frame(core(teller, survivor), {"lose": lose})["gaps"]] == gaps
-    surveyed = next(each for each in failover_frame(core(teller, survivor))["losses"] if each["lose"] in (lose, [1]))
+    assert [each["why"] for each in core(teller, survivor).plan(frozenset(lose), False)["gaps"]] == gaps
+    surveyed = next(each for each in core(teller, survivor).failover()["losses"] if each["lose"] in (lose, [1]))
     assert len(lose) > 1 or [each["why"] for each in surveyed["gaps"]] == gaps
     teller.play([f"kill {' '.join(f'n{node}' for node in lose)}", "advance 60s"])
-    (vm,) = vms_frame(core(teller, survivor), {}, [])["vms"]
+    (vm,) = core(teller, survivor).vms(Selection())["vms"]
     assert (vm["state"] == "running") == (not gaps)
 
 
 def test_the_devices_vote_must_be_on_the_survivor() -> None:
     asked = core(cluster("2 device=1", DOG), 1)
     asked.state.quorum.unserved = (NodeId(2),)
-    assert plan_frame(asked, {"lose": [1]})["gaps"] == [{"why": "no-device", "nodes": [2]}]
-    assert plan_frame(asked, {"lose": [2]})["gaps"] == []
+    assert asked.plan(frozenset([1]), False)["gaps"] == [{"why": "no-device", "nodes": [2]}]
+    assert asked.plan(frozenset([2]), False)["gaps"] == []
 
 
 @pytest.mark.parametrize(
@@ -76,7 +76,7 @@ def test_the_devices_vote_must_be_on_the_survivor() -> None:
 def test_a_lone_node_says_what_helps(nodes, commands, said) -> None:
     teller = cluster(nodes, NOTHING, *commands, "advance 30s")
     status = core(teller, 2).status(teller.w.daemons[NodeId(2)].now())
-    assert (said in status.alone, bool(status.alone), status.ledger.waits) == (True, bool(said), "")
+    assert (said in (status["alone"] or ""), bool(status["alone"]), status["ledger"]["waits"]) == (True, bool(said), None)
 
 
 def test_every_gap_has_a_text() -> None:

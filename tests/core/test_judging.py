@@ -109,9 +109,9 @@ def test_what_if_a_node_were_lost() -> None:
 
 def test_what_is_owed_is_shown_with_its_proof() -> None:
     core = acting(replace(ROW, node=GONE))
-    assert [(debt.node, debt.vms, debt.proof) for debt in core.status(NOW).owed] == [(GONE, 1, "")]
+    assert [(debt["node"], debt["vms"], debt["proof"]) for debt in core.status(NOW)["owed"]] == [(GONE, 1, None)]
     core.state.replica.ledger.take(Rows(proven=(Proven(GONE, "boot-3", ProofKind.AGENT),)))
-    assert [(debt.node, debt.vms, debt.proof) for debt in core.status(NOW).owed] == [(GONE, 1, "agent")]
+    assert [(debt["node"], debt["vms"], debt["proof"]) for debt in core.status(NOW)["owed"]] == [(GONE, 1, "agent")]
 
 
 def test_a_fence_is_ordered_of_a_node_that_was_of_the_quorum_once() -> None:

@@ -11,7 +11,7 @@ from corolistener.core.placement.inputs import choose, what_if
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.placement.planner import plan
 from corolistener.core.state import State
-from corolistener.core.status.vms import Selection, VmStatus, counts_of, vms_of
+from corolistener.core.status.vms import Selection, vms_of
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.script import Teller
 
@@ -30,8 +30,8 @@ def state(teller: Teller, node: NodeId = N1) -> State:
     return teller.w.daemons[node].pump.core.state
 
 
-def status(teller: Teller) -> VmStatus:
-    ((found,), _) = vms_of(state(teller), Selection(frozenset({WEB})))
+def status(teller: Teller):
+    (found,) = vms_of(state(teller), Selection(frozenset({WEB})))["vms"]
     return found
 
 
@@ -88,7 +88,7 @@ def test_the_planner_passes_over_a_node_that_lacks_something() -> None:
 def test_plan_placement_and_orders_say_the_same() -> None:
     teller = cluster("lacks n2 bridge:a", "vm create web needs=bridge:a on n3", "settle")
     assert [each.node for each in what_if(state(teller), [N3]).placements] == [N1]
-    assert (status(teller).lacks, status(teller).bound) == (((N2, "bridge a"),), "")
+    assert (status(teller)["lacks"], status(teller)["bound"]) == ([{"node": N2, "need": "bridge a"}], "")
     told = teller.play(["order n1 move web n2", "advance 2s"])
     assert "missing there: bridge a" in "\n".join(told)
     teller.play(["kill n3", "advance 20s"])
@@ -98,10 +98,10 @@ def test_plan_placement_and_orders_say_the_same() -> None:
 def test_a_vm_that_fits_nowhere_is_known_before_its_node_is_lost() -> None:
     teller = cluster("lacks n1 bridge:a", "lacks n2 bridge:a", "vm create web needs=bridge:a on n3", "settle")
     assert refusals(state(teller), N3) == (Refusal(Obstacle.NEED, 2, "bridge a"),)
-    assert status(teller).bound == "bridge a"
-    assert counts_of(state(teller))[1] == {"bound": 1}
+    assert status(teller)["bound"] == "bridge a"
+    assert vms_of(state(teller), Selection(most=0))["owed"] == {"bound": 1}
     teller.play(["kill n3", "advance 20s"])
-    assert status(teller).refusals == (Refusal(Obstacle.NEED, 2, "bridge a"),)
+    assert status(teller)["refusals"] == [{"obstacle": Obstacle.NEED.value, "nodes": 2, "subject": "bridge a"}]
     teller.play(["lacks n2", "advance 20s"])
     assert state(teller).replica.ledger.placements[WEB].node == N2, "it starts as soon as the bridge is there"
 

@@ -37,15 +37,15 @@ def fences(teller: Teller) -> int:
 
 def test_the_wait_is_shown_and_gets_shorter() -> None:
     teller = started()
-    first = teller.w.daemons[N1].pump.core.status(teller.w.clock(N1)).owed[0]
+    first = teller.w.daemons[N1].pump.core.status(teller.w.clock(N1))["owed"][0]
     teller.play(["advance 5s"])
-    later = teller.w.daemons[N1].pump.core.status(teller.w.clock(N1)).owed[0]
-    assert first.node == N3
-    assert 0 < first.agent_waits_ms <= GRACE_MS
-    assert 4900 < first.agent_waits_ms - later.agent_waits_ms < 5100
+    later = teller.w.daemons[N1].pump.core.status(teller.w.clock(N1))["owed"][0]
+    assert first["node"] == N3
+    assert 0 < first["agent_waits_ms"] <= GRACE_MS
+    assert 4900 < first["agent_waits_ms"] - later["agent_waits_ms"] < 5100
     teller.play(["advance 15s"])
     assert fences(teller) == 1
-    assert teller.w.daemons[N1].pump.core.status(teller.w.clock(N1)).owed == ()
+    assert teller.w.daemons[N1].pump.core.status(teller.w.clock(N1))["owed"] == []
 
 
 def test_a_link_begins_the_wait_anew_and_not_for_ever() -> None:

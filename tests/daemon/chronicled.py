@@ -15,7 +15,6 @@ from corolistener.history import memory
 from corolistener.history.chronicle import Chronicle
 from corolistener.logs.catalogue import severity_of
 from corolistener.sim.runs.script import Teller
-from corolistener.wire.control.status import status_frame
 
 START = datetime(2026, 1, 31, 17, 30, tzinfo=UTC)
 AFTER_MS = 100
@@ -71,7 +70,7 @@ class Scribe:
         self.survey()
 
     def status(self) -> Any:
-        return status_frame(self.core.status(self.daemon.now()), 0, None)
+        return self.core.status(self.daemon.now())
 
     def open(self) -> None:
         place, origin = Place(str(self.cluster.store)), Origin(self.daemon.config.me, self.daemon.config.boot)

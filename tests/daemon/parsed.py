@@ -21,9 +21,9 @@ def _take(events: list[object]) -> None:
 
 def parsed(verb: str, args: dict[str, Any], nodes: int = 3) -> object:
     """Return the request or the change of corosync.conf that the core gets. Raises RequestRefused."""
-    status = SimpleNamespace(nodes=[SimpleNamespace(id=node + 1) for node in range(nodes)])
-    core = SimpleNamespace(contradiction=lambda request, also: "")
-    node: Any = SimpleNamespace(take=_take, status=lambda: status, core=core, config=SimpleNamespace(me=1))
+    files = SimpleNamespace(nodes=[SimpleNamespace(id=node + 1) for node in range(nodes)])
+    core = SimpleNamespace(files=lambda: files, contradiction=lambda request, also: "")
+    node: Any = SimpleNamespace(take=_take, core=core, config=SimpleNamespace(me=1))
     check(verb, args)
     request = Request(verb, args, Session(Peer(1, 0, 0, "admin"), print, print), print)
     try:

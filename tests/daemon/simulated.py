@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, NoReturn
 
+from corolistener.answers.status import Status
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import RequestMade
 from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
-from corolistener.core.status.node import Status
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
 from corolistener.daemon.requests.operators import Operators

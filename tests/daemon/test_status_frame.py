@@ -4,7 +4,6 @@ from typing import Any
 
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.runs.script import Teller
-from corolistener.wire.control.status import status_frame
 
 from .serving import STATUS
 
@@ -15,7 +14,7 @@ def frame(teller: Teller, node: NodeId) -> dict[str, Any]:
     """Return the answer of that node's daemon to `status`."""
     daemon = teller.w.daemons.get(node)
     assert daemon is not None
-    return status_frame(daemon.pump.core.status(Instant(daemon.now())), 1000, daemon.config.cloud)
+    return daemon.pump.core.status(Instant(daemon.now()))
 
 
 def told(teller: Teller, *commands: str) -> dict[str, Any]:

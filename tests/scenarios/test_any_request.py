@@ -22,7 +22,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.core.state import State
-from corolistener.core.status.vms import Selection, carriers_of, vms_of
+from corolistener.core.status.vms import Selection, vms_of
 from corolistener.engine.journal import snapshot
 from corolistener.ids import NodeId
 from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
@@ -83,7 +83,6 @@ class Operator:
         s = core.state
         core.status(s.pace.last_step)
         vms_of(s, Selection())
-        carriers_of(s)
         for entry in s.in_force.nodes:
             what_if(s, {entry.id})
         for name in s.replica.ledger.placements:

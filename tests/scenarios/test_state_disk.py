@@ -54,7 +54,7 @@ class Scene:
     def out_of_sync(self) -> frozenset[NodeId]:
         return sync.marked(self.teller.w.daemons[self.well].pump.core.state.replica.ledger, sync.OUT, sync.RETURNING)
 
-    def gaps(self, lost: NodeId) -> tuple[failover.Gap, ...]:
+    def gaps(self, lost: NodeId) -> list[failover.Gap]:
         return failover.gaps(self.teller.w.daemons[self.well].pump.core.state, frozenset({lost}))
 
 
@@ -90,7 +90,7 @@ def test_the_others_take_the_vms_of_the_node(scene: Scene, loss: str) -> None:
 def test_a_ledger_on_its_reserve_still_commits(scene: Scene) -> None:
     scene.play("memory SICK reserve", "advance 10s")
     assert not scene.out_of_sync()
-    assert scene.gaps(scene.well) == (failover.Gap(failover.Lack.STATE_DISK, (scene.sick,)),)
+    assert scene.gaps(scene.well) == [{"why": "state-disk", "nodes": [scene.sick]}]
     scene.play("kill WELL", "advance 45s")
     assert scene.runs("web") == [scene.sick if scene.pair else 3]
 
@@ -125,9 +125,9 @@ def test_no_node_gives_up_its_rights_if_all_disks_fail(scene: Scene) -> None:
 def test_a_vm_that_waits_for_a_commit_names_the_disk() -> None:
     scene = Scene(Setup("three", "agents", 2))
     scene.play("vm create far on n3", "advance 1s", "fault read-only SICK", "advance 3s")
-    assert scene.gaps(NodeId(3)) == (failover.Gap(failover.Lack.STATE_DISK, (scene.sick,)),)
+    assert scene.gaps(NodeId(3)) == [{"why": "state-disk", "nodes": [scene.sick]}]
     scene.play("kill n3", "advance 20s")
     state = scene.teller.w.daemons[scene.well].pump.core.state
-    (far,), _ = vms.vms_of(state, vms.Selection(frozenset({VmName("far")})))
+    (far,) = vms.vms_of(state, vms.Selection(frozenset({VmName("far")})))["vms"]
     assert not scene.runs("far")
-    assert far.advice == "n2 cannot write to its disk (read-only file system)"
+    assert far["advice"] == "n2 cannot write to its disk (read-only file system)"

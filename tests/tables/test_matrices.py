@@ -160,8 +160,8 @@ def _shown(
         s.replica.ledger.at[node] = {VM.name}
     if proven:
         s.replica.ledger.proofs[OTHER] = Proven(OTHER, "boot", ProofKind.AGENT)
-    [found], _ = vms_of(s, Selection())
-    return f"{found.state}: {found.why}" if found.why else found.state
+    [found] = vms_of(s, Selection())["vms"]
+    return f"{found['state']}: {found['why']}" if found["why"] else found["state"]
 
 
 # -- what the master does because of its own corosync.conf; files by their config_version

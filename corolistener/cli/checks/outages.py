@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from corolistener.answers.vms import Failover
+from corolistener.answers.vms import Endurance, Failover
 from corolistener.cli.checks.findings import NOTE, OK, Finding
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.fencing import endurance, kinds
-from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
+from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import kind_of
 from corolistener.effects.vm.storages import lasting, unlocked
@@ -31,26 +31,22 @@ def findings(settings: Settings, timing: Timing, two_node: bool) -> Iterator[Fin
     told = _told(settings)
     figures = told or expected(settings, timing, two_node)
     yield from (Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)") for text in sentences(figures))
-    if figures.network_ms is not None and not figures.agents:
+    if figures["network_ms"] is not None and not figures["agents"]:
         yield Finding(NOTE, TOPIC, EXCEPTION)
-    if two_node and figures.agents:
+    if two_node and figures["agents"]:
         yield Finding(NOTE, TOPIC, PAIR)
 
 
-def _told(settings: Settings) -> endurance.Endurance | None:
+def _told(settings: Settings) -> Endurance | None:
     try:
         with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
             answer: Failover = daemon.request("failover", {})
     except (ClientError, RequestRefused):  # another check reports a silent daemon
         return None
-    if (told := answer.get("endurance")) is None:  # an older daemon lacks the key
-        return None
-    lock_ms = told.get("lock_ms", 0)
-    locks = UNTIL_BOOT if lock_ms is None else lock_ms, told.get("releases", False)
-    return endurance.Endurance(told["network_ms"], told["with_storage_ms"], told["failover_ms"], told["agents"], *locks)
+    return answer["endurance"]
 
 
-def expected(settings: Settings, timing: Timing, two_node: bool = False) -> endurance.Endurance:
+def expected(settings: Settings, timing: Timing, two_node: bool = False) -> Endurance:
     """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off."""
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
@@ -67,13 +63,12 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False) -> endu
     return endurance.of([means], lock_ms, settings.vms.release_locks)
 
 
-def sentences(figures: endurance.Endurance) -> list[str]:
+def sentences(figures: Endurance) -> list[str]:
     """Return the figures for operators."""
-    network, both = _length(figures.network_ms), _length(figures.with_storage_ms)
-    lock_ms = None if figures.lock_ms == UNTIL_BOOT else figures.lock_ms
+    network, both = _length(figures["network_ms"]), _length(figures["with_storage_ms"])
     return [
         f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}",
-        f"the VMs of a dead node are restarted {restarted(figures.failover_ms, figures.agents, lock_ms, figures.releases)}",
+        f"the VMs of a dead node are restarted {restarted(figures)}",
     ]
 
 

@@ -53,6 +53,6 @@ def _lose(args: argparse.Namespace) -> int:
         which = " and ".join(vm_text.called(names, node) for node in lost)
         print("\n".join(vm_text.plan(planned, names, f"if {which} were lost")))
         if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
-            when = failover_time.restarted(times["failover_ms"], times["agents"], times["lock_ms"], times["releases"])
+            when = failover_time.restarted(times)
             print(f"the VMs of a dead node are restarted {when}")
     return 1 if planned["owed"] or planned["frozen"] or planned["gaps"] or not planned["quorate"] else 0

@@ -6,8 +6,9 @@ Both follow from the same timeout: the longer a node may be silent without harm,
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
+from corolistener.answers.vms import Endurance
 from corolistener.core.fencing import evidence
-from corolistener.core.model.config import ProofKind, Timing
+from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing
 from corolistener.core.model.rows import Known
 
 WITH_AGENT_MS = 600_000
@@ -80,30 +81,15 @@ def failover_ms(means: Means) -> int | None:
     return None if deadline is None else means.timing.detection_ms + deadline
 
 
-@dataclass(frozen=True, slots=True)
-class Endurance:
-    """The results of the functions above for the worst node. `agents`: True if every node can be switched off.
-
-    `lock_ms`: how long the storage keeps the locks of a dead node. `releases`: True if the storage hook ends them earlier.
-    """
-
-    network_ms: int | None
-    with_storage_ms: int | None
-    failover_ms: int | None
-    agents: bool
-    lock_ms: int = 0
-    releases: bool = False
-
-
 def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False) -> Endurance:
-    """Return what a cluster of these nodes endures."""
+    """Return what a cluster of these nodes endures. `lock_ms`: how long the storage keeps the locks of a dead node."""
     failovers = [failover_ms(each) for each in nodes]
     return Endurance(
         network_ms=_shortest(map(network_ms, nodes)),
         with_storage_ms=_shortest(map(with_storage_ms, nodes)),
         failover_ms=None if None in failovers else max(filter(None, failovers), default=None),
         agents=all(each.agent for each in nodes),
-        lock_ms=lock_ms,
+        lock_ms=None if lock_ms == UNTIL_BOOT else lock_ms,
         releases=releases,
     )
 

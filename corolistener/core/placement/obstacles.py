@@ -4,6 +4,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import Enum
 
+from corolistener.answers import vms as answers
+
 
 class Obstacle(Enum):
     """The reasons why a node cannot take a VM, from most to least permanent. Only a node's first obstacle is reported."""
@@ -68,3 +70,8 @@ def explained(refusals: Iterable[tuple[str, str, int]]) -> str:
 def loss_of(count: int) -> str:
     """Return `the loss of any node`, `the loss of any 2 nodes` and so on."""
     return f"the loss of any {count} nodes" if count > 1 else "the loss of any node"
+
+
+def listed(refusals: Iterable[Refusal]) -> list[answers.Refusal]:
+    """Return refusals as the answers have them."""
+    return [{"obstacle": each.obstacle.value, "nodes": each.nodes, "subject": each.subject} for each in refusals]

@@ -1,7 +1,6 @@
 """The state of the database for operators: each server with its lag, and what is wrong."""
 
-from dataclasses import dataclass
-
+from corolistener.answers import status as answers
 from corolistener.core.mastership import database, database_hosts, health, replicas
 from corolistener.core.mastership.replicas import Replica
 from corolistener.core.model import databases
@@ -11,32 +10,34 @@ from corolistener.ids import NodeId
 WELL = (databases.STREAMING, databases.ABSENT)
 
 
-@dataclass(frozen=True, slots=True)
-class DatabaseStatus:
-    """`system`: the identifier of the cluster's database, or ''. `sync`: how many standbys confirm a commit."""
-
-    system: str
-    primary: NodeId | None
-    sync: int
-    replicas: tuple[Replica, ...]
-    warnings: tuple[str, ...]
-    overrulable: bool
-
-
-def database_of(s: StatusScope) -> DatabaseStatus | None:
+def database_of(s: StatusScope) -> answers.Database | None:
     """Return the status of the database; None if no node is known to control one."""
     if not s.config.serving.promotes and not s.databases.reports and not database_hosts.known(s):
         return None
     found, source, lineage = replicas.replicas(s), replicas.primary(s), replicas.lineage(s)
     sync = source.sync if source is not None else max(lineage.sync, *(each.server.sync for each in found), 0)
-    return DatabaseStatus(
-        system=source.system if source is not None else lineage.system,
-        primary=s.elected.master if source is not None else None,
-        sync=sync,
-        replicas=tuple(found),
-        warnings=_warnings(s, found, sync) if s.quorate else (),
-        overrulable=s.quorate and database.overrulable(s),
-    )
+    return {
+        "system": (source.system if source is not None else lineage.system) or None,
+        "primary": s.elected.master if source is not None else None,
+        "synchronous": sync,
+        "replicas": [_replica(each) for each in found],
+        "warnings": list(_warnings(s, found, sync)) if s.quorate else [],
+        "overrulable": s.quorate and database.overrulable(s),
+    }
+
+
+def _replica(replica: Replica) -> answers.Replica:
+    server, state, lag_bytes, lag_ms = replica
+    return {
+        "node": server.node,
+        "state": state,
+        "lag_bytes": lag_bytes,
+        "lag_ms": lag_ms,
+        "why": server.why or None,
+        "system": server.system or None,
+        "empty": server.empty,
+        "kept": server.kept,
+    }
 
 
 def unwell(s: StatusScope) -> list[NodeId]:
@@ -45,11 +46,11 @@ def unwell(s: StatusScope) -> list[NodeId]:
     A node that is away counts only if commits wait for it. During a pause of the watching, an operator is at work.
     """
     status = database_of(s)
-    if status is None or not status.warnings or health.paused_by(s):
+    if status is None or not status["warnings"] or health.paused_by(s):
         return []
-    broken = [each for each in status.replicas if each.state not in (*WELL, databases.PRIMARY)]
-    awaited = [each for each in status.replicas if status.sync and each.state == databases.ABSENT]
-    return [NodeId(each.server.node) for each in broken or awaited]
+    broken = [each for each in status["replicas"] if each["state"] not in (*WELL, databases.PRIMARY)]
+    awaited = [each for each in status["replicas"] if status["synchronous"] and each["state"] == databases.ABSENT]
+    return [NodeId(each["node"]) for each in broken or awaited]
 
 
 def _warnings(s: StatusScope, found: list[Replica], sync: int) -> tuple[str, ...]:

@@ -1,7 +1,6 @@
 """What the heartbeat disk shows about each node (`text.render.ON_DISK`), and the state of its arbiter."""
 
-from dataclasses import dataclass
-
+from corolistener.answers.status import Arbiter, Node
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter, beats
 from corolistener.core.model.disk import holders
@@ -9,11 +8,19 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant, NodeId
 
 
-def on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
-    """Return the node's state on the second channel; '' without a disk."""
-    disk = s.disk
+def describe(s: StatusScope, node: Node, now: Instant) -> None:
+    """Add the keys that only a cluster with a heartbeat disk has."""
     if s.config.disk is None:
-        return ""
+        return
+    node["disk"] = _on_disk(s, NodeId(node["id"]), now)
+    if node["id"] == s.me and s.disk.why:
+        node["disk_error"] = s.disk.why
+    elif node["id"] == s.me and s.disk.read_at is not None:
+        node["disk_beat_ms"] = s.disk.took_ms
+
+
+def _on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
+    disk = s.disk
     if disk.why if node == s.me else disk.works.get(node) is False:
         return "no-path"
     if disk.why or disk.read_at is None:
@@ -28,27 +35,17 @@ def on_disk(s: StatusScope, node: NodeId, now: Instant) -> str:
     return "released" if cell.answered else "moves" if cell.running == 0 else "runs-vms"
 
 
-@dataclass(frozen=True, slots=True)
-class ArbiterStatus:
-    """The arbiter as this node sees it. `state` is a key of `text.render.ARBITER`.
-
-    `holders` have won the vote without the nodes `without`, by the last reading of the disk.
-    """
-
-    state: str
-    why: str = ""
-    holders: tuple[NodeId, ...] = ()
-    without: tuple[NodeId, ...] = ()
-
-
-def arbiter_of(s: StatusScope, now: Instant) -> ArbiterStatus | None:
+def arbiter_of(s: StatusScope, now: Instant) -> Arbiter | None:
     """Return the arbiter's state; None if neither corosync.conf has an arbiter nor the settings ask for one."""
     if not s.local_file.cluster.arbiter:
-        return ArbiterStatus("off", tie_break.obstacle(s, now)) if tie_break.wanted(s) else None
-    found = holders(s.disk.cells.values())
+        return Arbiter(state="off", why=tie_break.obstacle(s, now), holders=[], without=[]) if tie_break.wanted(s) else None
     if s.arbiter.undecided:
-        return ArbiterStatus("refused" if s.arbiter.refusal else "bidding", s.arbiter.refusal, *found)
-    if s.arbiter.won:
-        return ArbiterStatus("won", "", *found)
-    why = arbiter.unready(s)
-    return ArbiterStatus("not-ready" if why else "ready", why, *found)
+        why = s.arbiter.refusal
+        state = "refused" if why else "bidding"
+    elif s.arbiter.won:
+        state, why = "won", ""
+    else:
+        why = arbiter.unready(s)
+        state = "not-ready" if why else "ready"
+    winners, without = holders(s.disk.cells.values())
+    return {"state": state, "why": why, "holders": list(winners), "without": list(without)}

@@ -4,10 +4,11 @@ The votes, the commits and the proofs are judged by the functions that decide af
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import evidence, proofs
 from corolistener.core.ledger import replication, state_disk, sync
@@ -17,6 +18,7 @@ from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope
+from corolistener.errors import RequestRefused
 from corolistener.ids import Instant, NodeId
 
 WORK_MOST = 2000
@@ -40,12 +42,8 @@ class Lack(Enum):
     STANDBY = "no-standby"
 
 
-@dataclass(frozen=True, slots=True)
-class Gap:
-    """One obstacle to a failover, with the nodes that it is about."""
-
-    why: Lack
-    nodes: tuple[NodeId, ...] = ()
+def _gap(why: Lack, nodes: Iterable[NodeId] = ()) -> Gap:
+    return {"why": why.value, "nodes": sorted(nodes)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +55,12 @@ class Bearable:
     gaps: tuple[Gap, ...] = ()
 
 
+def refuse_without_ledger(s: StatusScope) -> None:
+    """Raise RequestRefused unless this node has a quorum and an open ledger."""
+    if not s.quorate or not s.replica.open:
+        raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
+
+
 def bearable(s: StatusScope, most: int) -> Bearable:
     """Return how many members, up to `most`, can be lost. A later loss is judged together with the earlier ones."""
     left, kinds = WORK_MOST // max(1, len(s.group.present)), _interchangeable(s)
@@ -65,7 +69,7 @@ def bearable(s: StatusScope, most: int) -> Bearable:
             if (left := left - 1) < 0:
                 return Bearable(count - 1)
             if found := gaps(s, frozenset(lost), any_time=True):
-                return Bearable(count - 1, tuple(sorted(lost)), found)
+                return Bearable(count - 1, tuple(sorted(lost)), tuple(found))
     return Bearable(most)
 
 
@@ -86,7 +90,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     present, quorum, database, sure = s.group.present, s.quorum, database_of(s), _provable_by_all(s)
     if sure is None:
         return [[each] for each in present]
-    replicas = {each.server.node for each in database.replicas} if database is not None else set()
+    replicas = {each["node"] for each in database["replicas"]} if database is not None else set()
     eligible = {
         each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, mastership.with_database(s))
     }
@@ -112,7 +116,7 @@ def _choices(kinds: Sequence[list[NodeId]], count: int) -> Iterator[tuple[NodeId
             yield from ((*kind[:taken], *rest) for rest in _choices(kinds[at + 1 :], count - taken))
 
 
-def survey(s: StatusScope) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
+def survey(s: StatusScope) -> list[Loss]:
     """Return the loss of each member with its gaps, and of both halves of an even number of members.
 
     VMs and the mastership move, so each node counts as having them if it can.
@@ -122,7 +126,8 @@ def survey(s: StatusScope) -> list[tuple[tuple[NodeId, ...], tuple[Gap, ...]]]:
         return []
     middle = len(present) // 2
     halves = [present[:middle], present[middle:]] if middle > 1 and len(present) % 2 == 0 else []
-    return [(lost, gaps(s, frozenset(lost), any_time=True)) for lost in (*((node,) for node in present), *halves)]
+    losses = (*((node,) for node in present), *halves)
+    return [{"lose": list(lost), "gaps": gaps(s, frozenset(lost), any_time=True)} for lost in losses]
 
 
 def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
@@ -134,32 +139,32 @@ def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
     return replace(quorum, device=votes if rest.isdisjoint(quorum.unserved) else 0).holds(rest)
 
 
-def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> tuple[Gap, ...]:
+def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
     """Return what would prevent or spoil the failover after the loss of these nodes. `any_time`: see `survey`."""
     rest = frozenset(s.group.present) - lost
     if arming.order_of(s.replica.ledger.panic) is not None:
-        return (Gap(Lack.DISARMED),)
+        return [_gap(Lack.DISARMED)]
     if not keeps_quorum(s, lost):
-        return (_without_quorum(s, rest),)
+        return [_without_quorum(s, rest)]
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
     unwritable = rest.intersection(state_disk.unwritable(s))
     if awaited and unwritable and not replication.enough(s, rest - unwritable):
-        return (Gap(Lack.STATE_DISK, tuple(sorted(unwritable))),)
+        return [_gap(Lack.STATE_DISK, unwritable)]
     if awaited and not replication.enough(s, rest):
         if gap := _against_half(s, rest):
-            return (gap,)
+            return [gap]
         awaited = {*lost, *sync.missing(s)}
     heir = _heir(s, rest)
     unproven = tuple(sorted(node for node in awaited if not _provable(s, node, heir)))
-    found = [Gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, unproven)] if unproven else []
-    return (*found, *_standbys(s, rest))
+    found = [_gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, unproven)] if unproven else []
+    return [*found, *_standbys(s, rest)]
 
 
 def _without_quorum(s: StatusScope, rest: frozenset[NodeId]) -> Gap:
     helps = replace(s.quorum, device=_device_votes(s), left_out=None).holds(rest)
     if helps and s.arbitrated:
-        return Gap(Lack.ARBITER)
-    return Gap(Lack.DEVICE, tuple(sorted(rest.intersection(s.quorum.unserved) or rest))) if helps else Gap(Lack.QUORUM)
+        return _gap(Lack.ARBITER)
+    return _gap(Lack.DEVICE, rest.intersection(s.quorum.unserved) or rest) if helps else _gap(Lack.QUORUM)
 
 
 def _device_votes(s: StatusScope) -> int:
@@ -177,10 +182,10 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
 def _against_half(s: StatusScope, rest: frozenset[NodeId]) -> Gap | None:
     """Return why members that are too few to commit could not go on alone even with proofs (core/fencing/alone)."""
     if not sync.halves(s) or not replication.told(s, rest):
-        return Gap(Lack.LEDGER)
+        return _gap(Lack.LEDGER)
     old = tuple(node for node in s.group.present if s.group.peers[node].protocol < ALONE_SINCE)
     behind = tuple(sorted(node for node in rest if node in old or not sync.listed(s, node, s.group.peers[node].boot)))
-    return None if not behind else Gap(Lack.LEVEL, old) if old else Gap(Lack.SYNC, behind)
+    return None if not behind else _gap(Lack.LEVEL, old) if old else _gap(Lack.SYNC, behind)
 
 
 def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
@@ -216,8 +221,8 @@ def _with_replica(s: StatusScope) -> frozenset[NodeId]:
 
 def _standbys(s: StatusScope, rest: frozenset[NodeId]) -> list[Gap]:
     if database_hosts.known(s) and rest.isdisjoint(_with_replica(s)):
-        return [Gap(Lack.REPLICA)]
+        return [_gap(Lack.REPLICA)]
     database = database_of(s)
-    if database is None or not database.sync:
+    if database is None or not database["synchronous"]:
         return []
-    return [Gap(Lack.STANDBY)] if sum(each.server.node in rest for each in database.replicas) <= database.sync else []
+    return [_gap(Lack.STANDBY)] if sum(each["node"] in rest for each in database["replicas"]) <= database["synchronous"] else []

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 
+from corolistener.answers.vms import Endurance
 from corolistener.core.fencing import endurance, kinds
 from corolistener.core.model.config import ProofKind
 from corolistener.core.status.failover import fences
@@ -9,20 +10,20 @@ from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
 
-def endured(s: StatusScope) -> endurance.Endurance | None:
+def endured(s: StatusScope) -> Endurance | None:
     """Return the figures of the worst member that can run VMs; None without such a member, or without a second member."""
     hosts = [node for node in s.group.present if s.group.peers[node].hypervisor and node in s.replica.ledger.known]
     return _of(s, hosts, dict(s.config.vms.lock_ms)) if len(s.group.present) > 1 else None
 
 
-def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> endurance.Endurance | None:
+def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
     """Return the figures for the running VMs of these members; None if they have no such VM."""
     rows = [row for node in sorted(nodes) if node in s.group.present for row in s.replica.ledger.on(node) if row.on]
     hosts = sorted({row.node for row in rows}.intersection(s.replica.ledger.known))
     return _of(s, hosts, {storage for row in rows for storage in row.vm.storages})
 
 
-def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> endurance.Endurance | None:
+def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endurance | None:
     vms = s.config.vms
     return endurance.of([_means(s, node) for node in hosts], vms.locked_ms(storages), vms.releases) if hosts else None
 

@@ -50,6 +50,7 @@ class Roster:
     - `device`: the number of votes that the quorum device has.
     - `cast`: the number of votes that the quorum device casts for this partition.
     - `in_step`: True if every member runs the corosync.conf in force and has the whole ledger on its disk.
+    - `generation`: the sequence number of the ring.
     """
 
     me: NodeId
@@ -62,6 +63,7 @@ class Roster:
     cast: int = 0
     two_node: bool = False
     in_step: bool = True
+    generation: int = 0
 
     @property
     def present(self) -> int:
@@ -97,6 +99,7 @@ def roster_of(s: StatusScope) -> Roster:
         device=device,
         cast=quorum.device if s.group.ring_nodes else 0,
         two_node=quorum.two_node,
+        generation=s.group.ring.seq,
         in_step=s.group.settled and s.replica.open and all(_in_step(s, node) for node in s.group.present),
     )
 

@@ -1,33 +1,33 @@
 """What operators see of the placement rules: the VMs that break them, and what `corolistener balance` would do."""
 
 from collections import Counter
-from typing import NamedTuple
+from collections.abc import Iterable
 
+from corolistener.answers.vms import Balance, Load, Wishes
+from corolistener.core.model import preferences
+from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import breaches, inputs
 from corolistener.core.placement.balance import Rebalancing
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.recovery import calm, voluntary
 from corolistener.core.recovery.agenda import agenda_of
-from corolistener.core.status import tolerance
+from corolistener.core.status import failover, tolerance
 from corolistener.core.status.scope import StatusScope
-from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
 
 
-class BalancePreview(NamedTuple):
-    """`by`: the operator whose agenda `plan` is, or '' if `plan` is only a proposal. `waits`: why no move may begin now.
-
-    `broken`: the VMs that break a rule after the moves. `loads`: each node's used memory in percent, before and after.
-    `overcommits`: True if the moves together would give up the room of `[vms] tolerate`.
-    """
-
-    plan: Rebalancing
-    by: str
-    waits: str
-    broken: list[VmName]
-    loads: list[tuple[NodeId, int, int]]
-    overcommits: bool
+def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
+    """Return where a VM would like to run. `found`: the rules against which it runs."""
+    (scores, failback), marks = preferences.of(row.vm), preferences.marks(row.later)
+    return {
+        "prefer": [{"node": node, "score": scores[node]} for node in sorted(scores, key=lambda node: -scores[node])],
+        "failback": failback,
+        "home": marks.home if marks.home not in (0, row.node) else None,
+        "held": marks.held,
+        "failed_moves": marks.failures,
+        "breaches": [{"rule": each.rule, "other": each.other} for each in found],
+    }
 
 
 def broken(s: StatusScope) -> dict[VmName, list[Breach]]:
@@ -40,22 +40,34 @@ def _there(s: StatusScope, to: dict[VmName, NodeId]) -> list[tuple[Vm, NodeId]]:
     return [(row.vm, to.get(name, row.to or row.node)) for name, row in rows if row.on and s.group.includes(row.node)]
 
 
-def preview(s: StatusScope, most: int) -> BalancePreview:
+def preview(s: StatusScope, most: int) -> Balance:
     """Return the rest of an operator's agenda, or else a new plan. Raises RequestRefused without quorum or an open ledger."""
-    if not s.quorate or not s.replica.open:
-        raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
+    failover.refuse_without_ledger(s)
     agenda = agenda_of(s.replica.ledger)
     plan = Rebalancing(agenda.moves if agenda.by else (), more=False) if agenda.by or not most else voluntary.plan(s, most)
     after = _there(s, {name: each.to for each in plan.moves for name, _ in each.vms})
-    overcommits = bool(plan.moves) and not agenda.by and not tolerance.kept(s, voluntary.rows_after(s, plan.moves))
-    waits = "" if agenda.begun else calm.obstacle(s)
-    return BalancePreview(plan, agenda.by, waits, sorted(breaches.breaches(after)), _loads(s, after), overcommits)
+    return {
+        "moves": [
+            {"vm": name, "from": source, "to": each.to, "step": step, "cause": each.cause}
+            for step, each in enumerate(plan.moves, 1)
+            for name, source in each.vms
+        ],
+        "more": plan.more,
+        "by": agenda.by,
+        "waits": "" if agenda.begun else calm.obstacle(s),
+        "misplaced": sorted(breaches.breaches(after)),
+        "loads": _loads(s, after),
+        "overcommits": bool(plan.moves) and not agenda.by and not tolerance.kept(s, voluntary.rows_after(s, plan.moves)),
+    }
 
 
-def _loads(s: StatusScope, after: list[tuple[Vm, NodeId]]) -> list[tuple[NodeId, int, int]]:
+def _loads(s: StatusScope, after: list[tuple[Vm, NodeId]]) -> list[Load]:
     used = Counter[NodeId](), Counter[NodeId]()
     for counter, there in zip(used, (_there(s, {}), after), strict=True):
         for vm, node in there:
             counter[node] += vm.memory_kib
     usable = {each.node: each.usable_kib for each in inputs.takers(s) if each.usable_kib > 0}
-    return [(node, 100 * used[0][node] // kib, 100 * used[1][node] // kib) for node, kib in usable.items()]
+    return [
+        {"node": node, "before": 100 * used[0][node] // kib, "after": 100 * used[1][node] // kib}
+        for node, kib in usable.items()
+    ]

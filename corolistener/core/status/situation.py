@@ -127,13 +127,13 @@ def _failures(s: StatusScope, node: NodeId) -> list[Failure]:
 
 def harmful(s: StatusScope, failures: tuple[Failure, ...]) -> dict[Failure, tuple[VmName, ...]]:
     """Return the failed storages, and the failed links that the ring, the cloud IP or VMs need, each with its VMs."""
-    found = health_of(s)
-    users = {(each.node, each.device): each.vms for each in found.uplinks if each.vms}
-    users |= {(each.node, each.storage): each.vms for each in found.storages}
-    users |= {(each.node, each.device): (each.vm,) for each in found.devices}
+    found = health_of(s, most=None)
+    users = {(each["node"], each["device"]): each["vms"] for each in found["uplinks"] if each["vms"]}
+    users |= {(each["node"], each["storage"]): each["vms"] for each in found["storages"]}
+    users |= {(each["node"], each["device"]): [each["vm"]] for each in found["devices"]}
     public = s.config.cloud.device if s.config.cloud is not None else ""
     return {
-        each: users.get((each.node, each.what), ())
+        each: tuple(map(VmName, users.get((each.node, each.what), ())))
         for each in failures
         if each.kind in (Failing.RING_LINK, Failing.STORAGE)
         or (each.kind is Failing.UPLINK and (each.what == public or (each.node, each.what) in users))

@@ -1,7 +1,6 @@
 """Storage that has failed on members, and what the cluster does about it. Every member gives the same answer."""
 
-from dataclasses import dataclass
-
+from corolistener.answers.status import FailedDevice, FailedStorage
 from corolistener.core.membership import presence
 from corolistener.core.model.reports import Trouble
 from corolistener.core.model.rows import Placed
@@ -9,46 +8,36 @@ from corolistener.core.placement import inputs, storage
 from corolistener.core.protocol import commands
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms import image_locks, self_fencing
-from corolistener.ids import NodeId, VmName
 
 
-@dataclass(frozen=True, slots=True)
-class FailedStorage:
-    """A storage that has failed on `node`. `vms`: the VMs that need it there. `reached_by`: the members that reach it."""
-
-    node: NodeId
-    storage: str
-    why: str
-    vms: tuple[VmName, ...]
-    reached_by: tuple[NodeId, ...]
-
-
-@dataclass(frozen=True, slots=True)
-class FailedDevice:
-    """A disk or network port of one VM that has failed on `node`. `restarts`: True if only a new instance can use it."""
-
-    node: NodeId
-    vm: VmName
-    device: str
-    why: str
-    restarts: bool
-
-
-def devices_of(s: StatusScope) -> tuple[FailedDevice, ...]:
+def devices_of(s: StatusScope) -> list[FailedDevice]:
     """Return the failed devices of the VMs of all members."""
-    found = ((node, each) for node in s.group.present for each in storage.failures(s, node) if each.vm)
-    return tuple(FailedDevice(node, each.vm, each.storage, each.why, bool(each.lies_on)) for node, each in found)
+    return [
+        {"node": node, "vm": each.vm, "device": each.storage, "why": each.why, "restarts": bool(each.lies_on)}
+        for node in s.group.present
+        for each in storage.failures(s, node)
+        if each.vm
+    ]
 
 
-def failed_of(s: StatusScope) -> tuple[FailedStorage, ...]:
-    """Return the failed storages of all members."""
-    found = []
+def failed_of(s: StatusScope, most: int | None) -> list[FailedStorage]:
+    """Return the failed storages of all members. Each names at most `most` VMs."""
+    found: list[FailedStorage] = []
     for node in s.group.present:
         rows = storage.stranded(s, node)
         for each in (each for each in storage.failures(s, node) if not each.vm):
-            vms = tuple(row.vm.name for row in rows if each.storage in row.vm.storages)
-            found.append(FailedStorage(node, each.storage, each.why, vms, tuple(storage.reaching(s, each.storage))))
-    return tuple(found)
+            vms: list[str] = [row.vm.name for row in rows if each.storage in row.vm.storages]
+            found.append(
+                {
+                    "node": node,
+                    "storage": each.storage,
+                    "why": each.why,
+                    "count": len(vms),
+                    "vms": vms[:most],
+                    "reached_by": list(storage.reaching(s, each.storage)),
+                }
+            )
+    return found
 
 
 def problem_of(s: StatusScope, row: Placed) -> str:

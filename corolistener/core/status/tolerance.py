@@ -11,7 +11,6 @@ from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
 from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
-from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
 
 WORK_PER_MS, HEARTBEAT_MOST_MS = 200, 500
@@ -21,8 +20,7 @@ The lease has two intervals to spare, so they cannot end it."""
 
 def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
-    if not s.quorate or not s.replica.open:
-        raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
+    failover.refuse_without_ledger(s)
     return layout_of(s), failover.bearable(s, len(s.group.present))
 
 

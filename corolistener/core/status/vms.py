@@ -1,23 +1,26 @@
-"""Status of VMs, and of the nodes that can run them, for operators. Data only: the CLI formats it.
+"""Builds the answer to `vms`.
 
 It is computed on request from the reports of all members, so any node can answer for the whole cluster."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
-from corolistener.core.disk import paths
+from corolistener.answers import vms as answers
+from corolistener.answers.vms import Instance, Lack, Unmanaged, Vm, Vms
 from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.ledger import state_disk
 from corolistener.core.membership import presence
-from corolistener.core.model import arming
+from corolistener.core.model import addresses, arming
 from corolistener.core.model.needs import LAST_DISKS, SAVED, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
-from corolistener.core.model.rows import Maintenance, Placed
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, inputs, storage
-from corolistener.core.placement.obstacles import Refusal
-from corolistener.core.status import storages
+from corolistener.core.placement.breaches import Breach
+from corolistener.core.placement.obstacles import Refusal, listed
+from corolistener.core.status import rules, storages
+from corolistener.core.status.candidates import candidates_of
+from corolistener.core.status.carriers import carriers_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms import activation
 from corolistener.ids import NodeId, VmName
@@ -33,81 +36,14 @@ class Selection:
     - `node`: if set, only VMs that are placed on this node, or are moving to it, are selected.
     - `after`: the page contains only names that sort after this name.
     - `most`: the maximum number of VMs on a page.
+    - `explain`: True if the answer about a single VM must say which nodes could take it.
     """
 
     names: frozenset[VmName] | None = None
     node: NodeId | None = None
     after: VmName = VmName("")
     most: int = 500
-
-
-@dataclass(frozen=True, slots=True)
-class VmStatus:
-    """The status of one VM.
-
-    - `state`: running, suspended, starting, none, in-doubt, or lost (the VM's node is lost).
-    - `instances`, `troubles`: the members' reports about the VM, by node.
-    - `owed`: True if the VM should run, but no node is starting it.
-    - `why`: the reason for `owed`: panic, frozen, no-proof, no-room (see `refusals`), given-up, disks, storage, manager,
-      soon.
-    - `local`: the storages that the VM needs and that no other member reaches.
-    - `pause`: why the VM is suspended, if known, as a value of `Pause`.
-    - `unmanaged`: why the VM's node would no longer adopt the VM.
-    - `others`: the node and UUID of each different VM that has the same name.
-    - `unkept`: why the VM's definition cannot be stored. Without a stored definition, the VM cannot start on another node.
-    - `agent_said`: while a proof is missing, why a fence agent could not switch off the VM's node.
-    - `witness`: why the VM witness holds back the fence agents of the VM's node.
-    - `volumes`: the VM's volumes that need activation, each with the members that have it active.
-    - `lacks`: the other members that could not start the VM, each with a requirement that it does not meet (core/model/needs).
-    - `bound`: the first requirement in `lacks`; set only if no other member could start the VM.
-    - `advice`: which data keeps the VM from starting, and what an operator can type (core/placement/holds).
-    - `storage_problem`: which of its storages have failed on its node, and what happens next.
-    """
-
-    placed: Placed
-    state: str
-    instances: tuple[tuple[NodeId, Report], ...] = ()
-    troubles: tuple[tuple[NodeId, Trouble], ...] = ()
-    why: str = ""
-    refusals: tuple[Refusal, ...] = ()
-    local: tuple[str, ...] = ()
-    pause: str = ""
-    unmanaged: str = ""
-    others: tuple[tuple[NodeId, str], ...] = ()
-    unkept: str = ""
-    agent_said: str = ""
-    lacks: tuple[tuple[NodeId, str], ...] = ()
-    bound: str = ""
-    advice: str = ""
-    witness: str = ""
-    volumes: tuple[tuple[str, tuple[NodeId, ...]], ...] = ()
-    storage_problem: str = ""
-
-    @property
-    def owed(self) -> bool:
-        return bool(self.why)
-
-
-@dataclass(frozen=True, slots=True)
-class CarrierStatus:
-    """The status of a node that can run VMs.
-
-    - `why`: why the node gets no new VMs, or ''. The values are left, no-quorum (the reporting node has no quorum),
-      maintenance, disallowed, disk-lost, state-disk, hypervisor-silent and settings.
-    - `capacity`: the node's capacity; None if unknown.
-    - `free_kib`, `vms`: the free memory and the number of VMs. Both include VMs that will start on or move to the node.
-    - `blocked`: the VMs that cannot start on the node, because a different VM with the same name is defined there.
-    """
-
-    node: NodeId
-    name: str
-    here: bool
-    why: str
-    capacity: Capacity | None
-    free_kib: int
-    vms: int
-    maintenance: Maintenance | None
-    blocked: tuple[VmName, ...] = ()
+    explain: bool = False
 
 
 @dataclass(slots=True)
@@ -127,21 +63,31 @@ class MemberReports:
     refused: dict[VmName, tuple[Refusal, ...]] | None = None
 
 
-def vms_of(s: StatusScope, selection: Selection) -> tuple[tuple[VmStatus, ...], bool]:
-    """Return the status of the selected VMs, sorted by name, and whether another page of results follows."""
+def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, str]] = ()) -> Vms:
+    """Return the answer to `vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
     rows = s.replica.ledger.placements
     there = rows.keys() if selection.node is None else s.replica.ledger.at.get(selection.node, set())
     found = sorted(there if selection.names is None else selection.names & there)
     chosen = [name for name in found if name > selection.after]
     page = chosen[: selection.most]
     members = _sight(s, set(page)) if page else MemberReports()
-    return tuple(_status(s, rows[name], members) for name in page), len(chosen) > len(page)
-
-
-def counts_of(s: StatusScope) -> tuple[Counter[str], Counter[str]]:
-    """Return the number of VMs in each state, and the number of VMs that wait to run, grouped by reason."""
-    states, waiting = _survey(s)
-    return states, Counter({why: len(names) for why, names in waiting.items()})
+    first, broken = selection.names is None and not selection.after, rules.broken(s)
+    answer: Vms = {
+        "vms": [_described(s, rows[name], members, broken.get(name, ())) for name in page],
+        "more": page[-1] if 0 < len(page) < len(chosen) else None,
+        "states": {},
+        "owed": {},
+        "misplaced": len(broken),
+        "nodes": carriers_of(s) if first else [],
+        "unmanaged": _unmanaged(s, unmanaged) if first else [],
+    }
+    if selection.most == 0:
+        states, waits = _survey(s)
+        answer["states"] = dict(states)
+        answer["owed"] = {why: len(names) for why, names in waits.items()}
+    if selection.explain and len(page) == 1:
+        answer["candidates"] = candidates_of(s, page[0])
+    return answer
 
 
 def waiting(s: StatusScope) -> dict[str, list[VmName]]:
@@ -189,38 +135,75 @@ def _unplaced(s: StatusScope) -> list[VmName]:
     return sorted(found)
 
 
-def _status(s: StatusScope, row: Placed, members: MemberReports) -> VmStatus:
-    name, state = row.vm.name, _state(s, row, members)
+def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach]) -> Vm:
+    vm, state, entry = row.vm, _state(s, row, members), s.entry(row.node)
     why, refusals = _owed(s, row, state, members)
-    reports = sorted(members.reports[name].items())
     lock, troubles = _troubles(s, row, state, members)
+    reports, lacks = sorted(members.reports[vm.name].items()), _lacks(row, members)
     held = [report for node, report in reports if node in row.holders]
-    pause = next((each.pause for each in held if each.pause), "")
-    unmanaged = next((each.unmanaged for each in held if each.unmanaged), "")
-    shown = pause if state == VmState.SUSPENDED.value else ""
-    others, local = (
-        tuple(sorted(members.others[name].items())),
-        _local(s, row, members),
-    )
-    unkept = next((each.unkept for each in held if each.unkept), "")
-    said = next(filter(None, (agents.last_words(s, node) for node in row.holders)), "") if why == "no-proof" else ""
-    lacks = _lacks(row, members)
-    return VmStatus(
-        *(row, state, tuple(reports), tuple(troubles), why, refusals, local, shown, unmanaged, others, unkept, said),
-        lacks=lacks,
-        bound=_bound(row, members, lacks),
-        advice=lock or _hindrance(s, row, why, state),
-        volumes=activation.active_on(s, row),
-        witness=vm_witness.finding(s, row.node),
-        storage_problem=storages.problem_of(s, row),
-    )
+    instances = [_instance(node, each) for node, each in reports]
+    return {
+        "name": vm.name,
+        "node": row.node,
+        "node_name": entry.name if entry is not None else "",
+        "to": row.to or None,
+        "state": state,
+        "pause": _first(each.pause for each in held) if state == VmState.SUSPENDED.value else "",
+        "on": row.on,
+        "frozen": row.frozen,
+        "generation": row.generation,
+        "priority": vm.priority,
+        "order": vm.start_order,
+        "memory_mib": vm.memory_kib // 1024,
+        "cpus": vm.cpus,
+        "storages": sorted(vm.storages),
+        "together": sorted(vm.together),
+        "apart": sorted(vm.apart),
+        "nodes": None if vm.nodes is None else sorted(vm.nodes),
+        **rules.wishes(row, broken),
+        "definition": vm.definition,
+        "live": row.live,
+        "tried": list(row.tried),
+        "local": _local(s, row, members),
+        "unmanaged": _first(each.unmanaged for each in held),
+        "unkept": _first(each.unkept for each in held),
+        "agent_said": _first(agents.last_words(s, node) for node in row.holders) if why == "no-proof" else "",
+        "witness": vm_witness.finding(s, row.node),
+        "volumes": [{"path": path, "active": list(nodes)} for path, nodes in activation.active_on(s, row)],
+        "addresses": list(addresses.of(vm)),
+        "bound": _bound(row, members, lacks),
+        "advice": lock or _hindrance(s, row, why, state),
+        "storage_problem": storages.problem_of(s, row),
+        "lacks": lacks,
+        "others": [{"node": node, "uuid": uuid} for node, uuid in sorted(members.others[vm.name].items())],
+        "uuid": vm.uuid,
+        "troubles": troubles,
+        "instances": instances,
+        "copies": [{**each, "stray": each["rogue"]} for each in instances],
+        "owed": bool(why),
+        "why": why,
+        "refusals": listed(refusals),
+    }
 
 
-def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, list[tuple[NodeId, Trouble]]]:
+def _first(texts: Iterable[str]) -> str:
+    return next(filter(None, texts), "")
+
+
+def _instance(node: NodeId, report: Report) -> Instance:
+    state = report.state.value if report.state is not None else IN_DOUBT
+    return {"node": node, "state": state, "generation": report.generation, "rogue": report.rogue, "stuck": report.stuck}
+
+
+def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, list[answers.Trouble]]:
     """Return the lock of a lost node for which the VM waits, and the troubles that this does not explain."""
     troubles = members.troubles[row.vm.name]
     lock = storages.lock_of(s, row, troubles.get(row.node)) if state == "starting" else ""
-    return lock, [(node, each) for node, each in sorted(troubles.items()) if not (lock and each.locked)]
+    return lock, [
+        {"node": node, "why": each.why, "given_up": each.given_up == row.generation}
+        for node, each in sorted(troubles.items())
+        if not (lock and each.locked)
+    ]
 
 
 def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
@@ -244,18 +227,18 @@ def _disks(s: StatusScope, why: str, state: str) -> str:
     return state_disk.described(s) if uncommitted or why == "no-room" else ""
 
 
-def _lacks(row: Placed, members: MemberReports) -> tuple[tuple[NodeId, str], ...]:
+def _lacks(row: Placed, members: MemberReports) -> list[Lack]:
     """Return the other members that do not meet the VM's requirements, each with its first unmet requirement."""
     needs = needs_of(row.vm)
     if not needs:
-        return ()
+        return []
     others = ((node, lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
-    return tuple((node, min(missing)) for node, missing in others if missing)
+    return [{"node": node, "need": min(missing)} for node, missing in others if missing]
 
 
-def _bound(row: Placed, members: MemberReports, lacks: tuple[tuple[NodeId, str], ...]) -> str:
+def _bound(row: Placed, members: MemberReports, lacks: list[Lack]) -> str:
     """Return the first unmet requirement if no other member meets all of the VM's requirements; else return ''."""
-    return lacks[0][1] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
+    return lacks[0]["need"] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
 
 
 def _sight(s: StatusScope, names: set[VmName]) -> MemberReports:
@@ -282,7 +265,7 @@ def _sight(s: StatusScope, names: set[VmName]) -> MemberReports:
 
 
 def _state(s: StatusScope, row: Placed, members: MemberReports) -> str:
-    """Return the value of `VmStatus.state`. The first rule that applies decides."""
+    """Return the VM's `state`. The first rule that applies decides."""
     present = [node for node in row.holders if node in members.present]
     reports = [members.reports[row.vm.name][node] for node in present if node in members.reports[row.vm.name]]
     states = [report.state for report in reports]
@@ -365,71 +348,18 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
     return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
 
 
-def _local(s: StatusScope, row: Placed, members: MemberReports) -> tuple[str, ...]:
+def _local(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
     """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
     alone = members.carriers > 1 and row.vm.storages and not storage.lost(s, row.vm, row.node)
-    return tuple(sorted(each for each in row.vm.storages if members.storages[each] < 2)) if alone else ()
+    return sorted(each for each in row.vm.storages if members.storages[each] < 2) if alone else []
 
 
-# -- nodes
-
-
-def carriers_of(s: StatusScope) -> tuple[CarrierStatus, ...]:
-    """Return the status of each node that is in the nodelist, may have VMs, or is in maintenance, sorted by id."""
-    used, count = Counter[NodeId](), Counter[NodeId]()
-    for row in s.replica.ledger.placements.values():
-        for node in row.holders if row.on else ():
-            used[node] += row.vm.memory_kib
-            count[node] += 1
-    open_to = {each.node for each in inputs.takers(s)} if s.quorate else set[NodeId]()
-    names = {entry.id: entry.name for entry in s.in_force.nodes}
-    nodes = sorted({*names, *s.replica.ledger.holders(), *s.replica.ledger.maintenance})
-    return tuple(_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes)
-
-
-def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> CarrierStatus:
-    peer = s.group.peers.get(node)
-    capacity = peer.capacity if peer is not None else None
-    others = peer.inventory.unmanaged_kib if peer is not None else 0
-    kept = replace(capacity, unmanaged_kib=others).usable_kib if capacity is not None else 0
-    return CarrierStatus(
-        node=node,
-        name=name,
-        here=node in s.group.present,
-        why="" if takes else _closed(s, node),
-        capacity=capacity,
-        free_kib=kept - used_kib,
-        vms=vms,
-        maintenance=s.replica.ledger.maintenance.get(node),
-        blocked=tuple(vm for vm, _ in peer.inventory.blocked) if peer is not None else (),
-    )
-
-
-def _closed(s: StatusScope, node: NodeId) -> str:
-    """Return why a node gets no new VMs."""
-    peer = s.group.peers.get(node)
-    if peer is None or node not in s.group.present:
-        return "left"
-    if not s.quorate:
-        return "no-quorum"
-    if node in s.replica.ledger.maintenance:
-        return "maintenance"
-    if peer.disallowed:
-        return "disallowed"
-    if paths.lost_alone(s, node, s.pace.last_step):
-        return "disk-lost"
-    if peer.health.state_disk:
-        return "state-disk"
-    return "settings" if peer.capacity is None else "hypervisor-silent"
-
-
-def unmanaged_of(s: StatusScope) -> list[tuple[NodeId, Report]]:
-    """Return the instances that members report as unmanaged and that are not in the ledger, with their nodes."""
-    reported = ((node, each) for node in s.group.present for each in s.group.peers[node].inventory.instances)
-    return [(node, each) for node, each in reported if each.unmanaged and s.replica.ledger.row_of(each.vm) is None]
-
-
-def undecided(s: StatusScope, nodes: Iterable[NodeId]) -> tuple[Placed, ...]:
-    """Return the frozen VMs on these nodes. Plans do not include frozen VMs."""
-    rows = s.replica.ledger.placements
-    return tuple(rows[name] for name in sorted(s.replica.ledger.frozen) if rows[name].node in set(nodes))
+def _unmanaged(s: StatusScope, here: Iterable[tuple[str, str]]) -> list[Unmanaged]:
+    """Return the unmanaged VMs of this node, plus the VMs that members report but that are missing from the ledger."""
+    found: list[Unmanaged] = [{"name": name, "why": why, "node": None} for name, why in sorted(here)]
+    for node in s.group.present:
+        for each in s.group.peers[node].inventory.instances:
+            if each.unmanaged and s.replica.ledger.row_of(each.vm) is None:
+                found = [one for one in found if one["name"] != each.vm.name]
+                found.append({"name": each.vm.name, "why": each.unmanaged, "node": node})
+    return found

@@ -18,6 +18,7 @@ from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Undone, Versions
 from corolistener.host.threads import detached, started
 from corolistener.host.ticks import tick
+from corolistener.ids import NodeId
 
 LOOK_S, STAT_S = 0.5, 0.4
 SETTLE_S = 0.1
@@ -92,12 +93,12 @@ async def _look(node: Node) -> None:
 
 async def _record_rollback(node: Node) -> None:
     """Record the last rollback of corosync.conf on disk, because the core's record is lost when the daemon exits."""
-    file, last = node.config_file, node.status().rolled_back
-    if last is None or not last.done or (file.undone is not None and file.undone.version == last.version):
+    file, last = node.config_file, node.status()["rolled_back"]
+    if last is None or not last["done"] or (file.undone is not None and file.undone.version == last["version"]):
         return
-    if last.lost and node.core.files().in_force.version <= last.version:
+    if last["lost"] and node.core.files().in_force.version <= last["version"]:
         return  # the master's rollback is not committed yet
-    undone = Undone(last.version, last.to, last.lost, time.time() - last.ms_ago / 1000)
+    undone = Undone(last["version"], last["to"], tuple(map(NodeId, last["lost"])), time.time() - last["ms_ago"] / 1000)
     with contextlib.suppress(EffectError):  # a failed write is acceptable, because the rollback is also in the log
         await detached(partial(file.versions.record, undone))
         file.undone = undone

@@ -11,6 +11,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from corolistener.answers.status import RolledBack, Status
 from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Timing
 from corolistener.core.protocol import events
@@ -18,7 +19,6 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.questions import Questions
-from corolistener.core.status.node import RolledBack, Status
 from corolistener.daemon.node.async_effect import AsyncEffect, ImmediateEffect, Perform
 from corolistener.daemon.node.settings_effect import SettingsEffect
 from corolistener.daemon.node.shared_settings import after_reload, relied_on, use_of
@@ -142,7 +142,7 @@ class Node:
         }
 
     def _acting(self) -> bool:
-        return self.core.status(now()).acting
+        return self.core.status(now())["acting"]
 
     async def open(self) -> None:
         """Open the effects, and give the core the stored ledger and the duties that the previous daemon process left behind.
@@ -464,8 +464,10 @@ class Node:
     def status(self) -> Status:
         """Return the core's status. Add any recent rollback of corosync.conf that an earlier daemon process has recorded."""
         status, last = self.core.status(now()), self.config_file.undone
-        if status.rolled_back is None and last is not None and last.ms_ago < REMEMBERED_MS:
-            return replace(status, rolled_back=RolledBack(last.version, last.to, last.lost, last.ms_ago, done=True))
+        if status["rolled_back"] is None and last is not None and last.ms_ago < REMEMBERED_MS:
+            status["rolled_back"] = RolledBack(
+                version=last.version, to=last.to, lost=list(last.lost), ms_ago=last.ms_ago, done=True
+            )
         return status
 
     def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:

@@ -1,6 +1,6 @@
 """Sets up the services for local programs: events, ports, barriers, the quorum device and notify.d."""
 
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,7 @@ from corolistener.daemon.programs.port_ring import PortRing
 from corolistener.daemon.programs.ports import Ports
 from corolistener.daemon.programs.quorum_device import QuorumDevice
 from corolistener.settings.schema import PATH
-from corolistener.wire.control.status import events
+from corolistener.wire.control.arguments import Frame
 
 
 class Services:
@@ -50,3 +50,21 @@ class Services:
             for event in events(old, new):
                 self._ring.later(partial(self._sessions.publish, event))
         return new
+
+
+def events(old: Outlook, new: Outlook) -> Iterator[Frame]:
+    """Yield the events for subscribers (docs/client.md)."""
+    if (old.ring, old.quorate, old.members, old.disallowed) != (new.ring, new.quorate, new.members, new.disallowed):
+        yield {
+            "event": "STATECHANGE",
+            "quorate": new.quorate,
+            "generation": new.ring,
+            "members": list(new.members),
+            "joined": sorted(set(new.members) - set(old.members)),
+            "left": sorted(set(old.members) - set(new.members)),
+            "disallowed": list(new.disallowed),
+        }
+    if old.master != new.master:
+        yield {"event": "MASTER", "node": new.master}
+    if old.version != new.version:
+        yield {"event": "CONFIG_UPDATE", "version": new.version}

@@ -87,10 +87,10 @@ class Newcomers:
                 self._coming = None
 
     def _in_ring(self, node: NodeId) -> bool:
-        return any(each.id == node and each.joined for each in self._node.status().nodes)
+        return any(each["id"] == node and each["status"] == "joined" for each in self._node.status()["nodes"])
 
     def _is_member(self, node: NodeId) -> bool:
-        return any(each.id == node and each.member for each in self._node.status().nodes)
+        return any(each["id"] == node and each["member"] for each in self._node.status()["nodes"])
 
     async def _listed(self, newcomer: Newcomer) -> NodeId:
         """Wait until the local corosync.conf lists the machine, and return the machine's node id.

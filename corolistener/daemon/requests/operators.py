@@ -72,8 +72,6 @@ from corolistener.wire.control import requests
 from corolistener.wire.control.arguments import Frame, choice_in, node_in, nodes_in, number_in, yes_in
 from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.layout import layout_frame
-from corolistener.wire.control.status import status_frame
-from corolistener.wire.control.vms import balance_frame, failover_frame, plan_frame, vms_frame
 
 Progress = Callable[[Frame], None]
 MAY_S = 1.0
@@ -115,9 +113,12 @@ class Operators:
 
     def status(self) -> Status:
         """Return the answer to a status request."""
-        node = self.node
-        silent = self.guarded.silent if self.guarded is not None else None
-        return status_frame(node.status(), now() - node.started_ms, node.config.cloud, node.unusable, silent)
+        status = self.node.status()
+        status["uptime_ms"] = now() - self.node.started_ms
+        status["unusable"] = self.node.unusable or None
+        if self.guarded is not None and self.guarded.silent is not None:
+            status["hook"] = "silent" if self.guarded.silent else "called"
+        return status
 
     # Questions
 
@@ -130,22 +131,22 @@ class Operators:
     async def _vms(self, request: Request) -> Vms:
         """List the VMs: all, or those in `names`, those on `node`, those with names `after` this one, at most `most` (500).
         `nodes` and `unmanaged` are empty with `names` or `after`. `states` and `owed` are empty unless `most` is 0."""
-        return vms_frame(self.node.core, request.args, self.unmanaged())
+        return self.node.core.vms(requests.selection_in(request.args), self.unmanaged())
 
     @verb("plan", CLIENT, cached=True)
     async def _plan(self, request: Request) -> Plan:
         """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
-        return plan_frame(self.node.core, request.args)
+        return self.node.core.plan(*requests.plan_in(request.args))
 
     @verb("balance-plan", CLIENT, cached=True)
     async def _balance_plan(self, request: Request) -> Balance:
         """Report the moves that `balance` would make, with at most `most` (100) migrations, or those that it has left."""
-        return balance_frame(self.node.core, requests.whole_in(request.args, "most", MOVES_MOST, MOVES))
+        return self.node.core.balance(requests.whole_in(request.args, "most", MOVES_MOST, MOVES))
 
     @verb("failover", CLIENT, cached=True)
     async def _failover(self, request: Request) -> Failover:
         """Report what would prevent a failover after the loss of each member, and of half of the members."""
-        return failover_frame(self.node.core)
+        return self.node.core.failover()
 
     @verb("layout", CLIENT, cached=True)
     async def _layout(self, request: Request) -> Layout:
@@ -232,7 +233,7 @@ class Operators:
 
         The policy of an unmanaged VM on this node is written directly to the hypervisor.
         """
-        nodelist = [entry.id for entry in self.node.status().nodes]
+        nodelist = [entry.id for entry in self.node.core.files().nodes]
         wanted = PolicyRequest(requests.name_in(request.args), requests.policy_in(request.args, nodelist))
         if why := self.node.core.contradiction(wanted, requests.also_in(request.args)):
             raise RequestRefused("contradiction", why)
@@ -419,9 +420,8 @@ class Operators:
         adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
             raise RequestRefused("no-key", "no shared key on this node: make one with `corolistener config keygen`")
-        entry = next((n for n in self.node.status().nodes if n.id == self.node.config.me), None)
         token = self.pull.tokens.new(adds, yes_in(request.args, "old_protocol", False))
-        return {"token": token, "from": entry.address if entry is not None else ""}
+        return {"token": token, "from": self.node.status()["node"]["address"]}
 
     # Asking the core
 
@@ -451,11 +451,11 @@ class Operators:
             done["votes"], done["needed"] = int(fields["votes"]), int(fields["needed"])
         if self.node.core.files().on_probation:
             done["probation_ms"] = self.node.config.timing.rollback_ms
-        status = self.node.status()
-        members = [node for node in status.nodes if node.member]
-        done["stored"] = sum(node.config is not None and node.config.version >= done["version"] for node in members)
+        nodes = self.node.status()["nodes"]
+        members = [node for node in nodes if node["member"]]
+        done["stored"] = sum((node["config_version"] or 0) >= done["version"] for node in members)
         done["of"] = len(members)
-        ids = {node.address: node.id for node in status.nodes}
+        ids = {node["ip"]: node["id"] for node in nodes}
         if isinstance(change, AddNode):
             done["id"] = change.id or ids.get(_first(change.address), 0)
         if isinstance(change, AddNodes):

@@ -9,6 +9,7 @@ from corolistener.daemon.requests.operators import Operators
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host import files
 from corolistener.host.threads import detached
+from corolistener.ids import NodeId
 from corolistener.settings import shared
 from corolistener.wire.control.frames import CLIENT
 
@@ -49,13 +50,13 @@ class SettingsRequests:
     def _state(self) -> SharedSettings:
         current, reports = self._node.core.shared_settings()
         nodes: list[SettingsUser] = []
-        for node in self._node.status().nodes:
-            report = reports.get(node.id)
+        for node in self._node.status()["nodes"]:
+            report = reports.get(NodeId(node["id"]))
             nodes.append(
                 {
-                    "id": node.id,
-                    "name": node.name,
-                    "member": node.member,
+                    "id": node["id"],
+                    "name": node["name"],
+                    "member": node["member"],
                     "current": report.uses.id == current if report else None,
                     "overrides": list(report.uses.overrides) if report else [],
                     "restart": list(report.uses.restart) if report else [],

@@ -189,7 +189,7 @@ class Shutdown:
     async def _left(self) -> bool:
         """Wait until this node has left the cluster. Return False if the daemon is only exiting for a restart."""
         await self._node.left.wait()
-        return self._node.status().mode == Mode.LEFT.value
+        return self._node.core.mode is Mode.LEFT
 
     async def _stop_units(self) -> None:
         """Stop the systemd units of corosync and the daemon. Otherwise systemd would restart both programs when they exit."""

@@ -134,7 +134,7 @@ class VoteRequests:
         """Distribute this node's corosync.conf, which must have a higher config_version."""
         file = self._node.config_file.versions
         cluster, text = await detached(file.load)
-        if cluster.id.version <= (version := self._node.status().agreed.version):
+        if cluster.id.version <= (version := self._node.core.files().in_force.version):
             why = f"{file.path} has config_version {cluster.id.version}, and {version} is in force"
             raise RequestRefused("not-newer", f"{why}: edit it, and write config_version: {version + 1}")
         try:

@@ -17,9 +17,9 @@ class SettingsChecker(Rule):
         if vm_world is None or not vm_world.other_settings:
             return None
         for node, state in able.items():
-            shown = self.world.daemons[node].pump.core.status(Instant(self.world.heap.now)).differences
+            shown = self.world.daemons[node].pump.core.status(Instant(self.world.heap.now))["differences"]
             for other in state.group.present:
-                said = {each.setting: (each.here, each.there) for each in shown if each.node == other}
+                said = {each["setting"]: (each["here"], each["there"]) for each in shown if each["node"] == other}
                 differ = self._differ(node, other, state)
                 if differ is not None and said != differ:
                     return f"node {node} reports that node {other} differs in the settings {said}, but it differs in {differ}"

@@ -48,5 +48,5 @@ class FaultVerbs:
         """Show the protocol level that each daemon uses, and the nodes that prevent a higher level."""
         for node, daemon in sorted(self.w.daemons.items()):
             status = daemon.pump.core.status(Instant(self.w.heap.now))
-            held_back = "".join(f" n{each}" for each in status.held_back_by)
-            self.extra.append(f"n{node}: level {status.level}" + f", held back by{held_back}" * bool(held_back))
+            held_back = "".join(f" n{each}" for each in status["held_back_by"])
+            self.extra.append(f"n{node}: level {status['level']}" + f", held back by{held_back}" * bool(held_back))

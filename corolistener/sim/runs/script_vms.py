@@ -175,8 +175,8 @@ class VmVerbs:
     def do_witness(self, name: str) -> None:
         """Show what a node's status reports about the VM witness: `witness n2`."""
         world, node = self.vm_world.world, _node(name)
-        owed = world.daemons[node].pump.core.status(Instant(world.clock(node))).owed
-        held = [f"{each.witness} ({each.witness_ms // 1000} s left)" for each in owed if each.witness]
+        owed = world.daemons[node].pump.core.status(Instant(world.clock(node)))["owed"]
+        held = [f"{each['witness']} ({each['witness_ms'] // 1000} s left)" for each in owed if "witness" in each]
         self.extra.append(f"{name}: {'; '.join(held) or 'no fence is held back'}")
 
     def do_hooked_start(self, vm: str, name: str) -> None:

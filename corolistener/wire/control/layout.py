@@ -34,7 +34,7 @@ def layout_frame(core: "Questions") -> answers.Layout:
         "tolerate": tolerate,
         "bearable": bearable.losses,
         "lose": list(bearable.lost),
-        "gaps": [{"why": each.why.value, "nodes": list(each.nodes)} for each in bearable.gaps],
+        "gaps": list(bearable.gaps),
     }
 
 

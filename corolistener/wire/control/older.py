@@ -27,6 +27,7 @@ TYPES = {
     "status": "status.Status",
     "vms": "vms.Vms",
     "plan": "vms.Plan",
+    "failover": "vms.Failover",
     "info": "members.Info",
     "nodes": "members.Members",
     "services": "programs.Programs",

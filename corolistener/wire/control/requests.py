@@ -10,6 +10,7 @@ from corolistener.core.protocol.messages import TEXT_MOST
 from corolistener.core.protocol.requests import (
     Policy,
 )
+from corolistener.core.status.vms import Selection
 from corolistener.coroconf.facts import NODEID_MAX, PRIO_MAX
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId, VmName
@@ -21,6 +22,8 @@ GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 command lines."""
 NAME_MOST, UUID_MOST = 255, 64
 """Maximum length of a VM's UUID in characters, and of its name in bytes, because hypervisors use the name as a file name."""
+VMS_MOST = 500
+"""Maximum number of VMs in one answer, because the size of a frame is limited."""
 RANK_MOST = 2**31 - 1
 REASON_MOST = 500
 """Maximum characters in the reason for a panic. The reason must be short, because it is shown at the top of every output."""
@@ -193,3 +196,26 @@ def _switch(args: Frame) -> bool | None:
     if value not in (None, "on", "off"):
         raise RequestRefused("bad-request", f"replication: expected on or off, found {shown(value)}")
     return None if value is None else value == "on"
+
+
+def selection_in(args: Frame) -> Selection:
+    """Return the selection of VMs in the arguments of a `vms` request. Raises RequestRefused."""
+    names, after = args.get("names"), args.get("after", "")
+    if names is not None and not (isinstance(names, list) and all(isinstance(each, str) for each in names)):
+        raise RequestRefused("bad-request", f"names: expected a list of names, found {shown(names)}")
+    if not isinstance(after, str):
+        raise RequestRefused("bad-request", f"after: expected a name, found {shown(after)}")
+    most = args.get("most", VMS_MOST)
+    if type(most) is not int or not 0 <= most <= VMS_MOST:
+        raise RequestRefused("bad-request", f"most: expected 0 to {VMS_MOST}, found {shown(most)}")
+    node = node_in(args, "node") if args.get("node") is not None else None
+    picked = frozenset(map(VmName, names)) if names is not None else None
+    return Selection(picked, node, VmName(after), most, yes_in(args, "explain", False))
+
+
+def plan_in(args: Frame) -> tuple[frozenset[NodeId], bool]:
+    """Return the nodes of a `plan` request, and whether they are drained instead of lost. Raises RequestRefused."""
+    drained = args.get("drain") is not None
+    if drained == (args.get("lose") is not None):
+        raise RequestRefused("bad-request", "plan: either lose or drain is required")
+    return frozenset((node_in(args, "drain"),) if drained else nodes_in(args, "lose")), drained

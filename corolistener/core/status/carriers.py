@@ -1,0 +1,81 @@
+"""Describes the nodes that can run VMs, for operators."""
+
+from collections import Counter
+from dataclasses import replace
+
+from corolistener.answers.vms import Capacity, Carrier
+from corolistener.core.disk import paths
+from corolistener.core.placement import inputs
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import NodeId
+
+UNKNOWN: Capacity = {
+    "memory_mib": None,
+    "reserved_percent": None,
+    "free_mib": None,
+    "cpus": None,
+    "limit": None,
+    "storages": None,
+    "lacks": None,
+}
+
+
+def carriers_of(s: StatusScope) -> list[Carrier]:
+    """Return each node that is in the nodelist, may have VMs, or is in maintenance, sorted by id."""
+    used, count = Counter[NodeId](), Counter[NodeId]()
+    for row in s.replica.ledger.placements.values():
+        for node in row.holders if row.on else ():
+            used[node] += row.vm.memory_kib
+            count[node] += 1
+    open_to = {each.node for each in inputs.takers(s)} if s.quorate else set[NodeId]()
+    names = {entry.id: entry.name for entry in s.in_force.nodes}
+    nodes = sorted({*names, *s.replica.ledger.holders(), *s.replica.ledger.maintenance})
+    return [_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
+
+
+def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int, vms: int) -> Carrier:
+    peer, row = s.group.peers.get(node), s.replica.ledger.maintenance.get(node)
+    return {
+        "id": node,
+        "name": name,
+        "here": node in s.group.present,
+        "takes": takes,
+        "why": "" if takes else _closed(s, node),
+        **_capacity(s, node, used_kib),
+        "vms": vms,
+        "blocked": [vm for vm, _ in peer.inventory.blocked] if peer is not None else [],
+        "maintenance": None if row is None else {"drained": row.drained, "by": row.by, "leaving": bool(row.incarnation)},
+    }
+
+
+def _capacity(s: StatusScope, node: NodeId, used_kib: int) -> Capacity:
+    peer = s.group.peers.get(node)
+    if peer is None or (capacity := peer.capacity) is None:
+        return UNKNOWN
+    return {
+        "memory_mib": capacity.memory_kib // 1024,
+        "reserved_percent": capacity.reserved_memory_percent,
+        "free_mib": (replace(capacity, unmanaged_kib=peer.inventory.unmanaged_kib).usable_kib - used_kib) // 1024,
+        "cpus": capacity.cpus,
+        "limit": capacity.vm_limit,
+        "storages": sorted(capacity.storages),
+        "lacks": sorted(capacity.lacks),
+    }
+
+
+def _closed(s: StatusScope, node: NodeId) -> str:
+    """Return why a node gets no new VMs."""
+    peer = s.group.peers.get(node)
+    if peer is None or node not in s.group.present:
+        return "left"
+    if not s.quorate:
+        return "no-quorum"
+    if node in s.replica.ledger.maintenance:
+        return "maintenance"
+    if peer.disallowed:
+        return "disallowed"
+    if paths.lost_alone(s, node, s.pace.last_step):
+        return "disk-lost"
+    if peer.health.state_disk:
+        return "state-disk"
+    return "settings" if peer.capacity is None else "hypervisor-silent"
