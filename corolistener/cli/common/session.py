@@ -210,7 +210,7 @@ def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:
     if len(found) == 1:
         return found.pop()
     if found:
-        which = " or ".join(f"n{each}" for each in sorted(found))
+        which = " or ".join(commands.node_word(each, dict(listed)) for each in sorted(found))
         raise RequestRefused("no-such-node", f"{len(found)} nodes have the id or name {node!r}: specify {which}")
     near = nearest(node, [name for _, name in listed])
     there = vm_text.enumerated([name or f"node {each}" for each, name in sorted(listed)]) or "none"

@@ -1,6 +1,7 @@
 """Builds the shell commands that messages suggest to operators."""
 
 import shlex
+from collections.abc import Mapping
 
 
 def about_vm(words: str, name: str) -> str:
@@ -22,3 +23,18 @@ def virsh(words: str, name: str, more: str = "") -> str:
 def push(path: str) -> str:
     """Return the command that puts a corosync.conf into force, quoted for a shell."""
     return f"corolistener config push {shlex.quote(path)}"
+
+
+def node_word(node_id: int, names: Mapping[int, str]) -> str:
+    """Return the argument that selects this node and no other, quoted for a shell. `names`: the nodelist's names by id.
+
+    The word is the node's name, or its id if the name could be read as something else: an id, an option, a list, another node.
+    """
+    name = names.get(node_id, "")
+    others = {each for node, each in names.items() if node != node_id}
+    if name not in {"", f"node {node_id}", *others} and not (name.isdigit() or name.startswith("-") or "," in name):
+        return shlex.quote(name)
+    word = str(node_id)
+    while word in others:
+        word = f"0{word}"  # still the same id, but no longer the name of another node
+    return word
