@@ -161,6 +161,9 @@ GAPS = {
     "no-replica": "the service would stay down, because no other node has the database: run "
     "`corolistener database setup` on another node",
     "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
+    "panic": "no VM would be restarted, because the cluster is in a panic: run `corolistener recover`",
+    "no-master": "the service would stay down, because no node that is left (NODES) could run it as master: `corolistener "
+    "status` says why",
 }
 """The text for each obstacle to a failover, and what to add (core/status/failover). NODES stands for the nodes' names."""
 CLOSED = {

@@ -514,8 +514,8 @@ def test_without_a_quorum_nothing_is_ordered(typed: Type, scene: Scene) -> None:
 
 def test_in_a_panic_every_verb_says_so(typed: Type, scene: Scene) -> None:
     scene.play("panic n1 smoke", "advance 2s")
-    for words in (("vm", "list"), ("plan", "--lose", "3"), ("drain", "3", "--dry-run")):
-        assert (typed(*words).status, typed(*words).err.startswith("corolistener: PANIC since")) == (0, True)
+    for status, *words in ((0, "vm", "list"), (1, "plan", "--lose", "3"), (0, "drain", "3", "--dry-run")):
+        assert (typed(*words).status, typed(*words).err.startswith("corolistener: PANIC since")) == (status, True)
     done = typed("vm", "start", "web")
     assert (done.status, done.out, done.err.splitlines()[-1]) == (
         1,

@@ -39,6 +39,7 @@ def core(teller: Teller, node: int):
         ("2 device=1", DOG, ("fault device-lost n1", "advance 1s"), [1], ["no-device"]),
         ("3", DOG, (), [1], []),
         ("3", NOTHING, (), [1], ["no-proof"]),
+        ("3", DOG, ("fault panic n1", "advance 1s"), [1], ["panic"]),
         ("3", AGENTS, ("kill n3", "advance 20s"), [1], ["no-quorum"]),
         ("3 device=2", AGENTS, (), [1, 2], ["no-ledger"]),
         ("4", AGENTS, (), [1, 2], ["no-quorum"]),
@@ -53,6 +54,27 @@ def test_a_failover_is_promised_exactly_if_it_happens(nodes, fencing, before, lo
     teller.play([f"kill {' '.join(f'n{node}' for node in lose)}", "advance 60s"])
     (vm,) = core(teller, survivor).vms(Selection())["vms"]
     assert (vm["state"] == "running") == (not gaps)
+
+
+@pytest.mark.parametrize(
+    ("nodes", "faults", "serves"),
+    [
+        ("3", ("read-only n2", "read-only n3"), False),
+        ("3", ("hook-missing n2", "hook-missing n3"), False),
+        ("3 database replication=on,on,off", ("hook-missing n2",), False),
+        ("3", ("read-only n2",), True),
+        ("3", ("hook-missing n1", "hook-missing n3"), False),
+    ],
+)
+def test_the_service_is_promised_exactly_if_a_survivor_can_run_it(nodes, faults, serves) -> None:
+    teller = Teller()
+    teller.play([f"nodes {nodes}", "boot", "settle", *(f"fault {each}" for each in faults), "advance 15s"])
+    asked = core(teller, 3)
+    master = asked.state.elected.master
+    assert [each["why"] for each in asked.plan(frozenset([master]), False)["gaps"]] == ["no-master"] * (not serves)
+    assert asked.layout()[1].losses == serves
+    teller.play([f"kill n{master}", "advance 40s"])
+    assert any(each.service and each.locks for each in teller.w.machines.values()) == serves
 
 
 def test_the_devices_vote_must_be_on_the_survivor() -> None:
@@ -96,16 +118,16 @@ def test_every_gap_has_a_text() -> None:
 )
 def test_the_bearable_losses_are_those_of_trying_every_set(nodes, fencing, before, losses) -> None:
     s = core(cluster(nodes, fencing, *before), 1).state
-    assert failover.bearable(s, 9).losses == losses == tried(s)
+    assert failover.bearable(s, 9, failover.gaps).losses == losses == tried(s)
     for node in s.group.present:
-        for name, value in (("fences", ()), ("protocol", 3)):
+        for name, value in (("fences", ()), ("protocol", 3), ("unable", "no hook")):
             peer = s.group.peers[node]
             s.group.peers[node] = replace(peer, **{name: value})
-            assert failover.bearable(s, 9).losses == tried(s), (node, name)
+            assert failover.bearable(s, 9, failover.gaps).losses == tried(s), (node, name)
             s.group.peers[node] = peer
         for changed in (replace(s.quorum, unserved=(node,)), replace(s.quorum, votes=s.quorum.votes | {node: 0})):
             s.quorum, usual = changed, s.quorum
-            assert failover.bearable(s, 9).losses == tried(s), node
+            assert failover.bearable(s, 9, failover.gaps).losses == tried(s), node
             s.quorum = usual
 
 

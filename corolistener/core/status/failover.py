@@ -4,7 +4,7 @@ The votes, the commits and the proofs are judged by the functions that decide af
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 
@@ -15,7 +15,7 @@ from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.levels import ALONE_SINCE, UNABLE_SINCE
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
@@ -23,6 +23,8 @@ from corolistener.ids import Instant, NodeId
 
 WORK_MOST = 2000
 """The limit of `bearable`: the number of losses that it judges, times the number of members."""
+Judge = Callable[[StatusScope, frozenset[NodeId], bool], list[Gap]]
+"""`gaps` or `basic_gaps`."""
 
 
 class Lack(Enum):
@@ -40,6 +42,8 @@ class Lack(Enum):
     PROOF = "no-proof"
     REPLICA = "no-replica"
     STANDBY = "no-standby"
+    PANIC = "panic"
+    MASTER = "no-master"
 
 
 def _gap(why: Lack, nodes: Iterable[NodeId] = ()) -> Gap:
@@ -61,14 +65,14 @@ def refuse_without_ledger(s: StatusScope) -> None:
         raise RequestRefused("no-quorum", "this node has no quorum, or its ledger is not open; nothing can be planned")
 
 
-def bearable(s: StatusScope, most: int) -> Bearable:
+def bearable(s: StatusScope, most: int, judge: Judge) -> Bearable:
     """Return how many members, up to `most`, can be lost. A later loss is judged together with the earlier ones."""
     left, kinds = WORK_MOST // max(1, len(s.group.present)), _interchangeable(s)
     for count in range(1, most + 1):
         for lost in _choices(kinds, count):
             if (left := left - 1) < 0:
                 return Bearable(count - 1)
-            if found := gaps(s, frozenset(lost), any_time=True):
+            if found := judge(s, frozenset(lost), True):
                 return Bearable(count - 1, tuple(sorted(lost)), tuple(found))
     return Bearable(most)
 
@@ -95,7 +99,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
         each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, mastership.with_database(s))
     }
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
-    sets += frozenset(state_disk.unwritable(s)), _with_replica(s)
+    sets += frozenset(state_disk.unwritable(s)), _with_replica(s), _fit(s)
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
@@ -141,6 +145,18 @@ def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
 
 def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
     """Return what would prevent or spoil the failover after the loss of these nodes. `any_time`: see `survey`."""
+    found, rest = basic_gaps(s, lost, any_time), frozenset(s.group.present) - lost
+    if found:
+        return found
+    if s.replica.ledger.panic is not None:
+        return [_gap(Lack.PANIC)]
+    if (any_time or s.elected.master not in rest) and _elected(s, rest) not in _fit(s):
+        return [_gap(Lack.MASTER, rest)]
+    return []
+
+
+def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[Gap]:
+    """Return the gaps in votes, proofs and replicas. The others do not keep `[vms] tolerate` from guarding the room for VMs."""
     rest = frozenset(s.group.present) - lost
     if arming.order_of(s.replica.ledger.panic) is not None:
         return [_gap(Lack.DISARMED)]
@@ -192,9 +208,20 @@ def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
     """Return the member that would be master, and so run the fence agents."""
     if s.elected.master in rest:
         return s.elected.master
-    return election.elect(
-        (each for each in mastership.candidates(s) if each.id in rest), s.in_force.file, mastership.with_database(s)
-    )
+    return _elected(s, rest)
+
+
+def _elected(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
+    """Return the result of an election. A member whose state disk has failed reports itself as unable only some time later."""
+    fit = _fit(s)
+    standing = (each for each in mastership.candidates(s) if each.id in rest)
+    standing = (each if each.id in fit else replace(each, unable=s.group.level >= UNABLE_SINCE) for each in standing)
+    return election.elect(standing, s.in_force.file, mastership.with_database(s))
+
+
+def _fit(s: StatusScope) -> frozenset[NodeId]:
+    """Return the members that report nothing that would keep them from running the service."""
+    return frozenset(node for node in s.group.present if not s.group.peers[node].unable).difference(state_disk.unwritable(s))
 
 
 def _provable(s: StatusScope, node: NodeId, heir: NodeId | None) -> bool:

@@ -21,7 +21,7 @@ The lease has two intervals to spare, so they cannot end it."""
 def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
-    return layout_of(s), failover.bearable(s, len(s.group.present))
+    return layout_of(s), failover.bearable(s, len(s.group.present), failover.gaps)
 
 
 def objection(s: StatusScope, change: Rows) -> Objection | None:
@@ -34,7 +34,7 @@ def objection(s: StatusScope, change: Rows) -> Objection | None:
     work -= losses.SETUP_PER_VM * len(s.replica.ledger.placements)
     if work <= 0:
         return Objection(f"the master has too many VMs to check that they survive {promise}; {plan}", binding=False)
-    if failover.bearable(s, wanted).losses == wanted:
+    if failover.bearable(s, wanted, failover.basic_gaps).losses == wanted:
         if _fits(layout_of(s, replace(change, placed=tuple(_settled(s, row) for row in change.placed))), wanted, work):
             return None
         if _fits(layout_of(s, EMPTY), wanted, work):
