@@ -6,8 +6,9 @@ from typing import Any
 from corolistener.effects.peer.settings_files import shared_of
 from corolistener.errors import ConfigError
 from corolistener.settings import shared
-from corolistener.settings.reader import Known, Reading, kinds_of
+from corolistener.settings.reader import Known, Reading
 from corolistener.settings.shared import Inherited
+from corolistener.settings.types import LOCAL, kinds_of
 
 
 class FileReading(Reading):
@@ -20,7 +21,7 @@ class FileReading(Reading):
         reading.take_toml(text)
         reading.check_agents()
         for key, line in reading.lines().items():
-            if key in shared.LOCAL:
+            if key in known.keys(LOCAL):
                 reading.refuse(line, f"{key} cannot be shared: set it in the own file of each node")
         return reading
 

@@ -6,7 +6,7 @@ from typing import Annotated
 from urllib.parse import urlsplit
 
 from corolistener.settings import types as kinds
-from corolistener.settings.types import Kind
+from corolistener.settings.types import LIVE, Kind
 
 RECIPIENTS_MOST, TEXT_MOST = 20, 2000
 MAILBOX = re.compile(
@@ -62,15 +62,15 @@ WEBHOOK = Kind(f"a URL that begins with https:// or http://, of at most {TEXT_MO
 class Notify:
     """[notify]: the receivers of notifications (docs/monitoring.md). `webhook` and `smtp_password` must never be shown."""
 
-    mail: Annotated[tuple[str, ...], RECIPIENTS] = ()
-    webhook: Annotated[str | None, WEBHOOK] = field(default=None, repr=False)
-    delay_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
-    mail_from: Annotated[str | None, SENDER] = None
-    smtp_server: Annotated[str, SMTP_SERVER] = "localhost:25"
-    smtp_tls: Annotated[bool, kinds.FLAG] = True
-    smtp_user: Annotated[str | None, USER] = None
-    smtp_password: Annotated[str | None, PASSWORD] = field(default=None, repr=False)
-    ca_file: Annotated[str | None, kinds.PATH] = None
+    mail: Annotated[tuple[str, ...], RECIPIENTS, LIVE] = ()
+    webhook: Annotated[str | None, WEBHOOK, LIVE] = field(default=None, repr=False)
+    delay_s: Annotated[float, kinds.seconds(1, 3600), LIVE] = 60.0
+    mail_from: Annotated[str | None, SENDER, LIVE] = None
+    smtp_server: Annotated[str, SMTP_SERVER, LIVE] = "localhost:25"
+    smtp_tls: Annotated[bool, kinds.FLAG, LIVE] = True
+    smtp_user: Annotated[str | None, USER, LIVE] = None
+    smtp_password: Annotated[str | None, PASSWORD, LIVE] = field(default=None, repr=False)
+    ca_file: Annotated[str | None, kinds.PATH, LIVE] = None
 
     def channels(self) -> list[str]:
         """Return the names of the channels that have a receiver."""

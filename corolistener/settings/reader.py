@@ -8,13 +8,13 @@ import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import MISSING, fields
 from itertools import takewhile
-from typing import Any, NamedTuple, TypeVar, get_type_hints
+from typing import Any, NamedTuple, TypeVar
 
 from corolistener.errors import ConfigError
 from corolistener.host import text_files, trust
 from corolistener.settings import toml_text
 from corolistener.settings.toml_lines import line_of, lines_of
-from corolistener.settings.types import Kind
+from corolistener.settings.types import Kind, Trait, having, kinds_of
 from corolistener.settings.vmmgr import Given
 
 Values = dict[str, Given]
@@ -61,10 +61,9 @@ class Known(NamedTuple):
         own = list(kinds_of(self.tables[table])) if table in self.tables else []
         return [*own, *arrays, *self.later.get(table, ())]
 
-
-def kinds_of(table: type[Any]) -> dict[str, Kind]:
-    """Return the declared type of each key in a settings table."""
-    return {key: hint.__metadata__[0] for key, hint in get_type_hints(table, include_extras=True).items()}
+    def keys(self, traits: Trait) -> list[str]:
+        """Return the keys that have any of these traits, each as `table.key`."""
+        return [f"{name}.{each.name}" for name, table in self.tables.items() for each in having(table, traits)]
 
 
 class Reading:

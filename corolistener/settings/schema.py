@@ -1,7 +1,7 @@
 """Loads the settings from corolistener.toml. The shared settings supply missing keys, and then VMmanager's settings file.
 
-This module declares each key with its type and default. conf/corolistener.toml explains the keys. Unknown keys, values of the
-wrong type and conflicting values raise ConfigError, which shows the file, the line and the expected value.
+This module declares each key with its type, traits and default. Its help is in docs/settings-help.toml. Unknown keys, values of
+the wrong type and conflicting values raise ConfigError, which shows the file, the line and the expected value.
 """
 
 import re
@@ -17,6 +17,9 @@ from corolistener.core.model.config import (
     LEASE_SLACK_MS,
     CloudAddress,
     DiskConfig,
+    EvictionPolicy,
+    MigrationConfig,
+    OnShutdown,
     OnTakeover,
     ProofKind,
     Serving,
@@ -32,9 +35,9 @@ from corolistener.settings import types as kinds
 from corolistener.settings import vmmgr
 from corolistener.settings.file_reading import FileReading
 from corolistener.settings.notify import Notify
-from corolistener.settings.reader import Known, Reading, Remark, kinds_of
+from corolistener.settings.reader import Known, Reading, Remark
 from corolistener.settings.shared import Inherited
-from corolistener.settings.types import Kind
+from corolistener.settings.types import ALL_OR_NONE, LIVE, LOCAL, RESTART, SAME, STOP, Kind, kinds_of
 from corolistener.wire.control.frames import RUN_DIRECTORY
 from corolistener.wire.pull import PORT
 
@@ -74,52 +77,48 @@ def shipped_hook(name: str) -> str:
 class Cluster:
     """[cluster]: the path of corosync.conf, and how this file is distributed among the nodes."""
 
-    corosync_conf: Annotated[str, kinds.PATH] = "/etc/corosync/corosync.conf"
-    key_file: Annotated[str, kinds.PATH] = "/etc/corolistener/key"
-    pull_port: Annotated[int, kinds.PORT] = PORT
-    on_takeover: Annotated[OnTakeover, ON_TAKEOVER] = OnTakeover.SWAP
+    corosync_conf: Annotated[str, kinds.PATH, LIVE | LOCAL] = "/etc/corosync/corosync.conf"
+    key_file: Annotated[str, kinds.PATH, RESTART | LOCAL] = "/etc/corolistener/key"
+    pull_port: Annotated[int, kinds.PORT, RESTART | SAME | LOCAL] = PORT
+    on_takeover: Annotated[OnTakeover, ON_TAKEOVER, LIVE | SAME] = OnTakeover.SWAP
 
 
 @dataclass(frozen=True, slots=True)
 class Cloud:
     """[cloud]: the raw settings of the cloud IP, which the current master holds. `Settings.address` is the validated IP."""
 
-    ip: Annotated[str | None, kinds.ADDRESS] = None
-    device: Annotated[str, kinds.DEVICE] = "vmbr0"
-    mask: Annotated[str | None, kinds.MASK] = None
-    probe: Annotated[str | None, kinds.ADDRESS] = None
+    ip: Annotated[str | None, kinds.ADDRESS, LIVE | SAME] = None
+    device: Annotated[str, kinds.DEVICE, LIVE] = "vmbr0"
+    mask: Annotated[str | None, kinds.MASK, LIVE | SAME] = None
+    probe: Annotated[str | None, kinds.ADDRESS, LIVE] = None
 
 
 @dataclass(frozen=True, slots=True)
 class Service:
     """[service]: the service that runs only on the master. The shipped hook controls the systemd unit `unit`, if it is set."""
 
-    hook: Annotated[str, kinds.PATH] = shipped_hook("service")
-    unit: Annotated[str | None, kinds.UNIT] = None
-    moved: Annotated[str | None, kinds.PATH] = None
-    relocate: Annotated[str | None, kinds.PATH] = None
-    timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
-    killable: Annotated[bool, kinds.FLAG] = True
-    placed: Annotated[str | None, kinds.PATH] = None
-    check_interval_s: Annotated[float, kinds.seconds(0.1, 3600)] = 1.0
-    max_restarts: Annotated[int, kinds.whole(0, 1000)] = Serving().max_restarts
+    hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook("service")
+    unit: Annotated[str | None, kinds.UNIT, LIVE | SAME] = None
+    moved: Annotated[str | None, kinds.PATH, LIVE] = None
+    relocate: Annotated[str | None, kinds.PATH, LIVE | ALL_OR_NONE] = None
+    timeout_s: Annotated[float, kinds.seconds(1, 3600), LIVE | SAME] = 60.0
+    killable: Annotated[bool, kinds.FLAG, LIVE] = True
+    placed: Annotated[str | None, kinds.PATH, LIVE | ALL_OR_NONE] = None
+    check_interval_s: Annotated[float, kinds.seconds(0.1, 3600), LIVE] = 1.0
+    max_restarts: Annotated[int, kinds.whole(0, 1000), LIVE | SAME] = Serving().max_restarts
 
 
 @dataclass(frozen=True, slots=True)
 class Database:
-    """[database]: the service's PostgreSQL server. corolistener controls this server only if `directory` is set.
+    """[database]: the service's PostgreSQL server. corolistener controls this server only if `directory` is set."""
 
-    If the settings file has this table, nodes with `replication: off` are the last choice as master. An empty table has the
-    same effect.
-    """
-
-    directory: Annotated[str | None, kinds.PATH] = None
-    unit: Annotated[str | None, kinds.UNIT] = None
-    port: Annotated[int, kinds.PORT] = 5432
-    user: Annotated[str | None, kinds.ROLE] = None
-    password_file: Annotated[str | None, kinds.PATH] = None
-    hook: Annotated[str, kinds.PATH] = shipped_hook("database")
-    max_lag: Annotated[str, kinds.LAG] = "30s"
+    directory: Annotated[str | None, kinds.PATH, LIVE | SAME] = None
+    unit: Annotated[str | None, kinds.UNIT, LIVE] = None
+    port: Annotated[int, kinds.PORT, LIVE | SAME] = 5432
+    user: Annotated[str | None, kinds.ROLE, LIVE | SAME] = None
+    password_file: Annotated[str | None, kinds.PATH, LIVE] = None
+    hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook("database")
+    max_lag: Annotated[str, kinds.LAG, LIVE | SAME] = "30s"
 
     def facts(self) -> dict[str, str]:
         """Return the settings for the database hook; empty if corolistener does not control the PostgreSQL server."""
@@ -131,51 +130,48 @@ class Database:
 class Locks:
     """[locks]: the directory of the lock files."""
 
-    directory: Annotated[str, kinds.PATH] = "/tmp"
+    directory: Annotated[str, kinds.PATH, RESTART] = "/tmp"
 
 
 @dataclass(frozen=True, slots=True)
 class Paths:
     """[paths]: the state directory, the run directory and the log file. If `log` is None, `Settings.log` picks a default."""
 
-    state: Annotated[str, kinds.PATH] = "/var/lib/corolistener"
-    run: Annotated[str, kinds.RUN_DIRECTORY] = RUN_DIRECTORY
-    log: Annotated[str | None, kinds.PATH] = None
+    state: Annotated[str, kinds.PATH, RESTART | LOCAL] = "/var/lib/corolistener"
+    run: Annotated[str, kinds.RUN_DIRECTORY, RESTART | LOCAL] = RUN_DIRECTORY
+    log: Annotated[str | None, kinds.PATH, RESTART | LOCAL] = None
 
 
 @dataclass(frozen=True, slots=True)
 class Vmmgr:
     """[vmmgr]: the paths of VMmanager's settings files and of its program mgrctl."""
 
-    conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/vmmgr.conf"
-    mgrctl: Annotated[str, kinds.PATH] = "/usr/local/mgr5/sbin/mgrctl"
-    ihttpd_conf: Annotated[str, kinds.PATH] = "/usr/local/mgr5/etc/ihttpd.conf"
+    conf: Annotated[str, kinds.PATH, LIVE] = "/usr/local/mgr5/etc/vmmgr.conf"
+    mgrctl: Annotated[str, kinds.PATH, LIVE] = "/usr/local/mgr5/sbin/mgrctl"
+    ihttpd_conf: Annotated[str, kinds.PATH, LIVE] = "/usr/local/mgr5/etc/ihttpd.conf"
 
 
 @dataclass(frozen=True, slots=True)
 class Fencing:
-    """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/safety.md).
+    """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/safety.md)."""
 
-    If `lease_ms` is None, the daemon uses the shortest lease that corosync's timers allow.
-    """
-
-    proofs: Annotated[tuple[ProofKind, ...], PROOFS] = VmConfig().proofs
-    heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000)] = 500
-    lease_ms: Annotated[int | None, kinds.milliseconds(100, 3_600_000)] = None
-    grace_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 2000
-    margin_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 1000
-    restart_ms: Annotated[int, kinds.milliseconds(0, 600_000)] = 5000
-    hello_ms: Annotated[int, kinds.milliseconds(100, 600_000)] = 2000
-    reconcile_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000)] = 90_000
-    watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000)] = 10_000
-    watchdog: Annotated[Literal["required", "automatic", "off"], kinds.one_of("required", "automatic", "off")] = "automatic"
-    watchdog_device: Annotated[str, kinds.PATH] = "/dev/watchdog"
-    disallowed: Annotated[Literal["kill", "hold"], kinds.one_of("kill", "hold")] = "kill"
-    weak_watchdogs: Annotated[bool, kinds.FLAG] = False
-    start_grace_s: Annotated[float, kinds.seconds(0, 3600)] = 60.0
-    slave_delay_s: Annotated[float, kinds.seconds(0, 600)] = 5.0
-    witness: Annotated[Literal["off", "ping"], kinds.one_of("off", "ping")] = "off"
-    witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000)] = 30_000
+    proofs: Annotated[tuple[ProofKind, ...], PROOFS, LIVE | SAME] = VmConfig().proofs
+    heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000), LIVE | SAME] = 500
+    lease_ms: Annotated[int | None, kinds.milliseconds(100, 3_600_000), LIVE | SAME] = None
+    grace_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 2000
+    margin_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 1000
+    restart_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 5000
+    hello_ms: Annotated[int, kinds.milliseconds(100, 600_000), LIVE | SAME] = 2000
+    reconcile_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE] = 90_000
+    watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000), STOP | SAME] = 10_000
+    watchdog: Annotated[Literal["required", "automatic", "off"], STOP | SAME] = "automatic"
+    watchdog_device: Annotated[str, kinds.PATH, STOP] = "/dev/watchdog"
+    disallowed: Annotated[Literal["kill", "hold"], LIVE | SAME] = "kill"
+    weak_watchdogs: Annotated[bool, kinds.FLAG, LIVE | SAME] = False
+    start_grace_s: Annotated[float, kinds.seconds(0, 3600), LIVE | SAME] = 60.0
+    slave_delay_s: Annotated[float, kinds.seconds(0, 600), LIVE] = 5.0
+    witness: Annotated[Literal["off", "ping"], LIVE | SAME] = "off"
+    witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE | SAME] = 30_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -186,52 +182,43 @@ class Agent:
     may be passwords. The agents of a node with the same `group` prove that the node is off only together.
     """
 
-    nodes: Annotated[tuple[int | str, ...], kinds.NODES]
-    program: Annotated[str, kinds.AGENT]
-    options: Annotated[tuple[tuple[str, str], ...], kinds.OPTIONS] = field(default=(), repr=False)
-    timeout_s: Annotated[float, kinds.seconds(1, 3600)] = 60.0
-    then: Annotated[Literal["on", "off"], kinds.one_of("on", "off")] = "on"
-    group: Annotated[str | None, kinds.LABEL] = None
+    nodes: Annotated[tuple[int | str, ...], kinds.NODES, LIVE]
+    program: Annotated[str, kinds.AGENT, LIVE]
+    options: Annotated[tuple[tuple[str, str], ...], kinds.OPTIONS, LIVE] = field(default=(), repr=False)
+    timeout_s: Annotated[float, kinds.seconds(1, 3600), LIVE] = 60.0
+    then: Annotated[Literal["on", "off"], LIVE] = "on"
+    group: Annotated[str | None, kinds.LABEL, LIVE] = None
 
 
 @dataclass(frozen=True, slots=True)
 class Vms:
-    """[vms]: the hypervisor, and which of its VMs the cluster manages. Without a `uri` there is no hypervisor.
+    """[vms]: the hypervisor, and which of its VMs the cluster manages. Without a `uri` there is no hypervisor."""
 
-    `shared_storage` lists the storage that every node reaches: path prefixes, `pool:NAME`, and the protocols rbd and iscsi.
-    """
-
-    uri: Annotated[str | None, kinds.URI] = None
-    migrate_uri: Annotated[str, kinds.PEER_URI] = "qemu+tls://{address}/system"
-    manage: Annotated[Literal["shared", "tagged", "all"], kinds.one_of("shared", "tagged", "all")] = "shared"
-    shared_storage: Annotated[tuple[str, ...], kinds.STORAGES] = ()
-    reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent")] = 10
-    max_per_node: Annotated[int | None, kinds.whole(1, 10_000)] = None
-    parallel_starts: Annotated[int, kinds.whole(1, 64)] = VmConfig().parallel_starts
-    on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], kinds.one_of("migrate", "stop", "refuse")] = "migrate"
-    migrate_tls: Annotated[bool, kinds.FLAG] = True
-    migrate_network: Annotated[str | None, kinds.NETWORK] = None
-    migrate_bandwidth_mib: Annotated[int | None, kinds.whole(1, 1_000_000, "MiB per second")] = None
-    migrate_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER] = VmConfig().migration.timeout_ms // 1000
-    migrate_throttle: Annotated[bool, kinds.FLAG] = True
-    migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000)] = VmConfig().migration.downtime_ms
-    activation: Annotated[Literal["none", "lvm"], kinds.one_of("none", "lvm")] = "none"
-    storage_hook: Annotated[str, kinds.PATH] = shipped_hook("storage")
-    release_locks: Annotated[bool, kinds.FLAG] = False
-    storage_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER] = VmConfig().storage_ms // 1000
-    tolerate: Annotated[int, kinds.whole(0, 64, "nodes")] = 0
-    on_overcommit: Annotated[Literal["refuse", "warn"], kinds.one_of("refuse", "warn")] = "refuse"
-    memory_overcommit_percent: Annotated[int, kinds.whole(100, 400, "percent")] = 100
-    return_after_maintenance: Annotated[bool, kinds.FLAG] = False
-    balance: Annotated[Literal["off", "rules", "memory"], kinds.one_of("off", "rules", "memory")] = "off"
-    balance_threshold_percent: Annotated[int, kinds.whole(1, 100, "percent")] = VoluntaryConfig().threshold_percent
-    hold_off_s: Annotated[int, kinds.whole(1, 86_400, "seconds")] = VoluntaryConfig().hold_off_ms // 1000
-
-    def voluntary(self) -> VoluntaryConfig:
-        """Return the core's settings for the moves that nothing forces."""
-        return VoluntaryConfig(
-            self.return_after_maintenance, self.balance, self.balance_threshold_percent, self.hold_off_s * 1000
-        )
+    uri: Annotated[str | None, kinds.URI, RESTART | SAME] = None
+    migrate_uri: Annotated[str, kinds.PEER_URI, RESTART | SAME] = "qemu+tls://{address}/system"
+    manage: Annotated[Literal["shared", "tagged", "all"], RESTART | SAME] = "shared"
+    shared_storage: Annotated[tuple[str, ...], kinds.STORAGES, RESTART | SAME] = ()
+    reserved_memory_percent: Annotated[int, kinds.whole(0, 90, "percent"), RESTART] = 10
+    max_per_node: Annotated[int | None, kinds.whole(1, 10_000), RESTART] = None
+    parallel_starts: Annotated[int, kinds.whole(1, 64), LIVE] = VmConfig().parallel_starts
+    on_shutdown: Annotated[Literal["migrate", "stop", "refuse"], LIVE | SAME] = "migrate"
+    migrate_tls: Annotated[bool, kinds.FLAG, RESTART | SAME] = True
+    migrate_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
+    migrate_bandwidth_mib: Annotated[int | None, kinds.whole(1, 1_000_000, "MiB per second"), LIVE] = None
+    migrate_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER, LIVE] = VmConfig().migration.timeout_ms // 1000
+    migrate_throttle: Annotated[bool, kinds.FLAG, LIVE] = True
+    migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000), LIVE] = VmConfig().migration.downtime_ms
+    activation: Annotated[Literal["none", "lvm"], RESTART | SAME] = "none"
+    storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
+    release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
+    storage_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER, LIVE | SAME] = VmConfig().storage_ms // 1000
+    tolerate: Annotated[int, kinds.whole(0, 64, "nodes"), LIVE | SAME] = 0
+    on_overcommit: Annotated[Literal["refuse", "warn"], LIVE | SAME] = "refuse"
+    memory_overcommit_percent: Annotated[int, kinds.whole(100, 400, "percent"), RESTART] = 100
+    return_after_maintenance: Annotated[bool, kinds.FLAG, LIVE | SAME] = False
+    balance: Annotated[Literal["off", "rules", "memory"], LIVE | SAME] = "off"
+    balance_threshold_percent: Annotated[int, kinds.whole(1, 100, "percent"), LIVE | SAME] = VoluntaryConfig().threshold_percent
+    hold_off_s: Annotated[int, kinds.whole(1, 86_400, "seconds"), LIVE | SAME] = VoluntaryConfig().hold_off_ms // 1000
 
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""
@@ -243,11 +230,11 @@ class Vms:
 class Disk:
     """[disk]: the heartbeat disk (docs/disk.md). Without a `device` there is no such disk."""
 
-    device: Annotated[str | None, kinds.PATH] = None
-    beat_ms: Annotated[int, kinds.milliseconds(100, 60_000)] = DiskConfig().beat_ms
-    stale_ms: Annotated[int, kinds.milliseconds(300, 600_000)] = DiskConfig().stale_ms
-    arbiter: Annotated[bool, kinds.FLAG] = True
-    prefer: Annotated[str, kinds.PREFERRED] = DiskConfig().prefer
+    device: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
+    beat_ms: Annotated[int, kinds.milliseconds(100, 60_000), RESTART | SAME] = DiskConfig().beat_ms
+    stale_ms: Annotated[int, kinds.milliseconds(300, 600_000), RESTART | SAME] = DiskConfig().stale_ms
+    arbiter: Annotated[bool, kinds.FLAG, RESTART | SAME] = True
+    prefer: Annotated[str, kinds.PREFERRED, RESTART | SAME] = DiskConfig().prefer
 
     def config(self, xapi: bool = False) -> DiskConfig | None:
         """Return the core's settings for the disk. In xapi mode, the state file's device has one."""
@@ -258,32 +245,28 @@ class Disk:
 class Xapi:
     """[xapi]: corolistener as the cluster stack of xapi (docs/xapi.md). Without `config`, this mode is off."""
 
-    config: Annotated[str | None, kinds.PATH] = None
-    health_check: Annotated[str, kinds.PATH] = "/opt/xensource/libexec/xapi-health-check"
-    restart: Annotated[tuple[str, ...], kinds.COMMAND] = ("/usr/bin/systemctl", "restart", "xapi")
-    host_index: Annotated[bool, kinds.FLAG] = True
+    config: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
+    health_check: Annotated[str, kinds.PATH, RESTART] = "/opt/xensource/libexec/xapi-health-check"
+    restart: Annotated[tuple[str, ...], kinds.COMMAND, RESTART] = ("/usr/bin/systemctl", "restart", "xapi")
+    host_index: Annotated[bool, kinds.FLAG, RESTART] = True
 
 
 @dataclass(frozen=True, slots=True)
 class Control:
-    """[control]: the Unix group that may use the client socket, and the timeout for shutdown votes.
+    """[control]: the Unix group that may use the client socket, and the timeout for shutdown votes."""
 
-    If `group` is None, only root may use the socket.
-    """
-
-    group: Annotated[str | None, kinds.GROUP] = None
-    shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000)] = 5000
+    group: Annotated[str | None, kinds.GROUP, RESTART] = None
+    shutdown_timeout_ms: Annotated[int, kinds.milliseconds(1, 3_600_000), LIVE] = 5000
 
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """[store]: the location and the retention of the event history. If `url` is None, the history is in store.db in the state
-    directory. If `url` is OFF, no history is kept."""
+    """[store]: the location and the retention of the event history."""
 
-    url: Annotated[str | None, kinds.STORE] = None
-    retention_days: Annotated[int, kinds.whole(1, 36_500, "days")] = 90
-    retention_events: Annotated[int, kinds.whole(1000, 1_000_000_000, "events")] = 300_000
-    retention_mib: Annotated[int, kinds.whole(16, 1_000_000, "MiB")] = 1024
+    url: Annotated[str | None, kinds.STORE, RESTART] = None
+    retention_days: Annotated[int, kinds.whole(1, 36_500, "days"), RESTART] = 90
+    retention_events: Annotated[int, kinds.whole(1000, 1_000_000_000, "events"), RESTART] = 300_000
+    retention_mib: Annotated[int, kinds.whole(16, 1_000_000, "MiB"), RESTART] = 1024
 
 
 TABLES: dict[str, type[Any]] = {
@@ -363,11 +346,35 @@ class Settings:
         )
         return tuple(hook for hook in hooks if hook is not None)
 
-    def serving(self, vms: Vms) -> Serving:
-        """Return the core's settings for the service. With the shipped hook, no unit and no VMmanager, there is no service.
+    def vm_config(self, watched: bool) -> VmConfig:
+        """Return the core's settings for VMs, without what the node measures. `watched`: migrations can be aborted."""
+        vms, fencing = self.vms, self.fencing
+        return VmConfig(
+            proofs=fencing.proofs,
+            disallowed=EvictionPolicy(fencing.disallowed),
+            weak_watchdogs=fencing.weak_watchdogs,
+            witness_hold_ms=fencing.witness_hold_ms if fencing.witness == "ping" else 0,
+            parallel_starts=vms.parallel_starts,
+            on_shutdown=OnShutdown(vms.on_shutdown),
+            storage_ms=vms.storage_timeout_s * 1000,
+            tolerate=vms.tolerate,
+            refuses_overcommit=vms.on_overcommit == "refuse",
+            releases=vms.release_locks,
+            voluntary=VoluntaryConfig(
+                vms.return_after_maintenance, vms.balance, vms.balance_threshold_percent, vms.hold_off_s * 1000
+            ),
+            migration=MigrationConfig(
+                watched=watched,
+                timeout_ms=vms.migrate_timeout_s * 1000,
+                throttles=vms.migrate_throttle,
+                downtime_ms=vms.migrate_downtime_ms,
+                bandwidth_mib=vms.migrate_bandwidth_mib or 0,
+                network=vms.migrate_network or "",
+            ),
+        )
 
-        `vms` is the [vms] table with which the daemon was started.
-        """
+    def serving(self) -> Serving:
+        """Return the core's settings for the service. With the shipped hook, no unit and no VMmanager, there is no service."""
         service, database = self.service, self.database
         hook = service.hook if service.hook != Service().hook else ""
         return Serving(
@@ -375,7 +382,7 @@ class Settings:
             killable=service.killable,
             promotes=database.directory is not None,
             relocates=service.relocate is not None,
-            told=service.placed is not None and vms.uri is not None,
+            told=service.placed is not None and self.vms.uri is not None,
             hook=hook if hook or service.unit or Path(self.vmmgr.mgrctl).exists() else None,
             database_hook=database.hook if database.hook != Database().hook else "",
             max_restarts=service.max_restarts,

@@ -18,8 +18,6 @@ from corolistener.wire.pull import SETTINGS_MOST
 NAME = "shared settings"
 """Stands for the path in messages about a text that is not installed."""
 HEAD = re.compile(rb"# corolistener: version (\d{1,15}) of the shared settings, ([^\n]*)\n# [^\n]* Salt: [0-9a-f]+\n")
-LOCAL = ("paths.state", "paths.run", "paths.log", "cluster.corosync_conf", "cluster.key_file", "cluster.pull_port")
-"""The keys that a node needs before it can fetch the shared settings. Only its own file may set them."""
 MOST = SETTINGS_MOST - 1024
 """Maximum size in bytes, without the first lines."""
 

@@ -7,9 +7,8 @@ from enum import Enum
 from typing import Any
 
 from corolistener.settings import types as kinds
-from corolistener.settings.reader import kinds_of
 from corolistener.settings.schema import TABLES
-from corolistener.settings.types import Kind
+from corolistener.settings.types import Kind, kinds_of
 
 MASK = "***"
 AGENTS = "fencing.agent"

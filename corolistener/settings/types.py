@@ -1,11 +1,13 @@
-"""Defines the types of settings. Each type has a validator, and a description for error messages."""
+"""Defines the types and traits of settings. Each type has a validator, and a description for error messages."""
 
 import grp
 import ipaddress
 import re
 from collections.abc import Callable
+from dataclasses import Field, fields
+from enum import Flag, auto
 from pathlib import PurePosixPath
-from typing import NamedTuple
+from typing import Any, NamedTuple, get_args
 from urllib.parse import parse_qs, urlsplit
 
 from corolistener.core.model.config import MaxLag
@@ -34,6 +36,40 @@ class Kind(NamedTuple):
     expected: str
     accept: Callable[[object], object]
     secret: bool = False
+
+
+class Trait(Flag):
+    """When a change of a key takes effect, and how the nodes must agree on it. Each key has one of the first three."""
+
+    LIVE = auto()
+    """A reload applies a change."""
+    RESTART = auto()
+    """The daemon keeps the value with which it was started."""
+    STOP = auto()
+    """A change needs a stop and a start, because a restarted daemon takes over the armed watchdog."""
+    SAME = auto()
+    """The value must match on all nodes (core/mastership/differences)."""
+    ALL_OR_NONE = auto()
+    """The key must be set on all nodes or on no node. The values may differ."""
+    LOCAL = auto()
+    """A node needs the key to fetch the shared settings, so only its own file may set it."""
+
+
+LIVE, RESTART, STOP, SAME, ALL_OR_NONE, LOCAL = Trait
+
+
+def kinds_of(table: type[Any]) -> dict[str, Kind]:
+    """Return the type of each key in a settings table. A `Literal` needs no Kind, because it lists its words."""
+    return {each.name: _kind(*get_args(each.type)[:-1]) for each in fields(table)}
+
+
+def _kind(hint: object, kind: Kind | None = None) -> Kind:
+    return kind or one_of(*get_args(hint))
+
+
+def having(table: Any, traits: Trait) -> list[Field[Any]]:
+    """Return the keys of a settings table that have any of these traits."""
+    return [each for each in fields(table) if get_args(each.type)[-1] & traits]
 
 
 def _text(value: object) -> str:

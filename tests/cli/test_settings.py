@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from corolistener.daemon.node.settings_effect import SettingsEffect
-from corolistener.daemon.node.shared_settings import relied_on, use_of
+from corolistener.daemon.node.shared_settings import after_reload, relied_on, use_of
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import editing, schema, shared
 from corolistener.settings.shared_store import KEPT, SharedStore
@@ -73,7 +73,7 @@ def test_a_key_that_needs_no_restart_is_reported_to_the_members_at_once(typed, h
     """Otherwise a node that starts later would seem to differ, and `join` would wait."""
     started = here.load()
     assert typed("settings", "set", "vms.tolerate=1").err == ""
-    assert dict(relied_on(here.load(), started.vms))["vms.tolerate"] == "1"
+    assert dict(relied_on(after_reload(here.load(), started)))["vms.tolerate"] == "1"
 
 
 def test_the_own_file_overrides_and_is_not_changed(typed, here):

@@ -1,12 +1,16 @@
 """Tests which settings a node announces to the other nodes."""
 
+from dataclasses import fields, replace
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
 
 from corolistener import __version__
 from corolistener.daemon.node.shared_settings import after_reload, relied_on, waiting
-from corolistener.settings.schema import Disk, Settings, load
+from corolistener.settings.schema import KNOWN, TABLES, Disk, Settings, load
+from corolistener.settings.types import LIVE, RESTART, STOP
+from corolistener.text import settings_text
 
 
 @pytest.mark.parametrize(
@@ -25,6 +29,8 @@ from corolistener.settings.schema import Disk, Settings, load
         ('[cloud]\nip = "192.0.2.1"\ndevice = "br7"\n', {"cloud.ip": "192.0.2.1/32"}),
         ('[cloud]\nip = "192.0.2.1"\nmask = "255.255.255.0"\n', {"cloud.ip": "192.0.2.1/24"}),
         ('[cluster]\non_takeover = "keep"\n[database]\n', {"cluster.on_takeover": "keep", "database": "yes"}),
+        ('[service]\nplaced = "/bin/true"\n[disk]\ndevice = "/dev/x"\n', {"service.placed": "yes", "disk": "yes"}),
+        ('[xapi]\nconfig = "/etc/xhad.conf"\n[cloud]\nmask = 24\n', {"xapi": "yes"}),
         ('[locks]\ndirectory = "/run"\n[fencing]\nwatchdog_device = "/dev/watchdog1"\n', {}),
     ],
 )
@@ -32,7 +38,7 @@ def test_what_differs_from_the_defaults_is_said_and_the_version_always(tmp_path:
     path = tmp_path / "settings.toml"
     path.write_text(text)
     settings = load(str(path))
-    assert dict(relied_on(settings, settings.vms)) == {"version": __version__, **said}
+    assert dict(relied_on(settings)) == {"version": __version__, **said}
 
 
 def test_another_name_of_the_disk_needs_no_restart_but_a_first_one_does() -> None:
@@ -40,3 +46,17 @@ def test_another_name_of_the_disk_needs_no_restart_but_a_first_one_does() -> Non
     assert (after_reload(new, old).disk, waiting(new, old)) == (new.disk, ())
     assert (after_reload(new, none).disk, waiting(new, none)) == (none.disk, ("disk.device",))
     assert (after_reload(none, old).disk, waiting(none, old)) == (old.disk, ("disk.device",))
+
+
+def test_a_reload_changes_every_key_except_those_that_wait_for_a_restart() -> None:
+    started = Settings()
+    fresh = replace(started, **{name: table(*["other"] * len(fields(table))) for name, table in TABLES.items()})
+    after = after_reload(fresh, started)
+    changed = {key for key in KNOWN.keys(LIVE | RESTART | STOP) if attrgetter(key)(after) == "other"}
+    assert changed == set(KNOWN.keys(LIVE | STOP)) >= {"vms.tolerate", "control.shutdown_timeout_ms"}
+    assert (after.cluster.pull_port, after.store.url, after.vms.uri) == (started.cluster.pull_port, None, None)
+    assert list(waiting(fresh, started)) == KNOWN.keys(RESTART | STOP)
+
+
+def test_the_advice_to_stop_is_given_for_the_keys_that_need_it() -> None:
+    assert [key for key in KNOWN.keys(RESTART | STOP) if key.startswith(settings_text.WATCHDOG)] == KNOWN.keys(STOP)

@@ -9,7 +9,7 @@ import pytest
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, VmName
 from corolistener.settings import schema
-from corolistener.settings.reader import kinds_of
+from corolistener.settings.types import kinds_of
 from corolistener.sim.corosync.votequorum import read_quorum
 from corolistener.sim.runs import cluster
 from corolistener.sim.world.options import Options, VmOptions, read_vm

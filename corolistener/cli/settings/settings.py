@@ -20,8 +20,8 @@ from corolistener.cli.settings import changing
 from corolistener.cli.settings.changing import Version
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import text_files
-from corolistener.settings import editing, shared, showing
-from corolistener.settings.types import Kind
+from corolistener.settings import editing, schema, shared, showing
+from corolistener.settings.types import LOCAL, Kind
 from corolistener.text import settings_text
 
 ACTIONS = ("show", "get", "set", "unset", "edit", "diff")
@@ -157,7 +157,7 @@ def _set(args: argparse.Namespace) -> int:
     values: dict[str, object] = {}
     for key, equals, given in (word.partition("=") for word in words):
         kind = _kind(key)
-        if key in shared.LOCAL:
+        if key in schema.KNOWN.keys(LOCAL):
             raise RequestRefused("bad-request", f"{key} cannot be shared: set it in {changing.own_path(args.config)}")
         if key in values or not (equals or showing.is_secret(kind)):
             raise RequestRefused("bad-request", f"{key} needs exactly one value, as in {key}=VALUE: expected {kind.expected}")

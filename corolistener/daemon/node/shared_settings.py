@@ -1,58 +1,37 @@
-"""The settings that must be equal on all nodes. Each node sends them in its Hello message (core/mastership/differences).
+"""Applies the traits of the settings (settings/types): which changes wait for a restart, and what must match on all nodes."""
 
-Devices, paths and the resource limits for VMs may differ. This module also knows which changes need a restart.
-"""
-
-from dataclasses import fields, replace
-from typing import Any
+from dataclasses import replace
+from operator import attrgetter
 
 from corolistener import __version__
 from corolistener.core.model.config import SharedUse
-from corolistener.settings.schema import Disk, Settings, Vms
+from corolistener.settings.schema import KNOWN, TABLES, Settings
+from corolistener.settings.types import ALL_OR_NONE, RESTART, SAME, STOP, having
 
-VOLUNTARY = ("return_after_maintenance", "balance", "balance_threshold_percent", "hold_off_s")
-KEYS = {
-    "cluster": ("pull_port", "on_takeover"),
-    "fencing": (
-        *("proofs", "heartbeat_ms", "lease_ms", "grace_ms", "margin_ms", "restart_ms", "hello_ms", "start_grace_s"),
-        *("watchdog", "watchdog_timeout_ms", "weak_watchdogs", "disallowed", "witness", "witness_hold_ms"),
-    ),
-    "disk": ("beat_ms", "stale_ms", "arbiter", "prefer"),
-    "service": ("unit", "timeout_s", "max_restarts"),
-    "database": ("directory", "port", "user", "max_lag"),
-    "vms": (
-        *("uri", "migrate_uri", "manage", "shared_storage", "on_shutdown", "migrate_tls", "migrate_network"),
-        *("activation", "release_locks", "storage_timeout_s", "tolerate", "on_overcommit"),
-        *VOLUNTARY,
-    ),
-}
-FIXED = ("paths", "locks", "control", "vms", "disk", "store", "xapi")
-"""The sections of the settings file that are read only at startup."""
-FIXED_KEYS = {"cluster": ("key_file", "pull_port"), "fencing": ("watchdog", "watchdog_device", "watchdog_timeout_ms")}
-"""The keys of other sections that are read only at startup."""
-LIVE = (
-    *("parallel_starts", "on_shutdown", "storage_timeout_s", "tolerate", "on_overcommit", *VOLUNTARY),
-    *("migrate_timeout_s", "migrate_throttle", "migrate_downtime_ms", "migrate_bandwidth_mib"),
-)
-"""The keys of [vms] that a reload applies."""
+ANNOUNCED_AS = {"disk.device": "disk", "xapi.config": "xapi"}
+"""The keys that have another name in the Hello."""
 
 
 def waiting(settings: Settings, started: Settings) -> tuple[str, ...]:
     """Return the keys that have changed since the daemon's start, and take effect only at the next start."""
-    started = replace(started, disk=_disk(settings, started))
-    tables = {table: tuple(each.name for each in fields(getattr(settings, table))) for table in FIXED} | FIXED_KEYS
-    pairs = ((table, key) for table, keys in tables.items() for key in keys if table != "vms" or key not in LIVE)
-    return tuple(f"{t}.{key}" for t, key in pairs if getattr(getattr(settings, t), key) != getattr(getattr(started, t), key))
+    started = _with_disk_name(started, settings)
+    return tuple(key for key in KNOWN.keys(RESTART | STOP) if attrgetter(key)(settings) != attrgetter(key)(started))
 
 
 def after_reload(fresh: Settings, started: Settings) -> Settings:
-    """Return the settings after a reload. The places that other processes rely on stay until the next start."""
-    return replace(fresh, paths=started.paths, locks=started.locks, disk=_disk(fresh, started), xapi=started.xapi)
+    """Return the settings after a reload. The keys that need a restart keep their values."""
+    started, tables = _with_disk_name(started, fresh), {}
+    for name, table in TABLES.items():
+        kept = {key.name: getattr(getattr(started, name), key.name) for key in having(table, RESTART)}
+        tables[name] = replace(getattr(fresh, name), **kept)
+    return replace(fresh, **tables)
 
 
-def _disk(fresh: Settings, started: Settings) -> Disk:
-    """Return the table [disk] after a reload. Only the name of the disk follows at once."""
-    return replace(started.disk, device=fresh.disk.device) if started.disk.device and fresh.disk.device else started.disk
+def _with_disk_name(started: Settings, fresh: Settings) -> Settings:
+    """Return `started` with the new name of its heartbeat disk. Only adding or removing the disk needs a restart."""
+    if started.disk.device and fresh.disk.device:
+        return replace(started, disk=replace(started.disk, device=fresh.disk.device))
+    return started
 
 
 def use_of(settings: Settings, started: Settings) -> SharedUse:
@@ -61,34 +40,23 @@ def use_of(settings: Settings, started: Settings) -> SharedUse:
     return SharedUse(settings.shared.id, (*settings.shared.overridden, *agents), waiting(settings, started))
 
 
-def relied_on(settings: Settings, vms: Vms) -> tuple[tuple[str, str], ...]:
-    """Return the settings that must match on all nodes, as sorted (`table.key`, value) pairs.
-
-    `vms` is the [vms] table with which the daemon was started.
+def relied_on(settings: Settings) -> tuple[tuple[str, str], ...]:
+    """Return the settings that must match on all nodes, as sorted (`table.key`, value) pairs (core/mastership/differences).
 
     Settings with their default value are left out, so that the Hello stays short. The version of corolistener is always
     included.
     """
-    said = {"version": __version__}
-    vms = replace(vms, **{key: getattr(settings.vms, key) for key in LIVE})
-    for table, keys in KEYS.items():
-        said |= _said(table, vms if table == "vms" else getattr(settings, table), keys)
+    said, usual = {"version": __version__}, Settings()
+    for key in KNOWN.keys(SAME):
+        if (value := attrgetter(key)(settings)) != attrgetter(key)(usual):
+            said[key] = _text(value)
+    said |= {ANNOUNCED_AS.get(key, key): "yes" for key in KNOWN.keys(ALL_OR_NONE) if attrgetter(key)(settings) is not None}
+    said.pop("cloud.mask", None)  # it has several spellings, so the prefix length is sent with the IP
     if settings.address is not None:
         said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"
-    said |= {f"service.{hook}": "yes" for hook in ("relocate", "placed") if getattr(settings.service, hook) is not None}
-    if settings.disk.device is not None:
-        said["disk"] = "yes"
-    if settings.xapi.config is not None:
-        said["xapi"] = "yes"
     if settings.replicated:
         said["database"] = "yes"
     return tuple(sorted(said.items()))
-
-
-def _said(table: str, given: Any, keys: tuple[str, ...]) -> dict[str, str]:
-    defaults = {each.name: each.default for each in fields(given)}
-    values = {key: getattr(given, key) for key in keys}
-    return {f"{table}.{key}": _text(value) for key, value in values.items() if value != defaults[key]}
 
 
 def _text(value: object) -> str:

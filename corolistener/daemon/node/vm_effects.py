@@ -5,10 +5,11 @@ agents are always set up, because a master without VMs must fence nodes that hav
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from corolistener.core.model.config import Cluster, EvictionPolicy, MigrationConfig, OnShutdown, VmConfig
+from corolistener.core.model.config import Cluster, VmConfig
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity, Vm
@@ -100,7 +101,6 @@ class VmEffects:
             keep=lambda descriptor: notifier.keep(WATCHDOG, descriptor),
             forget=lambda: self._let_go(notifier),
         )
-        self._started = settings.vms
         self._found: Capacity | None = None
         self._needs: frozenset[str] = frozenset()
         groups = settings.vms.volume_groups()
@@ -211,41 +211,19 @@ class VmEffects:
 
     def config(self) -> VmConfig:
         """Return this node's VM settings and capabilities for the core's configuration."""
-        return VmConfig(
+        kind, storages = kind_of(self.settings.vms.uri), self.settings.vms.shared_storage
+        return replace(
+            self.settings.vm_config(watched=kind.aborts),
             hypervisor=self.hypervisor is not None,
             capacity=self.capacity,
-            proofs=self.settings.fencing.proofs,
             agents=self.agents.nodes(),
             agents_by_name=self.agents.named(),
-            parallel_starts=self.settings.vms.parallel_starts,
-            on_shutdown=OnShutdown(self.settings.vms.on_shutdown),
-            disallowed=EvictionPolicy(self.settings.fencing.disallowed),
-            storage_ms=self.settings.vms.storage_timeout_s * 1000,
-            tolerate=self.settings.vms.tolerate,
-            refuses_overcommit=self.settings.vms.on_overcommit == "refuse",
-            voluntary=self.settings.vms.voluntary(),
             disk_storage=self._disk_storage,
-            unlocked=self._unlocked(),
-            lock_ms=lasting(kind_of(self._started.uri), self._started.shared_storage, self._pools),
-            releases=self._started.release_locks,
-            migration=MigrationConfig(
-                watched=kind_of(self._started.uri).aborts,
-                timeout_ms=self.settings.vms.migrate_timeout_s * 1000,
-                throttles=self.settings.vms.migrate_throttle,
-                downtime_ms=self.settings.vms.migrate_downtime_ms,
-                bandwidth_mib=self.settings.vms.migrate_bandwidth_mib or 0,
-                network=self._started.migrate_network or "",
-            ),
+            unlocked=unlocked(kind, storages, self._pools) if self.hypervisor is not None else frozenset(),
+            lock_ms=lasting(kind, storages, self._pools),
             weak=self.weak,
-            weak_watchdogs=self.settings.fencing.weak_watchdogs,
             activation=self.volumes is not None,
-            witness_hold_ms=self.settings.fencing.witness_hold_ms if self.settings.fencing.witness == "ping" else 0,
         )
-
-    def _unlocked(self) -> frozenset[str]:
-        if self.hypervisor is None:
-            return frozenset()
-        return unlocked(kind_of(self._started.uri), self._started.shared_storage, self.hypervisor.pools)
 
     async def open(self) -> list[Event]:
         """Open all effects, and return the first events for the core. Raises EffectError.
@@ -278,9 +256,9 @@ class VmEffects:
         self.guarded.close()
 
     def configure(self, settings: Settings, cluster: Cluster) -> None:
-        """Apply new settings. Fence agents and limits change at once; the rest needs a restart of the daemon."""
+        """Apply the settings after a reload, in which the keys that need a restart are unchanged."""
         if settings.disk.device != self.settings.disk.device:
-            self._disk_storage = _storage_of(settings.disk.device, self._started.shared_storage)
+            self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
         self.settings, self._told = settings, None
         self.agents.configure(settings.agents, _names(cluster))
 
