@@ -1,9 +1,8 @@
-"""The manual pages cover all commands, options and settings, and render without errors."""
+"""The manual pages cover all commands and options, and render without errors."""
 
 import re
 import shutil
 import subprocess
-from dataclasses import fields
 from pathlib import Path
 
 import pytest
@@ -13,7 +12,6 @@ from corolistener.cli.hooks import hooks
 from corolistener.cli.settings import agents, settings
 from corolistener.cli.setup import config, node
 from corolistener.cli.vms import vm
-from corolistener.settings import schema
 
 MAN = Path(__file__).parents[2] / "docs/man"
 
@@ -67,23 +65,6 @@ def test_every_verb_action_and_option_is_described() -> None:
         assert option in page
     for option in ("--no-wait", "--timeout", "--redact", "--no-redact"):
         assert option in page
-
-
-def test_every_setting_is_described_with_its_default() -> None:
-    page = plain("corolistener.toml.5")
-    for table, kind in {**schema.TABLES, **{f"[{name}]": kind for name, kind in schema.ELEMENTS.items()}}.items():
-        section = page[page.index(f".SS [{table}]") :]
-        for key in fields(kind):
-            line = re.search(rf"^\.BR {key.name} +\((.*)\)$", section, re.M)
-            assert line, f"{table}.{key.name}"
-            if isinstance(key.default, str | int | float) and not key.name.endswith("hook"):
-                words = (
-                    [f"{key.default:g}"]
-                    if isinstance(key.default, float)
-                    else [str(key.default).replace("True", "true").replace("False", "false")]
-                )
-                assert line[1].split(", ")[-1] in words
-    assert ".SS [database]" in page
 
 
 @pytest.mark.parametrize("page", sorted(path.name for path in MAN.glob("*.[578]")))

@@ -1,14 +1,17 @@
-"""conf/corolistener.toml, which administrators copy, shows every key and the correct defaults."""
+"""conf/corolistener.toml, which administrators copy, shows every key and the correct defaults. It is generated."""
 
 import re
+import tomllib
 from dataclasses import fields
 from pathlib import Path
 
 import pytest
+import settings_pages
 
-from corolistener.settings import schema
+from corolistener.cli.common import run_directory
+from corolistener.settings import schema, shared
 
-TEXT = (Path(__file__).parents[2] / "conf/corolistener.toml").read_text()
+TEXT = settings_pages.EXAMPLE.read_text()
 KEY = re.compile(r"^#(\w+) = (.+)$")
 NOWHERE = '[vmmgr]\nconf = "/dev/null"\n'
 
@@ -17,11 +20,11 @@ def offered() -> dict[str, tuple[str, bool]]:
     """Return, by dotted name, each key that the file shows: its line without #, and whether it shows the default."""
     found, table, example = {}, "", False
     for line in TEXT.split("\n"):
-        if line.startswith(("[", "# [")):  # a table is commented out if it has an effect even when empty
+        if re.fullmatch(r"(# )?\[+[\w.]+\]+", line):  # a table is commented out if it has an effect even when empty
             table = line.strip("# []")
         elif match := KEY.match(line):
             found[f"{table}.{match[1]}"] = (line[1:], not example)
-        example = line == "# no default"
+        example = line.endswith("; an example:")
     return found
 
 
@@ -54,8 +57,6 @@ def test_a_shown_default_is_the_default(tmp_path: Path, name: str) -> None:
     line = offered()[name][0]
     if name == "vmmgr.conf":  # a named file must exist, so only the text can be compared
         assert line == f'conf = "{schema.Vmmgr().conf}"'
-    elif name == "paths.log":
-        assert alone(tmp_path, name, line).paths.log == schema.LOG
     else:
         got = getattr(alone(tmp_path, name, line), table)
         assert getattr(got, key) == getattr(schema.TABLES[table](), key)
@@ -82,9 +83,33 @@ def test_an_array_of_tables_is_shown_as_one_that_works(tmp_path: Path, name: str
             assert getattr(agent, key.name) == key.default
 
 
-def test_every_key_is_explained() -> None:
-    lines = TEXT.split("\n")
-    for number, line in enumerate(lines):
-        if KEY.match(line):
-            before = [text for text in lines[:number] if not KEY.match(text) and text != "# no default"][-1]
-            assert before.startswith("# ")
+@pytest.mark.parametrize("path", [settings_pages.EXAMPLE, settings_pages.MANUAL], ids=lambda path: path.name)
+def test_the_generated_file_is_current(path: Path) -> None:
+    assert path.read_text() == settings_pages.pages()[path], "run scripts/settings-pages"
+
+
+def test_the_manual_has_every_key_with_its_default() -> None:
+    shown = dict(re.findall(r"(?m)^\.TP\n\\%\\fB(\w+)\\fR \((.*)\)$", settings_pages.MANUAL.read_text()))
+    assert set(shown) == {key.name for table in (schema.TABLES | schema.ELEMENTS).values() for key in fields(table)}
+    assert (shown["parallel_starts"], shown["nodes"], shown["uri"]) == ("default: 4", "required", "no default")
+
+
+@pytest.mark.parametrize(
+    ("key", "text", "why"),
+    [
+        ("tolerate", {}, "vms.tolerate has no help"),
+        ("tolerates", {"help": "A typo."}, "vms.tolerates is not in settings/schema"),
+        ("uri", {"help": "A URI."}, "vms.uri needs an example"),
+        ("tolerate", {"help": "Room.", "example": 1}, "vms.tolerate has a default"),
+    ],
+)
+def test_a_help_that_does_not_fit_the_schema_is_refused(key: str, text: dict[str, object], why: str) -> None:
+    texts = tomllib.loads(settings_pages.HELP.read_text())
+    texts["vms"][key] = text
+    with pytest.raises(settings_pages.Incomplete, match=why):
+        settings_pages.example(texts)
+
+
+def test_it_leaves_room_for_own_lines() -> None:
+    """`join` copies a member's own file only up to this size, and `-l` needs the slow parser for a larger file."""
+    assert len(TEXT.encode()) + 16 * 1024 <= min(shared.MOST, run_directory.PLAIN_MOST)
