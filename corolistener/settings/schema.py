@@ -37,7 +37,7 @@ from corolistener.settings.file_reading import FileReading
 from corolistener.settings.notify import Notify
 from corolistener.settings.reader import Known, Reading, Remark
 from corolistener.settings.shared import Inherited
-from corolistener.settings.types import ALL_OR_NONE, LIVE, LOCAL, RESTART, SAME, STOP, Kind, kinds_of
+from corolistener.settings.types import ALL_OR_NONE, LIVE, LOCAL, RESTART, SAME, STOP, kinds_of
 from corolistener.wire.control.frames import RUN_DIRECTORY
 from corolistener.wire.pull import PORT
 
@@ -45,19 +45,6 @@ PATH = "/etc/corolistener/corolistener.toml"
 """The path of the default settings file. This file is optional."""
 LOG_SEED, LOG = "/usr/local/mgr5/var/corolistener.log", "/var/log/corolistener.log"
 VOLUME_GROUP = re.compile(r"/dev/(?!(?:mapper|disk|shm)$)[A-Za-z0-9+_.][A-Za-z0-9+_.-]*")
-ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
-
-
-def _proofs(value: object) -> tuple[ProofKind, ...]:
-    if not isinstance(value, list) or not value or len(set(map(str, value))) < len(value):
-        raise ValueError
-    kinds = {kind.value: kind for kind in ProofKind}  # reject unknown proof names, which are probably typos
-    if not kinds.keys() >= set(map(str, value)):
-        raise ValueError
-    return tuple(kinds[each] for each in value)
-
-
-PROOFS = Kind("a list of one or more of " + ", ".join(f"'{kind.value}'" for kind in ProofKind) + ", each once", _proofs)
 
 
 def shipped(name: str) -> str:
@@ -80,7 +67,7 @@ class Cluster:
     corosync_conf: Annotated[str, kinds.PATH, LIVE | LOCAL] = "/etc/corosync/corosync.conf"
     key_file: Annotated[str, kinds.PATH, RESTART | LOCAL] = "/etc/corolistener/key"
     pull_port: Annotated[int, kinds.PORT, RESTART | SAME | LOCAL] = PORT
-    on_takeover: Annotated[OnTakeover, ON_TAKEOVER, LIVE | SAME] = OnTakeover.SWAP
+    on_takeover: Annotated[OnTakeover, kinds.ON_TAKEOVER, LIVE | SAME] = OnTakeover.SWAP
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +142,7 @@ class Vmmgr:
 class Fencing:
     """[fencing]: the timeouts, and the accepted kinds of proof that a lost node runs nothing (docs/safety.md)."""
 
-    proofs: Annotated[tuple[ProofKind, ...], PROOFS, LIVE | SAME] = VmConfig().proofs
+    proofs: Annotated[tuple[ProofKind, ...], kinds.PROOFS, LIVE | SAME] = VmConfig().proofs
     heartbeat_ms: Annotated[int, kinds.milliseconds(20, 60_000), LIVE | SAME] = 500
     lease_ms: Annotated[int | None, kinds.milliseconds(100, 3_600_000), LIVE | SAME] = None
     grace_ms: Annotated[int, kinds.milliseconds(0, 600_000), LIVE | SAME] = 2000

@@ -10,7 +10,7 @@ from pathlib import PurePosixPath
 from typing import Any, NamedTuple, get_args
 from urllib.parse import parse_qs, urlsplit
 
-from corolistener.core.model.config import MaxLag
+from corolistener.core.model.config import MaxLag, OnTakeover, ProofKind
 from corolistener.effects.fencing.agent_facts import Unset
 
 SOCKET_DIRECTORY_MOST = 90
@@ -195,6 +195,15 @@ def _options(value: object) -> tuple[tuple[str, str], ...]:
     return tuple((name, Unset(0) if given is False else "1" if given is True else str(given)) for name, given in value.items())
 
 
+def _proofs(value: object) -> tuple[ProofKind, ...]:
+    if not isinstance(value, list) or not value or len(set(map(str, value))) < len(value):
+        raise ValueError
+    kinds = {kind.value: kind for kind in ProofKind}  # reject unknown proof names, which are probably typos
+    if not kinds.keys() >= set(map(str, value)):
+        raise ValueError
+    return tuple(kinds[each] for each in value)
+
+
 def _storages(value: object) -> tuple[str, ...]:
     if not isinstance(value, list) or len(set(map(str, value))) < len(value):
         raise ValueError
@@ -308,6 +317,8 @@ def _lag(value: object) -> str:
 LAG = Kind("a time such as '30s' or '5min' (at most an hour), a size such as '16MB' (B, kB, MB, GB), or 'off'", _lag)
 FLAG = Kind("true or false", _flag)
 PREFERRED = Kind("'master', 'lowest', or the id of a node", _preferred)
+ON_TAKEOVER = Kind("one of 'swap', 'keep'", OnTakeover)
+PROOFS = Kind("a list of one or more of " + ", ".join(f"'{kind.value}'" for kind in ProofKind) + ", each once", _proofs)
 PATH = Kind("an absolute path", _path)
 COMMAND = Kind("an absolute path, or a list of an absolute path and its arguments", _command)
 RUN_DIRECTORY = Kind(f"an absolute path of at most {SOCKET_DIRECTORY_MOST} bytes", _run_directory)
