@@ -77,6 +77,15 @@ def test_the_service_is_promised_exactly_if_a_survivor_can_run_it(nodes, faults,
     assert any(each.service and each.locks for each in teller.w.machines.values()) == serves
 
 
+@pytest.mark.parametrize(("fencing", "gaps"), [(AGENTS, []), (NOTHING, [{"why": "no-proof", "nodes": [1]}])])
+def test_earlier_releases_count_as_having_agents_if_this_node_has_them(fencing, gaps) -> None:
+    asked = core(cluster("3", fencing), 1)
+    for node in (NodeId(2), NodeId(3)):
+        asked.state.group.peers[node] = replace(asked.state.group.peers[node], fences=None)
+    planned = asked.plan(frozenset([1]), False)
+    assert (planned["gaps"], planned["endurance"]["agents"], asked.layout()[1].losses) == (gaps, not gaps, int(not gaps))
+
+
 def test_the_devices_vote_must_be_on_the_survivor() -> None:
     asked = core(cluster("2 device=1", DOG), 1)
     asked.state.quorum.unserved = (NodeId(2),)

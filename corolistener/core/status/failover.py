@@ -235,9 +235,14 @@ def _provable(s: StatusScope, node: NodeId, heir: NodeId | None) -> bool:
 
 
 def fences(s: StatusScope, member: NodeId) -> Sequence[NodeId]:
-    """Return the nodes that a member can fence. An earlier release does not report its agents."""
-    told = s.group.peers[member].fences
-    return s.config.vms.agents if told is None else told
+    """Return the nodes that a member can fence.
+
+    An earlier release does not report its agents. It is taken to have those of this node, and one for this node in return.
+    """
+    told, own = s.group.peers[member].fences, s.config.vms.agents
+    if told is not None:
+        return told
+    return (*own, s.me) if member in own else own
 
 
 def _with_replica(s: StatusScope) -> frozenset[NodeId]:
