@@ -1,22 +1,29 @@
 """Random runs for tests. A failure shows the command that repeats the run, and the shortest story that still fails."""
 
-from corolistener.sim.runs import aimed
+from dataclasses import replace
+
+from corolistener.sim.runs import aimed, losses
 from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw, play
 from corolistener.sim.runs.shrink import shrink
 
+REPEATS = 200
+"""With `copies`, one of this many skipped passes is repeated, and the run's twin is played too."""
 
-def passes(seed: int, vms: int = 0, nodes: tuple[int, int] = (NODES_LEAST, 5)) -> None:
+
+def passes(seed: int, vms: int = 0, nodes: tuple[int, int] = (NODES_LEAST, 5), copies: bool = False) -> None:
     """Play one random run. Raises AssertionError if a checker finds a violation."""
-    _passes(draw(seed, nodes, FAULTS_MS, vms), f"--nodes {nodes[0]}-{nodes[1]}" + f" --vms {vms}" * bool(vms))
+    _passes(draw(seed, nodes, FAULTS_MS, vms), f"--nodes {nodes[0]}-{nodes[1]}" + f" --vms {vms}" * bool(vms), copies)
 
 
-def passes_aimed(aim: str, seed: int) -> None:
+def passes_aimed(aim: str, seed: int, copies: bool = False) -> None:
     """Play one run of an aimed generator. Raises AssertionError if a checker finds a violation."""
-    _passes(aimed.draw(aim, seed), f"--aim {aim}")
+    _passes(aimed.draw(aim, seed), f"--aim {aim}", copies)
 
 
-def _passes(plan: Plan, options: str) -> None:
-    if play(plan).violation is not None:
-        shortest, violation = shrink(plan)
-        again = f"scripts/sim --from {plan.seed} --seeds 1 {options}"
-        raise AssertionError(f"{violation}\nagain: {again}\n{shortest.story(violation)}")
+def _passes(plan: Plan, options: str, copies: bool) -> None:
+    plan = replace(plan, options=replace(plan.options, repeats=REPEATS * copies))
+    for each in (plan, losses.twin(plan)) if copies else (plan,):
+        if play(each).violation is not None:
+            shortest, violation = shrink(each)
+            again = f"scripts/sim --from {plan.seed} --seeds 1 {options}"
+            raise AssertionError(f"{violation}\nagain: {again}\n{shortest.story(violation)}")

@@ -15,7 +15,7 @@ ALWAYS, FRESH = range(5), 25
 @pytest.mark.parametrize("aim", aimed.AIMS)
 def test_always(aim: str) -> None:
     for seed in ALWAYS:
-        passes_aimed(aim, seed)
+        passes_aimed(aim, seed, copies=seed == 0)
 
 
 @pytest.mark.parametrize("aim", aimed.AIMS)
@@ -32,4 +32,4 @@ def test_fresh(aim: str) -> None:
     """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""
     first = int.from_bytes(os.urandom(4), "big")
     for seed in range(first, first + FRESH):
-        passes_aimed(aim, seed)
+        passes_aimed(aim, seed, copies=True)

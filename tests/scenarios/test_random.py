@@ -18,7 +18,7 @@ FRESH = 20
 
 def test_always() -> None:
     for seed in ALWAYS:
-        passes(seed)
+        passes(seed, copies=seed < 8)
 
 
 @pytest.mark.long
@@ -27,4 +27,4 @@ def test_fresh() -> None:
     first = int.from_bytes(os.urandom(4), "big")
     print(f"seeds {first} to {first + FRESH - 1}")
     for seed in range(first, first + FRESH):
-        passes(seed)
+        passes(seed, copies=True)

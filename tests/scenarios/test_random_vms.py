@@ -18,7 +18,7 @@ VMS = 8
 
 def test_always() -> None:
     for seed in ALWAYS:
-        passes(seed, VMS)
+        passes(seed, VMS, copies=seed < 8)
 
 
 def test_with_a_disk() -> None:
@@ -53,4 +53,4 @@ def test_fresh() -> None:
     first = int.from_bytes(os.urandom(4), "big")
     print(f"seeds {first} to {first + FRESH - 1}")
     for seed in range(first, first + FRESH):
-        passes(seed, VMS)
+        passes(seed, VMS, copies=True)

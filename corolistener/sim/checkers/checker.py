@@ -28,8 +28,10 @@ from corolistener.sim.checkers.progress import ProgressChecker
 from corolistener.sim.checkers.recovery import RecoveryChecker
 from corolistener.sim.checkers.restart import RestartChecker
 from corolistener.sim.checkers.rule import Records, Rule, VmRule
+from corolistener.sim.checkers.rule import Violated as Violated
 from corolistener.sim.checkers.service import ServiceChecker
 from corolistener.sim.checkers.settings import SettingsChecker
+from corolistener.sim.checkers.twins.passes import PassChecker
 from corolistener.sim.checkers.vms import settled
 from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.checkers.vms.cold_start import StartChecker
@@ -45,10 +47,6 @@ from corolistener.sim.checkers.xapi import XapiChecker
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world import manager
 from corolistener.sim.world.world import World
-
-
-class Violated(AssertionError):
-    """A rule of safety.md is violated."""
 
 
 class CoreFailed(Violated):
@@ -84,6 +82,7 @@ RULES: tuple[type[Rule], ...] = (
     RecoveryChecker,
     XapiChecker,
     HarmChecker,
+    PassChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 

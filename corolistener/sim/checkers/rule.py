@@ -12,6 +12,10 @@ from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.world import World
 
 
+class Violated(AssertionError):
+    """A rule of safety.md is violated."""
+
+
 class Records:
     """What several checkers need to know about a run.
 

@@ -21,6 +21,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
+from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import read_quorum
 from corolistener.sim.faults import registry
 from corolistener.sim.faults.votes import without
@@ -86,6 +87,7 @@ def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) 
         commits=int(named["commits"]) if "commits" in named else None,
         two_node="two_node" in words,
         xapi="xapi" in words,
+        repeats=int(named.get("repeats", 0)),
         quorum=read_quorum(words),
         disk=DiskConfig(arbiter="arbiter" in words, prefer=named.get("prefer", "master")) if "disk" in words else None,
         serving=Serving(promotes="postgresql" in words, relocates="manager" in words, told="told" in words),
@@ -253,6 +255,10 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
     def do_outage(self, fault: str) -> None:
         """Hit the master with a fault that never ends, and wait until the other nodes have done what they can."""
         seeds.outage(self.w, fault)
+
+    def do_lose_as_planned(self, seed: str) -> None:
+        """Lose nodes whose loss `plan` says is tolerated. The seed chooses them. Raises Violated if the failover differs."""
+        forecast.lose(self.w, int(seed))
 
     # Faults
 

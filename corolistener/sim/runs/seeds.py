@@ -13,6 +13,7 @@ from corolistener.core.model.config import DiskConfig, OnTakeover, Serving, Timi
 from corolistener.core.protocol.events import DeviceCame
 from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
+from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults import daemon, database, duties, nodelist, service
 from corolistener.sim.faults.conditions import CONDITIONS
@@ -99,11 +100,14 @@ class Plan:
     """Nodes that are missing from the initial corosync.conf and are added during the run."""
     outage: str = ""
     """The fault that hits the master after the cluster has settled, and never ends; '' if the run ends without one."""
+    loses: bool = False
+    """True if the run ends with a loss that `plan` says is tolerated, instead of the repair of all faults (sim/runs/losses)."""
 
     def head(self) -> list[str]:
         """Return lines of text that describe the plan without its faults."""
+        then = "nodes are lost" if self.loses else "all heals"
         return [
-            f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then all heals",
+            f"seed {self.seed}: {len(self.priorities)} nodes, {len(self.entries)} faults until {self.ends} ms, then {then}",
             *self._world(),
             *["weights " + " ".join(f"{name}={weight}" for name, weight in self.weights)] * bool(self.weights),
         ]
@@ -111,7 +115,8 @@ class Plan:
     def story(self, reason: str) -> str:
         """Return the same run as a story for `corolistener simulate FILE`."""
         absent = "".join(f" n{node}" for node in self.absent)
-        ends = [f"until {self.ends}ms", f"heal-everything{absent}", f"settle-for-good{absent}"]
+        ends = [f"until {self.ends}ms"]
+        ends += [f"lose-as-planned {self.seed}"] if self.loses else [f"heal-everything{absent}", f"settle-for-good{absent}"]
         ends += [f"outage {self.outage}"] * bool(self.outage)
         return "\n".join(
             [*(f"# {line}" for line in reason.splitlines()), "", *self._world(), *map(str, self.entries), *ends, ""]
@@ -132,6 +137,7 @@ class Plan:
             *["manager"] * o.serving.relocates,
             *["told"] * o.serving.told,
             *["two_node"] * o.two_node,
+            *[f"repeats={o.repeats}"] * bool(o.repeats),
             *["disk"] * (o.disk is not None),
             *(["arbiter", f"prefer={o.disk.prefer}"] if o.disk is not None and o.disk.arbiter else []),
             *o.quorum.words(),
@@ -299,12 +305,14 @@ class Played:
     - `world`: the simulated cluster, which can be inspected after the run.
     - `violation`: the time and description of the violation, or None.
     - `error`: the exception that ended the run, or None.
+    - `promised`: True if the run has ended with a loss that was said to be tolerated.
     """
 
     def __init__(self, plan: Plan) -> None:
         self.plan = plan
         self.violation: str | None = None
         self.error: Exception | None = None
+        self.promised = False
         self.world: World = cluster.world(plan.priorities, replace(plan.options), plan.replication, plan.seed, plan.later)
         self.world.totem.quorum_first = plan.quorum_first
 
@@ -317,6 +325,9 @@ class Played:
             for fault in self.plan.entries:
                 inject(self.world, fault)
             self.world.heap.run(self.plan.ends)
+            if self.plan.loses:
+                self.promised = forecast.lose(self.world, self.plan.seed)
+                return
             absent = () if accounts.irreplaceable(self.world, self.plan.absent) else self.plan.absent
             heal(self.world, absent)
             settle(self.world, absent)

@@ -123,6 +123,8 @@ class Options:
     """If set, the servers have data, a client writes, and this many standbys confirm each commit (sim/world/databases)."""
     disk: DiskConfig | None = None
     xapi: bool = False
+    repeats: int = 0
+    """If set, one of this many skipped passes is repeated on a copy (sim/checkers/twins/passes)."""
 
 
 def read_options(words: Sequence[str]) -> VmOptions:

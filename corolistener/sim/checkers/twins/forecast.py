@@ -1,0 +1,109 @@
+"""Checks that a failover happens as `plan --lose`, `plan --any` and `status` have promised. This takes nodes away for good."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from random import Random
+
+from corolistener.core.machine import Core
+from corolistener.core.placement import losses
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.checkers.rule import Violated
+from corolistener.sim.machine.instances import image_of
+from corolistener.sim.world import serving
+from corolistener.sim.world.world import World
+
+LOOK_MS, QUIET_MS, WAIT_MS = 500, 21_000, 120_000
+"""The cluster is quiet if nothing has moved for QUIET_MS, which is longer than the boot of a fenced machine."""
+KEPT_MS = 300_000
+"""The time for the failover. sim/checkers/progress has the exact deadlines."""
+WORK = 500_000
+
+Promised = dict[VmName, NodeId | None]
+"""The VMs that must run, each with its node; None if any node will do."""
+
+
+def lose(world: World, seed: int) -> bool:
+    """Wait for a quiet moment, and cut the power of nodes whose loss a member says is tolerated. Raises Violated.
+
+    Returns False if the cluster did not become quiet, or promised nothing.
+    """
+    world.moments.clear()
+    if world.vm_world is not None:
+        world.vm_world.options = replace(world.vm_world.options, boots_after_ms=None)
+    for node in world.machines:
+        serving.probe_later(world, node)  # a real daemon probes again and again
+    if not _becomes_quiet(world) or not (cores := _members(world)):
+        return False
+    dice = Random(seed)
+    core = dice.choice(cores)
+    for lost in _losses(core, dice):
+        if (promised := _promised(core, lost)) is not None:
+            _suffer(world, lost, promised)
+            return True
+    return False
+
+
+def _becomes_quiet(world: World) -> bool:
+    before, since = None, world.heap.now
+    for _ in range(WAIT_MS // LOOK_MS):
+        states = [daemon.pump.core.state for daemon in world.daemons.values()]
+        runs = len(world.vm_world.executions.past) if world.vm_world is not None else 0
+        seen = len(world.struck), runs, [(s.group.epoch, s.replica.version, s.role.phase, s.mode) for s in states]
+        if seen != before or any(s.replica.ledger.moving for s in states):
+            before, since = seen, world.heap.now
+        elif world.heap.now >= since + QUIET_MS:
+            return True
+        world.pass_time(LOOK_MS)
+    return False
+
+
+def _members(world: World) -> list[Core]:
+    """Return the cores that answer `plan`."""
+    cores = (daemon.pump.core for _, daemon in sorted(world.daemons.items()) if daemon.responsive)
+    return [core for core in cores if core.state.quorate and core.state.replica.open]
+
+
+def _losses(core: Core, dice: Random) -> Iterator[frozenset[NodeId]]:
+    """Yield losses to ask about: sometimes two members, often the master, and then every member."""
+    members, master = core.state.group.present, core.state.elected.master
+    if len(members) > 2 and dice.random() < 0.25:
+        yield frozenset(dice.sample(members, 2))
+    if master is not None and dice.random() < 0.4:
+        yield frozenset({master})
+    yield from (frozenset({node}) for node in dice.sample(members, len(members)))
+
+
+def _promised(core: Core, lost: frozenset[NodeId]) -> Promised | None:
+    """Return what the three answers promise together; None if none of them says that the loss is tolerated."""
+    rows, promised = core.placements()[1], None
+    layout, bearable, _ = core.layout()
+    pinned, count = layout.pinned(), len(lost)
+    fits = losses.survived(layout, pinned, count, WORK) == count or losses.search(layout, pinned, count, WORK).fits
+    if fits and count <= bearable.losses:  # the verdicts of `status` and of `plan --any` (text/tolerance)
+        covered = (name for name, row in rows.items() if row.on and row.node in lost and name not in pinned)
+        promised = Promised.fromkeys(image_of(rows[name].vm) for name in covered)
+    plan = core.plan(lost, drained=False)
+    if plan["quorate"] and not (plan["gaps"] or plan["owed"] or plan["frozen"]):
+        planned = {image_of(rows[VmName(each["vm"])].vm): NodeId(each["to"]) for each in plan["placements"]}
+        promised = (promised or {}) | planned
+    return promised
+
+
+def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
+    served = _is_served(world)
+    for node in sorted(lost):
+        world.struck.append((world.heap.now, f"power-off n{node}"))
+        world.power_off(node)
+    for _ in range(KEPT_MS // LOOK_MS):
+        world.pass_time(LOOK_MS)
+        running = world.vm_world.executions.now if world.vm_world is not None else {}
+        promised = {name: to for name, to in promised.items() if not any(to in (None, at) for at in running.get(name, ()))}
+        if not promised and (_is_served(world) or not served):
+            return
+    broken = (f"{name} runs on {sorted(running.get(name, ()))}, not on {to or 'any node'}" for name, to in promised.items())
+    raise Violated(f"a promise is broken: {next(broken, 'the service is down')}; nodes {sorted(lost)} are lost")
+
+
+def _is_served(world: World) -> bool:
+    addressed = world.options.cloud is not None
+    return any(each.service and each.locks and each.address == addressed for each in world.machines.values())
