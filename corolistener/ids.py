@@ -12,6 +12,9 @@ NodeId = NewType("NodeId", int)
 VmName = NewType("VmName", str)
 """Name of a virtual machine, unique in the cluster."""
 
+NeedsId = NewType("NeedsId", str)
+"""The checksum of a set of needs of VMs (core/model/needs)."""
+
 Instant = NewType("Instant", int)
 """A time in ms on this node's CLOCK_BOOTTIME. Times of different nodes cannot be compared."""
 

@@ -221,6 +221,7 @@ class Placement(FromNode):
     reason: Annotated[str, "Why this node was chosen.", "text.render.CHOICE"]
     joined: Annotated[str, "If the reason is `together`: the VM that must run on the same node. Otherwise an empty string."]
     left_mib: Annotated[int, "Free memory on the target node after the placement, in MiB."]
+    loses: Annotated[list[str], "What the VM runs without if the target lacks it: `medium PATH`, or `console ADDRESS`."]
 
 
 class Unplaced(FromNode):

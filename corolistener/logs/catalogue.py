@@ -896,8 +896,8 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "vm-console-moved": Entry(
         WARNING,
-        "The fixed port of a VM's console is in use on this node. The VM has started with another port.",
-        "`virsh domdisplay NAME` shows the port. The definition is unchanged.",
+        "A VM's console has another port or address, because its new node lacks the address or uses the port.",
+        "`virsh domdisplay NAME` on that node shows both. The definition is unchanged.",
         fields=("vm", "why"),
     ),
     "vm-crashed": Entry(

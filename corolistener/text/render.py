@@ -161,6 +161,10 @@ GAPS = {
     "no-replica": "the service would stay down, because no other node has the database: run "
     "`corolistener database setup` on another node",
     "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
+    "image-locks": "VMs would wait until the lost node boots again, because their storage keeps its locks: use NFS 4, or set "
+    "[vms] release_locks",
+    "old-console": "a VM whose console listens on its node's address might not start: upgrade corolistener on NODES",
+    "not-known-yet": "it is not known yet whether the VMs could start on NODES: ask again in a few seconds",
     "panic": "no VM would be restarted, because the cluster is in a panic: run `corolistener recover`",
     "no-master": "the service would stay down, because no node that is left (NODES) could run it as master: `corolistener "
     "status` says why",

@@ -96,6 +96,8 @@ def _verdict(found: AnyLosses) -> str:
     if found["possible"]:
         how = "the search was exhaustive" if found["exhaustive"] else "not exhaustive, but proven by the free reserve"
         return f"yes: the {'other ' * bool(found['pinned'])}VMs survive {loss} ({how})"
+    if found["fits"] and [each["why"] for each in found["gaps"]] == ["not-known-yet"]:
+        return f"not known yet: the cluster may not survive {loss} (a node has not yet examined what the VMs need)"
     if found["gaps"] or found["owed"] or found["waiting"]:
         return f"no: the cluster does not survive {loss} (the search was {'not ' * (not found['exhaustive'])}exhaustive)"
     return f"not proven: the cluster may not survive {loss} (no bad case was found, but the search was not exhaustive)"

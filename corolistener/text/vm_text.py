@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 
 from corolistener.answers.status import Node
-from corolistener.answers.vms import Balance, Carrier, Gap, Plan, Refusal, Vm, VmList
+from corolistener.answers.vms import Balance, Carrier, Gap, Placement, Plan, Refusal, Vm, VmList
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import explained
 from corolistener.text import render
@@ -223,6 +223,14 @@ def gap(found: Gap, names: dict[int, str]) -> str:
     return render.word(render.GAPS, found["why"]).replace("NODES", enumerated([called(names, each) for each in found["nodes"]]))
 
 
+def loses(placement: Placement, names: dict[int, str]) -> Iterator[str]:
+    """Yield what a VM may lose on its new node."""
+    for each in placement.get("loses", ()):  # an older daemon lacks the key
+        kind, _, what = each.partition(" ")
+        outcome = "its console would listen on another address" if kind == "console" else "its drive would be empty"
+        yield f"{placement['vm']}: {outcome}, unless {called(names, placement['to'])} has {what} too"
+
+
 def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
@@ -235,6 +243,7 @@ def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
         rows.append((each["vm"], *where, memory(each["left_mib"]), because))
     if len(rows) > 1:
         yield from render.table(rows)
+    yield from (line for each in answer["placements"] for line in loses(each, names))
     stay = [(each["vm"], called(names, each["from"]), refusals(each["refusals"])) for each in answer["owed"]]
     stay += [(each["vm"], called(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
     if stay:

@@ -25,7 +25,7 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow?",
+    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined?",
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",
     layout.Layout: "hosts takers vms frozen absent leaving",

@@ -5,12 +5,15 @@ from itertools import combinations
 
 import pytest
 
+from corolistener.core.model import needs
 from corolistener.core.status import failover
 from corolistener.core.status.failover import Lack
 from corolistener.core.status.vms import Selection
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
-from corolistener.text import render
+from corolistener.sim.world.options import read_vm
+from corolistener.text import render, tolerance, vm_text
+from corolistener.wire.control.layout import layout_frame
 
 AGENTS, DOG, NOTHING = "agents watchdog=off", "watchdog=10s", "watchdog=off"
 OLD = ("install 3 n2", "daemon-kill n2", "daemon-start n2", "settle")
@@ -39,6 +42,7 @@ def core(teller: Teller, node: int):
         ("2 device=1", DOG, ("fault device-lost n1", "advance 1s"), [1], ["no-device"]),
         ("3", DOG, (), [1], []),
         ("3", NOTHING, (), [1], ["no-proof"]),
+        ("3", f"{DOG} locks=never release", (), [1], []),
         ("3", DOG, ("fault panic n1", "advance 1s"), [1], ["panic"]),
         ("3", AGENTS, ("kill n3", "advance 20s"), [1], ["no-quorum"]),
         ("3 device=2", AGENTS, (), [1, 2], ["no-ledger"]),
@@ -84,6 +88,51 @@ def test_earlier_releases_count_as_having_agents_if_this_node_has_them(fencing, 
         asked.state.group.peers[node] = replace(asked.state.group.peers[node], fences=None)
     planned = asked.plan(frozenset([1]), False)
     assert (planned["gaps"], planned["endurance"]["agents"], asked.layout()[1].losses) == (gaps, not gaps, int(not gaps))
+
+
+def test_locks_that_last_until_a_boot_are_a_gap() -> None:
+    teller = cluster("3", f"{DOG} locks=never")
+    assert core(teller, 2).plan(frozenset([1]), False)["gaps"] == [{"why": "image-locks", "nodes": []}]
+    assert core(teller, 2).layout()[1].lost == (1,)
+    teller.play(["kill n1", "advance 60s"])
+    assert not teller.w.vm_world.executions.now["a"]
+
+
+def examine(teller: Teller, node: int, *wanted: str) -> None:
+    vms = teller.w.daemons[NodeId(node)].config.vms
+    teller.w.configure(NodeId(node), vms=replace(vms, examined=needs.id_of(frozenset(wanted))))
+    teller.play(["advance 1s"])
+
+
+def test_what_a_target_has_not_examined_is_not_known_yet_and_delays_no_failover() -> None:
+    teller = cluster("3", DOG, "vm create b on n1 needs=bridge:vmbr1", "settle")
+    examine(teller, 2, "bridge vmbr1")
+    examine(teller, 3)
+    asked, unknown = core(teller, 1), [{"why": "not-known-yet", "nodes": [3]}]
+    assert asked.plan(frozenset([1]), False)["gaps"] == unknown
+    found = tolerance.judged(layout_frame(asked), 1)
+    assert (found["possible"], found["gaps"]) == (False, unknown)
+    assert list(tolerance.lines(found, {}))[-1].startswith("not known yet: ")
+    examine(teller, 3, "bridge vmbr1")
+    assert (asked.plan(frozenset([1]), False)["gaps"], asked.layout()[1].losses) == ([], 1)
+    examine(teller, 3)
+    teller.play(["kill n1", "advance 30s"])
+    assert {(vm["node"], vm["state"]) for vm in core(teller, 2).vms(Selection())["vms"]} == {(2, "running"), (3, "running")}
+
+
+def test_the_plan_names_what_a_vm_loses_and_who_cannot_adapt_its_console() -> None:
+    teller = cluster("2 device=1", DOG)
+    later = needs.stored((), loses=["medium /var/lib/seed.iso", "console 192.0.2.7"])
+    teller.w.vm_world.create(replace(read_vm("b", ()), later=later), NodeId(1))
+    teller.play(["settle"])
+    planned = core(teller, 1).plan(frozenset([1]), False)
+    assert list(vm_text.plan(planned, {1: "n1", 2: "n2"}, "if n1 were lost"))[3:] == [
+        "b: its console would listen on another address, unless n2 has 192.0.2.7 too",
+        "b: its drive would be empty, unless n2 has /var/lib/seed.iso too",
+        "if n1 were lost, 2 of 2 VMs would go to other nodes",
+    ]
+    teller.play(["install 4 n2", "daemon-kill n2", "daemon-start n2", "settle"])
+    assert core(teller, 1).plan(frozenset([1]), False)["gaps"] == [{"why": "old-console", "nodes": [2]}]
 
 
 def test_the_devices_vote_must_be_on_the_survivor() -> None:

@@ -2,13 +2,18 @@
 
 import argparse
 import json
+import time
+from collections.abc import Callable
+from typing import TypeVar
 
-from corolistener.answers.vms import Layout
+from corolistener.answers.vms import Layout, Plan
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.text import failover_time, vm_text
 
 ANY_MOST = 64
+AGAIN_S, AGAIN_MOST = 0.25, 20
+Answer = TypeVar("Answer", Layout, Plan)
 
 
 def arguments(parser: Parser) -> None:
@@ -30,12 +35,22 @@ def run(args: argparse.Namespace) -> int:
     return _lose(args) if args.any is None else _any(args)
 
 
+def _known(ask: Callable[[], Answer]) -> Answer:
+    """Return the daemon's answer. Wait a few seconds for nodes that are still examining what a new VM needs."""
+    for _ in range(AGAIN_MOST):
+        answer = ask()
+        if all(each["why"] != "not-known-yet" for each in answer["gaps"]):
+            break
+        time.sleep(AGAIN_S)
+    return answer
+
+
 def _any(args: argparse.Namespace) -> int:
     from corolistener.text import tolerance
 
     with session.reader(args.config) as daemon:
         session.tell_panic(status := daemon.status())
-        answer: Layout = daemon.request("layout", {})
+        answer: Layout = _known(lambda: daemon.request("layout", {}))
     found = tolerance.judged(answer, args.any)
     print(json.dumps(found, indent=2) if args.json else "\n".join(tolerance.lines(found, vm_text.names_of(status["nodes"]))))
     return 0 if found["possible"] else 1
@@ -46,7 +61,7 @@ def _lose(args: argparse.Namespace) -> int:
     names = session.node_names(args.config)
     with session.reader(args.config) as daemon:
         session.tell_panic(daemon.status())
-        planned = session.plan(daemon, lose=lost)
+        planned = _known(lambda: session.plan(daemon, lose=lost))
     if args.json:
         print(json.dumps(planned, indent=2))
     else:

@@ -4,6 +4,8 @@ A node is unable for one of three reasons: its machine lacks a directory, device
 reach the network; or it gave up a duty that kept failing (core/mastership/health). The node becomes able again only after a
 much longer time than it took to become unable, so an unstable disk or cable causes only one failover."""
 
+from dataclasses import replace
+
 from corolistener.core.configuration import shared_settings
 from corolistener.core.fencing import agents
 from corolistener.core.ledger import state_disk
@@ -139,6 +141,7 @@ def health(s: MastershipScope) -> Health:
         database=bool(database_hosts.recorded(s)),
         server=s.config.serving.promotes,
         slow=(*s.storages.slow, SLOW_DISK) if s.disk.slow else s.storages.slow,
+        examined=s.config.vms.examined,
     )
 
 
@@ -148,7 +151,10 @@ def say(s: MastershipScope) -> None:
     ability, peer = s.ability, s.group.peers.get(s.me)
     if peer is None or not s.group.settled:
         return
-    able = Able(ability.unable, agents.unfenced(s), health(s) if s.group.level >= UNABLE_SINCE else peer.health)
+    report = health(s) if s.group.level >= UNABLE_SINCE else peer.health
+    if peer.capacity != s.config.vms.capacity:  # the result of the examination is in a Hello that the members still await
+        report = replace(report, examined=peer.health.examined)
+    able = Able(ability.unable, agents.unfenced(s), report)
     if Able(peer.unable, peer.unfenced, peer.health) != able and ability.told != (s.group.epoch, able):
         ability.told = s.group.epoch, able
         s.out.do(Multicast(able))

@@ -8,7 +8,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.vm import Capacity, Vm
-from corolistener.ids import NodeId
+from corolistener.ids import NeedsId, NodeId
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -291,6 +291,7 @@ class VmConfig:
 
     - `hypervisor`: True if the node has a hypervisor.
     - `capacity`: the capacity that the node offers to VMs; None if no VMs may be placed on the node.
+    - `examined`: the needs of VMs that `capacity` answers for (core/model/needs).
     - `proofs`: the accepted kinds of proof that a lost node runs nothing.
     - `agents`: the nodes that this node can fence.
     - `agents_by_name`: the nodes whose fence agents depend on the node's name.
@@ -335,6 +336,7 @@ class VmConfig:
     unlocked: frozenset[str] = frozenset()
     lock_ms: tuple[tuple[str, int], ...] = ()
     releases: bool = False
+    examined: NeedsId = NeedsId("")
 
     def locked_ms(self, storages: Collection[str]) -> int:
         """Return how long a dead node's locks last on these storages."""

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 
 from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.vm import Vm
-from corolistener.ids import NodeId, VmName
+from corolistener.ids import NeedsId, NodeId, VmName
 
 WHY_MOST = 200
 """Maximum length, in characters, of a reason that is sent to the members."""
@@ -66,6 +66,7 @@ class Health:
     - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
     - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).
     - `server`: True if the member's settings name a PostgreSQL server.
+    - `examined`: the needs of VMs that the member's capacity answers for (core/model/needs); '' from an earlier release.
     """
 
     gave_up: bool = False
@@ -78,6 +79,7 @@ class Health:
     database: bool = False
     server: bool = False
     slow: tuple[str, ...] = ()
+    examined: NeedsId = NeedsId("")
 
     @property
     def cut_off(self) -> dict[str, str]:

@@ -56,5 +56,7 @@ RESIGN_SINCE = 5
 """The first level at which the nodes in sync are the quorum, and a leaving node hands its vote back (safety rule 42)."""
 ABSTAINING_SINCE = 5
 """The first level at which a term takes out of sync a member that cannot store the ledger (core/ledger/abstention)."""
+CONSOLES_SINCE = 5
+"""The first level that gives a console the address of the VM's new node (effects/vm/starting)."""
 CEPH_SINCE = 5
 """The first level that tests whether it reaches Ceph (core/placement/storage)."""

@@ -2,9 +2,11 @@
 
 A need is a string of the form `KIND NAME`, for example `bridge vmbr0`. The node that has the VM reads the needs from the
 definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger. Each node reports in advance
-which needs it cannot meet (`Capacity.lacks`). An older daemon sends no such report, and is assumed to meet all needs.
+which needs it cannot meet (`Capacity.lacks`), and which set of needs it has examined (`Health.examined`). An older daemon may
+send neither, and is assumed to meet all needs.
 """
 
+import hashlib
 import json
 from collections.abc import Collection, Iterable
 from dataclasses import replace
@@ -13,13 +15,16 @@ from functools import lru_cache
 from corolistener.core.model import preferences
 from corolistener.core.model.later import Later
 from corolistener.core.model.vm import Vm
-from corolistener.ids import VmName
+from corolistener.ids import NeedsId, VmName
 
 KEY = "needs"
 """The key in `Vm.later` under which the needs are stored."""
 CPU_KEY = "cpu"
 """The key in `Vm.later` for the CPU of the running instance. This CPU model is required only for a live migration: with
 libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
+LOSES_KEY = "loses"
+"""The key in `Vm.later` for what the VM may lose on another node, and runs without: `medium PATH` and `console ADDRESS`."""
+MEDIUM, CONSOLE = "medium ", "console "
 OWN = "its"
 """The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
 copies this data to the destination.
@@ -37,18 +42,19 @@ LACKS_MOST = 256
 """Maximum number of unmet VM requirements that a node reports. Above this limit, the node reports only their kinds."""
 
 
-def stored(needs: Iterable[str], cpu: str = "") -> Later:
+def stored(needs: Iterable[str], cpu: str = "", loses: Iterable[str] = ()) -> Later:
     """Encode a VM's requirements (`needs`) for `Vm.later`. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
     cut = {each[:LENGTH_MOST] if _kind(each) == OWN else each for each in needs}  # these protect data: never ignore them
     found = sorted((each for each in cut if len(each) <= LENGTH_MOST), key=lambda each: (_kind(each) != OWN, each))
-    return (*([(CPU_KEY, json.dumps([cpu]))] if cpu else []), (KEY, json.dumps(sorted(found[:NEEDS_MOST]))))
+    optional = {CPU_KEY: [cpu] if cpu else [], LOSES_KEY: sorted({each[:LENGTH_MOST] for each in loses})[:NEEDS_MOST]}
+    return (*((key, json.dumps(each)) for key, each in optional.items() if each), (KEY, json.dumps(sorted(found[:NEEDS_MOST]))))
 
 
 def updated(old: Later, reported: Later) -> Later:
     """Return `Vm.later`, updated from a report. Unknown keys are kept, because a report from an older daemon omits them."""
     if not reported or reported == old:
         return old
-    unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY, preferences.KEY)}
+    unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY, LOSES_KEY, preferences.KEY)}
     return tuple(sorted((unknown | dict(reported)).items()))
 
 
@@ -69,6 +75,21 @@ def free_name(name: VmName) -> str:
 def needs_of(vm: Vm) -> frozenset[str]:
     """Return what a VM requires from a node. The set is empty if nothing was reported, or if the format is unknown."""
     return _read(dict(vm.later).get(KEY, "[]")) if vm.later else frozenset()
+
+
+def loses(vm: Vm) -> list[str]:
+    """Return what the VM may lose on another node, sorted."""
+    return sorted(_read(dict(vm.later).get(LOSES_KEY, "[]")))
+
+
+def of_all(vms: Iterable[Vm]) -> frozenset[str]:
+    """Return the needs that every node examines, for a start or a live migration of these VMs."""
+    return frozenset[str]().union(*{each(vm) for vm in vms for each in (needs_of, live_needs)})
+
+
+def id_of(needs: frozenset[str]) -> NeedsId:
+    """Return the checksum of a set of needs."""
+    return NeedsId(hashlib.sha256(json.dumps(sorted(needs)).encode()).hexdigest()[:16])
 
 
 def own(vm: Vm, beginning: str = OWN + " ") -> tuple[str, ...]:

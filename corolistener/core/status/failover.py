@@ -4,7 +4,7 @@ The votes, the commits and the proofs are judged by the functions that decide af
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
 from enum import Enum
 
@@ -13,9 +13,10 @@ from corolistener.core.disk import arbiter
 from corolistener.core.fencing import evidence, proofs
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
-from corolistener.core.model import arming
-from corolistener.core.model.config import ProofKind
-from corolistener.core.model.levels import ALONE_SINCE, UNABLE_SINCE
+from corolistener.core.model import arming, needs
+from corolistener.core.model.config import UNTIL_BOOT, ProofKind
+from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
+from corolistener.core.model.vm import Vm
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
@@ -44,6 +45,9 @@ class Lack(Enum):
     STANDBY = "no-standby"
     PANIC = "panic"
     MASTER = "no-master"
+    LOCKS = "image-locks"
+    CONSOLE = "old-console"
+    UNKNOWN = "not-known-yet"
 
 
 def _gap(why: Lack, nodes: Iterable[NodeId] = ()) -> Gap:
@@ -155,7 +159,7 @@ def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> lis
     return []
 
 
-def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[Gap]:
+def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
     """Return the gaps in votes, proofs and replicas. The others do not keep `[vms] tolerate` from guarding the room for VMs."""
     rest = frozenset(s.group.present) - lost
     if arming.order_of(s.replica.ledger.panic) is not None:
@@ -174,6 +178,26 @@ def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[
     unproven = tuple(sorted(node for node in awaited if not _provable(s, node, heir)))
     found = [_gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, unproven)] if unproven else []
     return [*found, *_standbys(s, rest)]
+
+
+def unanswered(s: StatusScope) -> frozenset[NodeId]:
+    """Return the members that have not yet examined what the VMs need. At level 1, their reports are not kept up to date."""
+    wanted = needs.id_of(needs.of_all(row.vm for row in s.replica.ledger.placements.values()))
+    members = s.group.present if s.group.level >= UNABLE_SINCE else ()
+    return frozenset(node for node in members if s.group.peers[node].health.examined not in ("", wanted))
+
+
+def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent: Set[NodeId]) -> list[Gap]:
+    """Return why these VMs might not start although the planner gives them to these members. `silent`: `unanswered`."""
+    found, config, peers = [], s.config.vms, s.group.peers
+    if not config.releases and any(config.locked_ms(vm.storages) == UNTIL_BOOT for vm in vms):
+        found.append(_gap(Lack.LOCKS))
+    old = [node for node in targets if peers[node].protocol < CONSOLES_SINCE]
+    if old and any(each.startswith(needs.CONSOLE) for vm in vms for each in needs.loses(vm)):
+        found.append(_gap(Lack.CONSOLE, old))
+    if targets & silent and any(map(needs.needs_of, vms)):
+        found.append(_gap(Lack.UNKNOWN, targets & silent))
+    return found
 
 
 def _without_quorum(s: StatusScope, rest: frozenset[NodeId]) -> Gap:

@@ -1,6 +1,7 @@
 """Builds the answer to `plan`: what the master would decide if nodes were lost or drained now."""
 
 from corolistener.answers.vms import Placement, Plan
+from corolistener.core.model import needs
 from corolistener.core.placement import planner
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.placement.obstacles import listed
@@ -18,6 +19,8 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
     failover.refuse_without_ledger(s)
     rows, plan = s.replica.ledger.placements, what_if(s, nodes, drained)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))
+    targets = {each.node for each in plan.placements}
+    starts = failover.start_gaps(s, [each.vm for each in plan.placements], targets, failover.unanswered(s))
     return {
         "placements": [_placement(each, rows[each.vm.name].node) for each in plan.placements],
         "owed": [
@@ -25,7 +28,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
         ],
         "frozen": [{"vm": row.vm.name, "from": row.node, "why": row.frozen} for row in frozen if row.node in nodes],
         "quorate": drained or failover.keeps_quorum(s, nodes),
-        "gaps": [] if drained else failover.gaps(s, nodes),
+        "gaps": [] if drained else failover.gaps(s, nodes) + starts,
         "endurance": None if drained else outages.after_loss(s, nodes),
     }
 
@@ -39,4 +42,5 @@ def _placement(placement: planner.Placement, source: NodeId) -> Placement:
         "reason": reason.choice.value if reason is not None else "",
         "joined": reason.joined if reason is not None else "",
         "left_mib": reason.left_kib // 1024 if reason is not None else 0,
+        "loses": needs.loses(placement.vm),
     }

@@ -21,7 +21,13 @@ The lease has two intervals to spare, so they cannot end it."""
 def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     """Return what a client needs to judge any losses. Raises RequestRefused without quorum or an open ledger."""
     failover.refuse_without_ledger(s)
-    return layout_of(s), failover.bearable(s, len(s.group.present), failover.gaps)
+    layout, bearable = layout_of(s), failover.bearable(s, len(s.group.present), failover.gaps)
+    takers, silent = {each.node for each in layout.takers}, failover.unanswered(s)
+    for node in s.group.present if bearable.losses else ():
+        vms = [row.vm for row in s.replica.ledger.on(node) if row.on]
+        if gaps := failover.start_gaps(s, vms, takers - {node}, silent):
+            return layout, failover.Bearable(0, (node,), tuple(gaps))
+    return layout, bearable
 
 
 def objection(s: StatusScope, change: Rows) -> Objection | None:

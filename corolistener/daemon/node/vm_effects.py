@@ -9,8 +9,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from corolistener.core.model import needs
 from corolistener.core.model.config import Cluster, VmConfig
-from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import (
@@ -48,7 +48,7 @@ from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import shares, storage_probe
 from corolistener.host.weak_watchdog import weakness
-from corolistener.ids import NodeId, Ticket, VmName
+from corolistener.ids import NeedsId, NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
@@ -84,6 +84,7 @@ class VmEffects:
         self._observe = observe
         self._state = Path(settings.paths.state)
         self.capacity: Capacity | None = None
+        self._examined = NeedsId("")
         self._barred = False
         self._told: Version | None = None
         self.weak = ""
@@ -150,8 +151,9 @@ class VmEffects:
         capacity = self._found = None if self._barred else capacity
         if capacity is not None and self.volumes is not None:
             capacity = self.volumes.completed(capacity, self._needs)
-        if capacity != self.capacity:
-            self.capacity = capacity
+        examined = needs.id_of(self.hypervisor.room.examined) if self.hypervisor is not None else self._examined
+        if (capacity, examined) != (self.capacity, self._examined):
+            self.capacity, self._examined = capacity, examined
             self._changed()
 
     def lanes(self) -> dict[LaneKind, Perform]:
@@ -216,6 +218,7 @@ class VmEffects:
             self.settings.vm_config(watched=kind.aborts),
             hypervisor=self.hypervisor is not None,
             capacity=self.capacity,
+            examined=self._examined,
             agents=self.agents.nodes(),
             agents_by_name=self.agents.named(),
             disk_storage=self._disk_storage,
@@ -280,8 +283,7 @@ class VmEffects:
             self.guarded.tell(version, rows)
             if version != self._told:
                 self._told = version
-                needs = {each(row.vm) for row in rows.values() for each in (needs_of, live_needs)}
-                self._needs = frozenset[str]().union(*needs)
+                self._needs = needs.of_all(row.vm for row in rows.values())
                 self.hypervisor.need(self._needs)
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
                 self._follow_addresses(rows)

@@ -13,7 +13,7 @@ from xml.etree.ElementTree import Element, SubElement
 
 from corolistener.core.model.preferences import NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.requests import Policy
-from corolistener.effects.vm.needs import cpu_of, needs_of, state_of
+from corolistener.effects.vm.needs import consoles_of, cpu_of, needs_of, state_of
 from corolistener.effects.vm.storages import Disk
 from corolistener.ids import NodeId
 
@@ -59,6 +59,7 @@ class Content:
     - `began`: the attribute `disks` of the instance's label, or None.
     - `bound`: a device or file system (not a disk) that ties the VM to its node, or "".
     - `needs`: the other things that the VM requires from its node (effects/vm/needs).
+    - `media`: the images in CD and floppy drives. `consoles`: the node's addresses on which consoles listen.
     - `state`: the VM's state files other than disks (effects/vm/needs).
     - `cpu`: the required CPU model and features (see `cpu_of`).
     - `suspended`: who suspended the instance, according to the instance's label.
@@ -76,6 +77,8 @@ class Content:
     began: str | None = None
     bound: str = ""
     needs: tuple[str, ...] = ()
+    media: tuple[Disk, ...] = ()
+    consoles: tuple[str, ...] = ()
     state: tuple[tuple[str, str], ...] = ()
     cpu: str = ""
     generation: int = 0
@@ -106,6 +109,8 @@ def content(xml: str) -> Content:
         began=began if (began := mark.get("disks")) is not None and FINGERPRINTS.fullmatch(began) else None,
         bound=_bound(top),
         needs=tuple(needs_of(top)),
+        media=tuple(_media(top)),
+        consoles=consoles_of(top),
         cpu=cpu_of(top),
         state=tuple(state_of(top)),
         generation=int(mark.get("generation", "")) if NUMBER.fullmatch(mark.get("generation", "")) else 0,
@@ -133,6 +138,13 @@ def _disks(top: Element) -> Iterator[Disk]:
             if source is not None:
                 yield disk_of(name, layer.get("type", "file"), source)
             layer = layer.find("backingStore")
+
+
+def _media(top: Element) -> Iterator[Disk]:
+    for drive in top.iterfind("devices/disk"):
+        source, kind = drive.find("source"), drive.get("type", "file")
+        if source is not None and drive.get("device") in ("cdrom", "floppy") and kind != "network":
+            yield disk_of("", kind, source)
 
 
 def disk_of(target: str, kind: str, source: Element) -> Disk:

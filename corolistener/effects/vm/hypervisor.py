@@ -94,7 +94,7 @@ class Hypervisor:
         self._observe = self._writes.observe
         self._keep_text = keep
         self._driver = driver_of(settings.uri)
-        self._room = Room(settings, me, self._driver)
+        self.room = Room(settings, me, self._driver)
         self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
         self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded)
         self._opened: Lines | None = None
@@ -207,7 +207,7 @@ class Hypervisor:
         end = asyncio.get_running_loop().time() + REFRESH_S
         while asyncio.get_running_loop().time() < end:
             await self._files.wait()
-            if self._room.lacks and asyncio.get_running_loop().time() >= self._room.measured_at + LACKS_S:
+            if self.room.lacks and asyncio.get_running_loop().time() >= self.room.measured_at + LACKS_S:
                 await self._measure(lines)
             suspended, jobs = suspended_in(self._sights), {name: each.job for name, each in self._sights.items()}
             for name in sorted(await detached(partial(self._changed, suspended, jobs))):
@@ -230,7 +230,7 @@ class Hypervisor:
     async def _measure(self, lines: Lines) -> None:
         async with self._measuring:  # otherwise an older result could overtake a newer one
             reached = await self._storages.reached(await self._find_pools(lines))
-            if (capacity := await self._room.measure(lines, reached)) is not None:
+            if (capacity := await self.room.measure(lines, reached)) is not None:
                 self.on_capacity(capacity)
 
     def _measure_soon(self) -> None:
@@ -248,7 +248,7 @@ class Hypervisor:
         self._life += 1
         if known:
             self._observe(HypervisorLost())
-            self._room.forget()
+            self.room.forget()
             self.on_capacity(None)
         asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(heard)
 
@@ -293,8 +293,8 @@ class Hypervisor:
 
     def need(self, needs: frozenset[str]) -> None:
         """Set the resources that the managed VMs need, such as bridges. The capacity report lists the missing ones."""
-        if needs != self._room.needs:
-            self._room.needs = needs
+        if needs != self.room.needs:
+            self.room.needs = needs
             self._measure_soon()
 
     def manage(self, rows: Mapping[str, Placed]) -> None:

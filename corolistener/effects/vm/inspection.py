@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import origin, preferences
-from corolistener.core.model.needs import LAST_DISKS, LOCAL_DISK, OWN, VOLUME, extended, stored
+from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, OWN, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
@@ -273,11 +273,17 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
         nodes=_allowed_nodes(policy, local, rules.me),
         definition=definition,
         uuid=written.uuid,
-        later=preferences.stamped(stored(needs, live.cpu), policy.prefer or (), bool(policy.failback)),
+        later=preferences.stamped(stored(needs, live.cpu, _loses(written, rules)), policy.prefer or (), bool(policy.failback)),
     )
     why = _unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
     return (replace(vm, definition="") if why else vm), why
+
+
+def _loses(written: Content, rules: Rules) -> list[str]:
+    """Return the media outside the shared storage, and the addresses of consoles."""
+    local = (each for each in written.media if storage_of(each, rules.settings.shared_storage, rules.pools) is None)
+    return [MEDIUM + each.place for each in local if each.place] + [CONSOLE + each for each in written.consoles]
 
 
 def _own_state(state: Mapping[str, str | None]) -> list[str]:

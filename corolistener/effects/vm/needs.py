@@ -39,11 +39,12 @@ SETS = {
 }
 """The attributes that name processors and NUMA nodes of the host, by the beginning of their directories."""
 ADDRESSES = (
-    *(("devices/graphics", "listen"), ("devices/graphics/listen[@type='address']", "address")),
     *(("devices/*/source[@mode='bind']", "host"), ("devices/interface[@type='server']/source", "address")),
     ("devices/interface/source/local", "address"),
 )
 """The attributes that name an address on which QEMU listens."""
+CONSOLES = (("devices/graphics", "listen"), ("devices/graphics/listen[@type='address']", "address"))
+"""The same for consoles. These addresses are no needs, because an instance gets another one (effects/vm/starting)."""
 
 
 def needs_of(top: Element) -> Iterator[str]:
@@ -58,7 +59,7 @@ def needs_of(top: Element) -> Iterator[str]:
     yield from _hugepages(top)
     yield from _networks(top)
     yield from _pinned(top)
-    yield from _addresses(top)
+    yield from (f"address {each}" for each in _addresses(top, ADDRESSES))
     yield from _of_libvirt(top)
     for path in _values(top, CREATED):
         yield from _directory(path)
@@ -86,13 +87,18 @@ def _pinned(top: Element) -> Iterator[str]:
             yield f"directory {directory}{highest}"
 
 
-def _addresses(top: Element) -> Iterator[str]:
-    """Yield the host's IP addresses on which the VM's consoles and sockets listen."""
-    for text in _values(top, ADDRESSES):
+def consoles_of(top: Element) -> tuple[str, ...]:
+    """Return the host's IP addresses on which the VM's consoles listen."""
+    return tuple(dict.fromkeys(_addresses(top, CONSOLES)))
+
+
+def _addresses(top: Element, attributes: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield the values of these attributes that are IP addresses of one host."""
+    for text in _values(top, attributes):
         with contextlib.suppress(ValueError):  # a host name may mean another address on each node
             address = ipaddress.ip_address(text)
             if not (address.is_unspecified or address.is_loopback or address.is_multicast):
-                yield f"address {address}"
+                yield text
 
 
 def _of_libvirt(top: Element) -> Iterator[str]:
@@ -191,7 +197,7 @@ def on_disk(need: str) -> bool:
             wanted = name.removesuffix(" KiB")
             return wanted.isdecimal() and sum(_pages(path) * int(size) for path, size in sizes.items()) >= int(wanted)
         case "address":
-            return _can_listen(name)
+            return can_listen(name)
         case _:
             try:
                 return bool(socket.if_nametoindex(name))
@@ -199,7 +205,8 @@ def on_disk(need: str) -> bool:
                 return False
 
 
-def _can_listen(address: str) -> bool:
+def can_listen(address: str) -> bool:
+    """Whether this node has the address."""
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
             probe.bind((address, 0))

@@ -29,6 +29,8 @@ class Room:
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
         self.needs: frozenset[str] = frozenset()
         """The resources that the VMs in the ledger need from a node, such as bridges (core/model/needs)."""
+        self.examined: frozenset[str] = frozenset()
+        """The `needs` of the last measurement."""
         self.lacks: frozenset[str] = frozenset()
         self.measured_at = 0.0
 
@@ -37,7 +39,7 @@ class Room:
         self._told = None
 
     async def measure(self, lines: Lines, storages: frozenset[str]) -> Capacity | None:
-        """Return the capacity if it has changed, otherwise None. `storages` are reached. Raises Fault, TimeoutError."""
+        """Return the capacity if it or `examined` is new, else None. `storages` are reached. Raises Fault, TimeoutError."""
         needs = self.needs
 
         def ask() -> tuple[int, int, frozenset[str]]:
@@ -61,9 +63,9 @@ class Room:
             lacks=self.lacks,
             migration_address=address_in(self._settings.migrate_network),
         )
-        if capacity == self._told:
+        if (capacity, needs) == (self._told, self.examined):
             return None
-        self._told = capacity
+        self._told, self.examined = capacity, needs
         return capacity
 
     async def _find(self, wanted: Iterable[str], place: Callable[[str], str], there: Callable[[str], bool]) -> frozenset[str]:

@@ -33,7 +33,18 @@ from corolistener.effects.vm.connections import Connection, Domain, Lines, code,
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
 from corolistener.effects.vm.settings import Target
-from corolistener.effects.vm.starting import Text, about_memory, discard, newest, text_of, with_free_ports
+from corolistener.effects.vm.starting import (
+    Text,
+    about_memory,
+    consoles_here,
+    consoles_there,
+    discard,
+    loopback,
+    newest,
+    text_of,
+    with_consoles,
+    with_free_ports,
+)
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
@@ -54,6 +65,8 @@ GOING = (
 """Pause reasons of libvirt jobs, such as a migration or dump. The VM may resume by itself when the job ends."""
 TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
 """Matches the error messages of libvirt and QEMU for a migration that failed to set up TLS."""
+NOT_LISTENING = re.compile("Cannot assign requested address|failed to initialize spice server")
+"""Matches QEMU's error messages for a console on an address that the node lacks."""
 NO_TLS = (
     "its memory must be encrypted: give QEMU on every node certificates in /etc/pki/qemu (corolistener.toml(5), migrate_tls),"
     " or write migrate_tls = false in [vms]"
@@ -187,13 +200,18 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
 
 
 def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
-    """Create a suspended instance, and return it. If a console's port is in use, only the instance gets another port."""
-    adapted, ports = with_free_ports(domain.XMLDesc(DEFINITION))
-    if ports:
-        facts["adapted"] = f"port {', '.join(ports)} is in use"
+    """Create a suspended instance, and return it. Only the instance gets another address or port for a console."""
+    moved = consoles_here(written := domain.XMLDesc(DEFINITION))
+    adapted, ports = with_free_ports(with_consoles(written, moved))
+    if whys := _said(moved) + [f"port {', '.join(ports)} is in use"] * bool(ports):
+        facts["adapted"] = "; ".join(whys)
         return connection.createXML(adapted, libvirt.VIR_DOMAIN_START_PAUSED)
     call.driver.create(domain)
     return domain
+
+
+def _said(moved: dict[str, str]) -> list[str]:
+    return [f"it listens on {new} instead of {old}" for old, new in moved.items()]
 
 
 def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = False) -> None:
@@ -378,18 +396,40 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
         written = domain.XMLDesc(DEFINITION | MIGRATABLE)
         unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
         parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))
-        parameters[libvirt.VIR_MIGRATE_PARAM_DEST_XML] = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
+        live = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
         flags |= MIGRATE | (libvirt.VIR_MIGRATE_PAUSED if action.paused else 0)
         flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE if domain.isPersistent() else 0
         tuned, more = call.driver.tuning(action, to)
-        call.step("MigrateVm")  # check for cancellation again, because the calls above can block
+
+        def send(xml: str) -> None:
+            call.step("MigrateVm")  # check for cancellation again, because the calls above can block
+            domain.migrateToURI3(to.uri, {**parameters, **tuned, libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml}, flags | more)
+
         try:
-            domain.migrateToURI3(to.uri, {**parameters, **tuned}, flags | more)
+            moved = _send_with_consoles(send, live, (action.via, action.address))
         except libvirt.libvirtError as error:
             if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
                 raise
             raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
-    return DONE
+    return Outcome(Result.DONE, facts=(("adapted", "; ".join(_said(moved))),)) if moved else DONE
+
+
+def _send_with_consoles(send: Callable[[str], None], live: str, theirs: tuple[str, ...]) -> dict[str, str]:
+    """Migrate the instance with console addresses that the target has. Returns the replaced addresses.
+
+    `theirs` are the target's known addresses. A console in another network keeps its address, which all nodes may have. If the
+    target cannot listen on it, the migration fails before it has begun, and is repeated with the loopback address.
+    """
+    moved = consoles_there(live, theirs)
+    others = {each: loopback(each) for each in domain_xml.content(live).consoles if each not in moved}
+    try:
+        send(with_consoles(live, moved))
+    except libvirt.libvirtError as error:
+        if not others or not NOT_LISTENING.search(words(error)):
+            raise
+        moved |= others
+        send(with_consoles(live, moved))
+    return moved
 
 
 def steer(call: Call, action: SteerMigration) -> Counters | None:

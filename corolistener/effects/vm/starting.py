@@ -1,9 +1,10 @@
 """What a VM starts from: its newest definition, adapted to this node, and no saved memory (safety rule 15). Blocks."""
 
 import errno
+import ipaddress
 import re
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 
 from corolistener.core.model import origin
 from corolistener.core.model.vm import Vm
@@ -11,12 +12,14 @@ from corolistener.core.protocol import commands
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import Domain, Lines
 from corolistener.effects.vm.inspection import DEFINITION, find, saved
+from corolistener.effects.vm.needs import can_listen
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
 GRAPHICS = re.compile(r"<graphics\b[^>]*\sautoport='no'[^>]*>")
 PORT = re.compile(r"\s(?:port|tlsPort)='([0-9]{1,5})'")
 LISTEN = re.compile(r"\slisten='([^']+)'")
+ADDRESS = re.compile(r"(<graphics\s[^>]*?\blisten='|<listen\s[^>]*?\baddress=')([^']+)")
 
 Text = Callable[[VmName, str], bytes]
 
@@ -75,6 +78,51 @@ def discard_memory(lines: Lines, name: VmName, generation: int) -> str:
     with lines.line() as connection:
         domain = find(connection, name)
         return "" if domain is None or domain.isActive() else discard(domain, generation)
+
+
+def consoles_here(xml: str) -> dict[str, str]:
+    """Return a replacement for each console address that this node lacks.
+
+    It is this node's address in the same network, or else the loopback address: a console is never opened to another network.
+    """
+    foreign = (each for each in domain_xml.content(xml).consoles if not can_listen(each))
+    return {each: _neighbour_of(each) or loopback(each) for each in foreign}
+
+
+def consoles_there(xml: str, theirs: tuple[str, ...]) -> dict[str, str]:
+    """Return a replacement for each console address that is in the same network as one of a migration target's addresses."""
+    pairs = {_neighbour_of(each): each for each in map(_resolved, filter(None, theirs)) if each}
+    return {each: pairs[each] for each in domain_xml.content(xml).consoles if each in pairs}
+
+
+def loopback(address: str) -> str:
+    """Return the loopback address of the same family."""
+    return "::1" if ":" in address else "127.0.0.1"
+
+
+def with_consoles(xml: str, moved: Mapping[str, str]) -> str:
+    """Return the XML with these console addresses replaced."""
+    return ADDRESS.sub(lambda found: found[1] + moved.get(found[2], found[2]), xml)
+
+
+def _resolved(host: str) -> str:
+    try:
+        return str(socket.getaddrinfo(host, None)[0][4][0])
+    except OSError:
+        return ""
+
+
+def _neighbour_of(address: str) -> str:
+    """Return this node's address in the network of `address`; '' if only a router leads there. Sends nothing."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_DONTROUTE, 1)
+            probe.connect((address, 9))
+            own: str = probe.getsockname()[0]
+    except OSError:
+        return ""
+    # IPv6 ignores SO_DONTROUTE.
+    return own if ":" not in own or ipaddress.ip_address(own) in ipaddress.ip_network((address, 64), strict=False) else ""
 
 
 def with_free_ports(xml: str) -> tuple[str, list[str]]:

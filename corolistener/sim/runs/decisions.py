@@ -5,7 +5,7 @@ move into a class of their own. Therefore:
 - An action is written as its name, followed by its field values without the field names.
 - Messages, changes and requests are identified by their type number in the wire format, which never changes.
 - A table of renames translates action names and enum values back to their former spelling.
-- Tickets are omitted, because they only identify requests.
+- Tickets are omitted, because they only identify requests. So is `NeedsId`, which only `plan` reads.
 """
 
 import hashlib
@@ -18,7 +18,7 @@ from functools import cache
 
 from corolistener.core.protocol.actions import Action
 from corolistener.core.protocol.log_codes import Note
-from corolistener.ids import NodeId, Ticket
+from corolistener.ids import NeedsId, NodeId, Ticket
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.runs.seeds import Plan, Played
 from corolistener.wire import ring
@@ -46,7 +46,7 @@ class Decided:
 
 @cache
 def _places(kind: type) -> tuple[str, ...]:
-    return tuple(each.name for each in fields(kind) if each.type is not Ticket)
+    return tuple(each.name for each in fields(kind) if each.type not in (Ticket, NeedsId))
 
 
 def values(value: object, renames: Mapping[str, str]) -> Iterator[str]:

@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Result
 from corolistener.effects.vm import files
 from corolistener.effects.vm.domain_xml import Content, astray, fingerprints
 from corolistener.effects.vm.needs import needs_of, on_disk
-from corolistener.effects.vm.starting import with_free_ports
+from corolistener.effects.vm.starting import consoles_here, consoles_there, with_consoles, with_free_ports
 from corolistener.ids import NodeId
 
 from .stages import ME, RUNNING, SUSPENDED, Pretended, Qemu, eventually, opened
@@ -73,7 +73,7 @@ def test_disks_that_only_the_instance_has(began: str | None, written: str, live:
     [
         ("<cputune><vcpupin vcpu='0' cpuset='2-63,^70'/></cputune>", ["directory /sys/devices/system/cpu/cpu63"]),
         ("<vcpu cpuset='0'>1</vcpu><numatune><memory nodeset='1'/></numatune>", ["directory /sys/devices/system/node/node1"]),
-        ("<devices><graphics type='vnc' listen='192.0.2.7'/></devices>", ["address 192.0.2.7"]),
+        ("<devices><graphics type='vnc' listen='192.0.2.7'/></devices>", []),
         ("<devices><graphics type='vnc' listen='0.0.0.0'/><graphics type='spice' listen='::1'/></devices>", []),
         ("<devices><serial type='tcp'><source mode='bind' host='192.0.2.7'/></serial></devices>", ["address 192.0.2.7"]),
         ("<devices><graphics><listen type='network' network='n'/></graphics></devices>", ["network n"]),
@@ -115,6 +115,15 @@ def test_a_console_whose_port_is_in_use_gets_another() -> None:
         xml = f"<graphics type='vnc' port='{port}' autoport='no' listen='127.0.0.1'>"
         assert with_free_ports(xml) == ("<graphics type='vnc' autoport='yes' listen='127.0.0.1'>", [str(port)])
     assert with_free_ports(xml) == (xml, [])
+
+
+def test_a_console_on_an_address_that_this_node_lacks_is_not_opened_to_another_network() -> None:
+    console = "<graphics type='vnc' passwd='{1}' listen='{0}'><listen type='address' address='{0}'/></graphics>"
+    xml = f"<domain><devices>{console}</devices></domain>"
+    foreign = xml.format("203.0.113.7", "203.0.113.7")
+    assert with_consoles(foreign, consoles_here(foreign)) == xml.format("127.0.0.1", "203.0.113.7")
+    assert consoles_there(foreign, ("", "127.0.0.1")) == {}
+    assert [consoles_here(xml.format(each, "")) for each in ("0.0.0.0", "127.0.0.1", "::")] == [{}] * 3
 
 
 def test_a_written_definition_ends_the_wait(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 from typing import Any
@@ -238,3 +239,40 @@ def test_a_vm_starts_although_the_port_of_its_console_is_in_use() -> None:
         n1.cli("vm", "start", "web", "--on", "n2")
         assert noted(n2, "vm-console-moved", vm="web")
         assert "port='5901'" in n2.hypervisor.virsh("dumpxml", "web", "--inactive")
+
+
+def listens(node: Node, name: str, *options: str) -> str:
+    (found,) = re.findall("<listen type='address' address='([^']+)'", node.hypervisor.virsh("dumpxml", name, *options))
+    return str(found)
+
+
+def test_a_console_follows_its_vm_and_the_definition_stays() -> None:
+    """The console of `web` is in the ring's network. That of `db` is in a network that only n1 has."""
+    devices = f"""<graphics type='vnc' autoport='yes' listen='ADDRESS'/><video><model type='none'/></video>
+    <disk type='file' device='cdrom'><source file='{LOCAL}'/><target dev='hdc'/></disk><controller"""
+    with vms(timers=CALM) as made:
+        n1, n2, n3 = made.cluster.nodes
+        n1.run(["ip", "address", "add", "198.51.100.1/24", "dev", "vmbr0"])
+        n1.path(LOCAL).write_bytes(bytes(4096))
+        written = {"web": n1.address, "db": "198.51.100.1"}
+        for name, address in written.items():
+            made.cluster.storage.create_image(name)
+            n1.hypervisor.define(name, domain_xml(name).replace("<controller", devices.replace("ADDRESS", address), 1))
+            n1.hypervisor.virsh("start", name)
+        made.cared_for(*written)
+        planned = n3.cli("plan", "--lose", "n1").stdout
+        assert re.search(f"web: its console would listen on another address, unless n. has {n1.address} too", planned)
+        assert re.search(f"db: its drive would be empty, unless n. has {LOCAL} too", planned)
+
+        for name in written:
+            n1.cli("vm", "migrate", name, "--to", "n2")
+        assert (listens(n2, "web"), listens(n2, "db")) == (n2.address, "127.0.0.1")
+        assert {name: listens(n2, name, "--inactive") for name in written} == written
+
+        n1.cli("maintenance", "n1", "on")
+        n2.power_off()
+        for name in written:
+            made.runs_on(name, n3)
+        assert (listens(n3, "web"), listens(n3, "db")) == (n3.address, "127.0.0.1")
+        assert {name: listens(n3, name, "--inactive") for name in written} == written
+        assert noted(n3, "vm-console-moved", vm="web")
