@@ -4,6 +4,13 @@ from corolistener.answers.typed import Annotated, TypedDict
 from corolistener.answers.vms import FromNode, Gap, Refusal, Unplaced
 
 
+class Shortfall(TypedDict):
+    """A node whose VMs would not all fit on the others."""
+
+    node: Annotated[int, "Id of the node."]
+    vms: Annotated[int, "Number of VMs that would not fit."]
+
+
 class Tolerance(TypedDict):
     """How many nodes can be lost."""
 
@@ -11,6 +18,7 @@ class Tolerance(TypedDict):
     tolerate: Annotated[int, "The setting `[vms] tolerate` of this node."]
     load_percent: Annotated[int | None, "How full the memory would be without the biggest node. Null if no node would be left."]
     pinned: Annotated[list[str], "VMs that cannot fail over, and so are not covered."]
+    short: Annotated[list[Shortfall], "The single losses after which VMs would not fit, the worst first."]
 
 
 class Stage(TypedDict):

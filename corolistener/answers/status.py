@@ -23,6 +23,7 @@ class Lease(TypedDict):
 
     valid: Annotated[bool, "Whether the node may act."]
     ms_left: Annotated[int, "Time until the lease expires, in milliseconds."]
+    duration_ms: Annotated[int, "Length of a whole lease, in milliseconds."]
 
 
 class Node(TypedDict):

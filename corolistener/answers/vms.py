@@ -180,12 +180,21 @@ class VmList(TypedDict):
     unmanaged: Annotated[list[Unmanaged], "Unmanaged VMs on this node, and VMs that other nodes have stopped managing."]
 
 
+class Notable(TypedDict):
+    """VMs that are not simply running or off, and that are alike in that."""
+
+    kind: Annotated[str, "A key of `owed`, or starting, suspended, in-doubt, local (its storage is not shared) or troubled."]
+    count: Annotated[int, "Number of these VMs."]
+    vms: Annotated[list[Vm], "The first three. VMs that have failed come first."]
+
+
 class VmCounts(TypedDict):
     """The numbers of VMs."""
 
     states: Annotated[dict[str, int], "Number of VMs by state. A stopped VM counts as down if it should run, else as off."]
     owed: Annotated[dict[str, int], "Number of VMs by problem.", "text.render.OWED"]
     misplaced: Annotated[int, "Number of VMs that run against `nodes`, `together` or `apart`."]
+    notable: Annotated[list[Notable], "The VMs that need attention, by kind."]
     nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
 
 
@@ -202,7 +211,8 @@ class Candidate(TypedDict):
 class Vms(VmList, VmCounts):
     """The answer to `vms`.
 
-    `nodes` and `unmanaged` are empty if the request has `names` or `after`. `states` and `owed` are empty unless `most` is 0.
+    `nodes` and `unmanaged` are empty if the request has `names` or `after`.
+    `states`, `owed` and `notable` are empty unless `most` is 0.
     """
 
     more: Annotated[str | None, "The value of `after` for the next page. Null on the last page."]

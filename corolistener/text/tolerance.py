@@ -11,37 +11,21 @@ from corolistener.wire.control.layout import layout_in
 
 WORK = 500_000
 """The limit of a search (core/placement/losses)."""
-RISKS_MOST = 3
 
 
 def summary(answer: Layout) -> Tolerance:
     """Return the largest number of nodes that can be lost, and the load."""
     layout = layout_in(answer)
     pinned = layout.pinned()
+    survived = losses.survived(layout, pinned, answer["bearable"], WORK)
+    short = {} if survived else losses.shortfalls(layout, pinned)
     return {
-        "any": losses.survived(layout, pinned, answer["bearable"], WORK),
+        "any": survived,
         "tolerate": answer["tolerate"],
         "load_percent": layout.load_percent(pinned),
         "pinned": sorted(pinned),
+        "short": [{"node": node, "vms": short[node]} for node in sorted(short, key=lambda node: (-short[node], node))],
     }
-
-
-def risks(answer: Layout, names: dict[int, str]) -> list[str]:
-    """Describe the single losses after which most VMs would not fit, and what else would prevent a failover."""
-    layout = layout_in(answer)
-    gaps = (vm_text.gap(each, names).partition(": ")[0] for each in answer["gaps"])  # `plan --any` also has the remedy
-    found = [f"if {_listed(answer['lose'], names)} were lost, {each}" for each in gaps]
-    short = sorted(losses.shortfalls(layout, layout.pinned()).items(), key=lambda each: (-each[1], each[0]))
-    lines = [f"if {vm_text.called(names, node)} were lost: {vm_text.unfitting(vms)}" for node, vms in short[:RISKS_MOST]]
-    if rest := [vm_text.called(names, node) for node, _ in short[RISKS_MOST:]]:
-        lines.append(f"the VMs of {vm_text.enumerated(rest, RISKS_MOST)} would not all fit either")
-    return lines + ([] if answer["bearable"] else found)
-
-
-def survives(answer: Layout, count: int) -> bool:
-    """Return the verdict of `judged`, which is faster without the worst case."""
-    layout = layout_in(answer)
-    return count <= answer["bearable"] and losses.survived(layout, layout.pinned(), count, WORK) == count
 
 
 def judged(answer: Layout, count: int) -> AnyLosses:

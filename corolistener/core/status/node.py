@@ -44,7 +44,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "epoch": str(s.standing.epoch) if s.standing.epoch.seq else None,
         "master": master_of(s),
         "waits_for": list(possible_holders.awaited(s, now)) if s.role.acting else [],
-        "lease": {"valid": lease_ms > 0, "ms_left": lease_ms},
+        "lease": {"valid": lease_ms > 0, "ms_left": lease_ms, "duration_ms": s.config.timing.lease_ms},
         "nodes": _nodes(s, now),
         "config": {"version": agreed.version, "sha256": agreed.sha256, "rewriting": s.transaction.stage.value},
         "file": {"version": file.version, "sha256": file.sha256},

@@ -1,7 +1,7 @@
 """Once a minute, the master logs the VMs that should be running but are not, with the reasons (safety rule 12)."""
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.status import vms
+from corolistener.core.status import vm_states
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import Instant
 
@@ -23,7 +23,7 @@ def remind(s: StatusScope, now: Instant) -> None:
     if now < s.remind_at:
         return
     s.remind_at = Instant(now + EVERY_MS)
-    found = vms.waiting(s)
+    found = vm_states.waiting(s)
     for why in TOLD:
         if names := found.get(why):
             more = f" and {len(names) - NAMES_MOST} more" * (len(names) > NAMES_MOST)

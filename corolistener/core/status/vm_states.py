@@ -1,0 +1,235 @@
+"""The state of each VM, and why it does not run, from the ledger and the reports of all members."""
+
+from collections import Counter, defaultdict
+from dataclasses import dataclass, field
+
+from corolistener.answers.vms import Lack
+from corolistener.core.membership import presence
+from corolistener.core.model import arming
+from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
+from corolistener.core.model.reports import Pause, Report, Trouble, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import inputs, storage
+from corolistener.core.placement.obstacles import Refusal
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import NodeId, VmName
+
+IN_DOUBT, UNKEPT, UNPLACED, BOUND = "in-doubt", "unkept", "unplaced", "bound"
+
+
+@dataclass(slots=True)
+class MemberReports:
+    """The members' reports about the selected VMs.
+
+    `refused` holds the VMs of lost nodes that fit on no node. `refused` is computed on first use, and is None until then.
+    """
+
+    reports: dict[VmName, dict[NodeId, Report]] = field(default_factory=lambda: defaultdict(dict))
+    troubles: dict[VmName, dict[NodeId, Trouble]] = field(default_factory=lambda: defaultdict(dict))
+    others: dict[VmName, dict[NodeId, str]] = field(default_factory=lambda: defaultdict(dict))
+    storages: Counter[str] = field(default_factory=Counter)
+    carriers: int = 0
+    lacks: dict[NodeId, frozenset[str]] = field(default_factory=dict)
+    present: frozenset[NodeId] = frozenset()
+    refused: dict[VmName, tuple[Refusal, ...]] | None = None
+
+
+def waiting(s: StatusScope) -> dict[str, list[VmName]]:
+    """Return the names of the VMs that need attention, grouped by reason (`text.render.OWED`)."""
+    return surveyed(s).waiting
+
+
+@dataclass(slots=True)
+class Survey:
+    """All VMs in one pass. `waiting`: see that function. `others`: the other notable VMs, by kind."""
+
+    members: MemberReports
+    states: Counter[str] = field(default_factory=Counter)
+    waiting: dict[str, list[VmName]] = field(default_factory=dict)
+    others: dict[str, list[VmName]] = field(default_factory=dict)
+
+
+def surveyed(s: StatusScope) -> Survey:
+    rows = s.replica.ledger.placements
+    found = Survey(reports_about(s, set(rows)))
+    for name, row in sorted(rows.items()):
+        state = state_of(s, row, found.members)
+        found.states[state if state != "none" else "down" if row.on else "off"] += 1
+        if why := why_down(s, row, state, found.members)[0] or _unprotected(row, found.members):
+            found.waiting.setdefault(why, []).append(name)
+        if why in ("", UNKEPT, BOUND) and (kind := _kind(s, row, state, found.members)):
+            found.others.setdefault(kind, []).append(name)
+    if unplaced := _unplaced(s):
+        found.waiting[UNPLACED] = unplaced
+    return found
+
+
+def _unprotected(row: Placed, members: MemberReports) -> str:
+    """Return why no other node could start a VM, or ''."""
+    if any(report.unkept for node, report in members.reports[row.vm.name].items() if node in row.holders):
+        return UNKEPT
+    return BOUND if row.on and bound_by(row, members, lacks_of(row, members)) else ""
+
+
+def _kind(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
+    """Return the `Notable.kind` of a VM that is not down, or ''."""
+    reports = members.reports[row.vm.name]
+    if row.on and state in ("starting", IN_DOUBT):
+        return state
+    if row.on and state == VmState.SUSPENDED.value and all(each.pause != Pause.USER.value for each in reports.values()):
+        return state
+    if _troubled(row, members):
+        return "troubled"
+    return "local" if row.on and unshared(s, row, members) else ""
+
+
+def _troubled(row: Placed, members: MemberReports) -> bool:
+    name = row.vm.name
+    astray = any(node not in row.holders or each.stuck or each.unmanaged for node, each in members.reports[name].items())
+    return bool(astray or row.frozen or members.troubles[name] or members.others[name])
+
+
+def _unplaced(s: StatusScope) -> list[VmName]:
+    """Return the VMs that are still suspended because a user started them while their node had no lease.
+
+    The node resumes such a VM only if the ledger marks the VM as running. These VMs are either not in the ledger yet, or are
+    still marked as shut down.
+    """
+    found = set[VmName]()
+    for node in sorted(s.group.present):
+        for report in s.group.peers[node].inventory.instances:
+            ours = report.pause in ("", Pause.NODE.value)  # any other pause is the user's, or ends automatically
+            if report.state is VmState.SUSPENDED and ours and not report.unmanaged:
+                row = s.replica.ledger.row_of(report.vm)
+                if row is None or (row.node == node and not (row.on or row.to or row.frozen)):
+                    found.add(report.vm.name)
+    return sorted(found)
+
+
+def lacks_of(row: Placed, members: MemberReports) -> list[Lack]:
+    """Return the other members that do not meet the VM's requirements, each with its first unmet requirement."""
+    needs = needs_of(row.vm)
+    if not needs:
+        return []
+    others = ((node, lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
+    return [{"node": node, "need": min(missing)} for node, missing in others if missing]
+
+
+def bound_by(row: Placed, members: MemberReports, lacks: list[Lack]) -> str:
+    """Return the first unmet requirement if no other member meets all of the VM's requirements; else return ''."""
+    return lacks[0]["need"] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
+
+
+def reports_about(s: StatusScope, names: set[VmName]) -> MemberReports:
+    members = MemberReports(present=frozenset(s.group.present))
+    for node in sorted(members.present):
+        peer = s.group.peers[node]
+        for report in peer.inventory.instances:
+            row = s.replica.ledger.row_of(report.vm)
+            if row is not None and row.vm.name in names:
+                members.reports[row.vm.name][node] = report
+            elif report.vm.name in names:
+                members.others[report.vm.name][node] = report.vm.uuid
+        for name, uuid in peer.inventory.blocked:
+            if name in names:
+                members.others[name][node] = uuid
+        for trouble in peer.inventory.troubles:
+            if trouble.name in names:
+                members.troubles[trouble.name][node] = trouble
+        if peer.capacity is not None:
+            members.carriers += 1
+            members.lacks[node] = peer.capacity.lacks
+            members.storages.update(peer.capacity.storages)
+    return members
+
+
+def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
+    """Return the VM's `state`. The first rule that applies decides."""
+    present = [node for node in row.holders if node in members.present]
+    reports = [members.reports[row.vm.name][node] for node in present if node in members.reports[row.vm.name]]
+    states = [report.state for report in reports]
+    if VmState.RUNNING in states:
+        return VmState.RUNNING.value
+    if not present:
+        return _state_without_node(s, row)
+    if VmState.SUSPENDED in states:
+        return VmState.SUSPENDED.value
+    if not all(s.group.peers[node].inventory.complete for node in present):
+        return IN_DOUBT
+    if reports:
+        return _state_in_operation(row, reports)
+    return _state_without_instance(s, row, present, members)
+
+
+def _state_without_node(s: StatusScope, row: Placed) -> str:
+    """Return the state of a VM whose node is absent. If the VM is moving, both of its nodes are absent."""
+    if not s.quorate or any(presence.here(s, node) for node in row.holders):
+        return IN_DOUBT
+    return "lost" if row.on else "none"
+
+
+def _state_in_operation(row: Placed, reports: list[Report]) -> str:
+    """Return the state of a VM while an operation is in flight. An instance that is being created has no generation yet."""
+    return "starting" if row.on and not any(report.generation for report in reports) else IN_DOUBT
+
+
+def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], members: MemberReports) -> str:
+    """Return the state of a VM that certainly has no instance on the nodes in `present`."""
+    ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
+    waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS) or _without_storage(s, row)
+    return "starting" if row.on and s.quorate and not waits else "none"
+
+
+def _without_storage(s: StatusScope, row: Placed) -> bool:
+    return not row.to and bool(storage.lost(s, row.vm, row.node))
+
+
+def _given_up(row: Placed, members: MemberReports) -> bool:
+    trouble = members.troubles[row.vm.name].get(row.node)
+    return trouble is not None and trouble.given_up == row.generation
+
+
+def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
+    """Return why no node is starting a VM that should run ('' if that is not the case), and why nodes were rejected."""
+    ledger = s.replica.ledger
+    stuck = row.frozen and state == VmState.SUSPENDED.value  # no node resumes a frozen VM
+    if not row.on or not (stuck or state in ("lost", "none")):
+        return "", ()
+    if ledger.panic is not None:
+        return "panic" if arming.is_panic(ledger.panic) else "disarmed", ()
+    if row.frozen:
+        return "frozen", ()
+    if state == "none":
+        return _not_started(s, row, members), ()
+    if any(ledger.proven(node) is None for node in row.holders):
+        return "no-proof", ()
+    if members.refused is None:
+        members.refused = _refused(s)
+    refusals = members.refused.get(row.vm.name)
+    return ("no-room", refusals) if refusals is not None else ("manager" if s.config.serving.relocates else "soon", ())
+
+
+def _not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
+    """Return why a member does not start its VM, or ''."""
+    if not s.quorate:
+        return "no-quorum"
+    if _without_storage(s, row):
+        return "storage"
+    return "disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
+
+
+def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
+    """Return the VMs of lost nodes that fit on no node, with the reasons.
+
+    All VMs of lost nodes are planned together, so that they compete for capacity as they do in the master's plan.
+    """
+    ledger = s.replica.ledger
+    lost = {node for node in ledger.holders() if not presence.here(s, node) and ledger.proven(node) is not None}
+    rows = [row for _, row in sorted(ledger.placements.items()) if row.on and not row.frozen and set(row.holders) <= lost]
+    return {each.vm.name: each.refusals for each in inputs.choose(s, rows).owed}
+
+
+def unshared(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
+    """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
+    alone = members.carriers > 1 and row.vm.storages and not storage.lost(s, row.vm, row.node)
+    return sorted(each for each in row.vm.storages if members.storages[each] < 2) if alone else []
