@@ -35,7 +35,7 @@ def replica(each: Replica) -> str:
     return render.word(STATES, each["state"]) + lag + (f": {each['why']}" if each["why"] else "")
 
 
-def lines(status: Status) -> Iterator[str]:
+def lines(status: Status, warnings: bool = True) -> Iterator[str]:
     """Yield one line about the database, one for each server, and the warnings. Yields nothing without a database."""
     if (database := status["database"]) is None:
         return
@@ -45,5 +45,5 @@ def lines(status: Status) -> Iterator[str]:
     for each in database["replicas"]:
         kept = f"; keeps replaced data ({each['kept']})" if each["kept"] else ""
         yield f"{vm_text.called(names, each['node'])}: {replica(each)}{kept}"
-    for warning in database["warnings"]:
+    for warning in database["warnings"] if warnings else ():
         yield f"warning: {warning}"

@@ -1,7 +1,5 @@
 """Translates the daemon's status and reason codes into human-readable text."""
 
-import os
-import sys
 from collections.abc import Iterator, Sequence
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
@@ -116,6 +114,7 @@ CHOICE = {
 }
 """The text for each reason why the planner chose a node for a VM (core/placement/scoring)."""
 NOT_STARTED = {
+    "no-quorum": "its node has no quorum",
     "storage": "its storage has failed on its node",
     "no-proof": "waiting for proof that its lost node runs no VMs",
     "no-room": "no node can take it",
@@ -127,14 +126,14 @@ NOT_STARTED = {
     "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use `vm start --on NODE`",
     "soon": "it is being placed",
 }
-"""The text for each reason why no node starts a VM that should run (core/status/vms)."""
+"""The text for each reason why no node starts a VM that should run (core/status/vm_states)."""
 OWED = {
     **NOT_STARTED,
     "unkept": "running, but no other node could start it: its definition cannot be stored",
     "bound": "running, but no other node could start it: the other nodes do not meet its requirements",
     "unplaced": "suspended because its node had no lease, and not managed yet: run `virsh resume` on that node",
 }
-"""The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vms)."""
+"""The text for each reason why a VM is down or could not be restarted elsewhere (core/status/vm_states)."""
 DISARMED = {
     "asked": "it is about to stand down",
     "down": "it has stood down: its VMs run without a lease, and it has no watchdog",
@@ -180,7 +179,7 @@ CLOSED = {
     "hypervisor-silent": "its hypervisor does not answer",
     "settings": "excluded by its settings",
 }
-"""The text for each reason why a node does not accept VMs (core/status/vms)."""
+"""The text for each reason why a node does not accept VMs (core/status/carriers)."""
 MEMBERSHIP = {
     "joining": "joining: its corosync is in the ring, its daemon is not a member yet",
     "member": "member",
@@ -199,14 +198,6 @@ AWAITS = {
     "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
 }
 """The text for each reason why a quarantined ("disallowed") node has not been readmitted yet (core/status/roster)."""
-RED, GREEN, YELLOW = 31, 32, 33
-
-
-def coloured(text: str, colour: int) -> str:
-    """Return the text with colour codes, if stdout is a colour terminal and NO_COLOR is not set. Otherwise return it
-    unchanged."""
-    wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
-    return f"\033[{colour}m{text}\033[0m" if wanted else text
 
 
 def word(words: dict[str, str], code: object) -> str:

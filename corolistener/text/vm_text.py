@@ -10,6 +10,7 @@ from corolistener.text import render
 from corolistener.wire.control.arguments import one_line
 
 LABEL = 14
+IN_DOUBT = "its node is unreachable, or does not know its state"
 NAMED_MOST = 5
 """The number of VMs that one line about the whole cluster names."""
 
@@ -93,7 +94,7 @@ def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     for other in vm["others"]:
         yield f"{called(names, other['node'])} has another VM of this name, with UUID {other['uuid']}"
     if vm["owed"]:
-        yield "owed: " + owed(vm)
+        yield owed(vm)
     if advice := vm["advice"]:
         yield advice
     if vm["to"] is not None:
@@ -116,12 +117,6 @@ def _placement_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
         yield f"will return to {called(names, vm['home'])}"
     elif vm["held"] and vm["failback"] and vm["to"] is None:
         yield "no failback, because an operator has placed it"
-
-
-def misplaced(vms: int) -> str:
-    """Return the line about the VMs that run against their rules."""
-    runs = "runs" if vms == 1 else "run"
-    return f"{count(vms)} {runs} against a placement rule; see `corolistener vm list` and `corolistener balance --dry-run`"
 
 
 def _node_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:

@@ -2,20 +2,21 @@
 
 from collections.abc import Iterator
 
+from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Plan, Vm
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.history.overview import NodeFacts
 from corolistener.text import render, vm_text
 
 
-def missing(node: NodeFacts) -> str:
+def missing(node: Node) -> str:
     """Return the reason why this node is not a member; '' for a member."""
     if node["status"] != "joined":
         return "is not in corosync's ring: it is off, cut off, or its corosync does not run"
     return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"
 
 
-def on_disk(node: NodeFacts) -> list[str]:
+def on_disk(node: Node) -> list[str]:
     return [f"on the heartbeat disk: {render.word(render.ON_DISK, node['disk'])}"] if "disk" in node else []
 
 

@@ -87,8 +87,9 @@ def _master(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{names[master['id']]} is master: among the eligible nodes, it has the highest priority, {master['priority']}"
     else:
         yield f"{names[master['id']]} is master, although no node is eligible; its own problems: {why_text.obstacles(master)}"
-    for line in health_text.duties(status["health"], status["master"], names):
-        yield f"the {line.topic} {'is ' * (line.topic == 'watching')}{line.text}"
+    yield from (f"the {topic} {text}" for topic, text in health_text.duties(status, names))
+    if by := status["health"]["paused_by"]:
+        yield f"the watching is paused by {by}: nothing is repaired until `corolistener service resume`"
     for node in sorted(nodes.values(), key=lambda node: (-node["priority"], node["id"])):
         if node is not master:
             yield f"{names[node['id']]}, priority {node['priority']}, {_not_master(node, master, names)}"
@@ -166,8 +167,9 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {why_text.obstacles(node)}"
     yield from why_text.on_disk(node)
     yield f"{name} {why_text.carries(node)}"
-    for line in health_text.storages(facts.cluster["health"], vm_text.names_of(facts.nodes), asked):
-        yield f"the storage {line.text}"
+    health, names = facts.cluster["health"], vm_text.names_of(facts.nodes)
+    yield from (f"the storage {health_text.storage(each, names)}" for each in health["storages"] if each["node"] == asked)
+    yield from (f"the {health_text.device(each, names)}" for each in health["devices"] if each["node"] == asked)
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""

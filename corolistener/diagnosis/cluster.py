@@ -1,0 +1,142 @@
+"""Rules about the quorum, the master, the ledger and the orders of operators."""
+
+from collections.abc import Iterator
+
+from corolistener.answers.diagnosis import Answers
+from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
+from corolistener.text import arming_text, health_text, render
+
+
+@rule("daemon-broken", ERROR, local=True)
+def _daemon_broken(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["mode"] == "broken":
+        text = "this daemon has stopped making decisions: an invariant was violated"
+        yield Fault(text, "restart it, and report the journal that it has saved", answers["node"]["id"])
+
+
+@rule("panic", ERROR)
+def _panic(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["panic"] and not render.disarmed(answers):
+        yield Fault(render.panic(answers["panic"]), "remove the cause, then run that command")
+
+
+@rule("disarmed", ERROR)
+def _disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["panic"] and render.disarmed(answers):
+        yield Fault(render.panic(answers["panic"]), "`corolistener arm --dry-run` shows what has changed meanwhile")
+
+
+@rule("no-quorum", ERROR, local=True)
+def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
+    if not answers["quorate"]:
+        info = answers.get("info")
+        votes = f" (votes present: {info['votes']}, needed: {info['quorum']})" if info else ""
+        yield Fault(
+            f"this node has no quorum: it can neither be master nor run VMs{votes}",
+            "start the other nodes, or repair the network",
+        )
+
+
+@rule("cannot-go-on-alone", ERROR, local=True)
+def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
+    for line in render.alone(answers):
+        yield Fault(line, "bring the other nodes back if you can")
+
+
+@rule("corosync-foreign", ERROR, local=True)
+def _corosync_foreign(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["foreign"]:
+        text = f"corosync runs with another file: {answers['foreign']}"
+        yield Fault(text, "`corolistener check` compares both", answers["node"]["id"])
+
+
+@rule("link-missing", ERROR, local=True)
+def _link_missing(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["missing_links"]:
+        pair = names.listed((each["node"], each["other"]))
+        text = f"{pair} do not hear each other: {names(each['heard_by'])} hears both, so the three cannot form a stable ring"
+        yield Fault(text, "repair the network between these two", subject=pair)
+
+
+@rule("corosync-stopped", ERROR, local=True)
+def _corosync_stopped(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["corosync_stopped"]:
+        text = "corosync is stopped on this node: the other nodes could not form a ring with it"
+        yield Fault(text, "repair the network, and corosync starts again by itself", answers["node"]["id"])
+
+
+@rule("arbiter-refused", ERROR, local=True)
+def _arbiter_refused(answers: Answers, names: Names) -> Iterator[Fault]:
+    if "arbiter" in answers and answers["arbiter"]["state"] == "refused":
+        yield Fault(health_text.arbiter(answers["arbiter"]), "`corolistener disk status` shows who has the vote")
+
+
+@rule("no-master", ERROR)
+def _no_master(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["quorate"] and answers["master"] is None and any(each["member"] for each in answers["nodes"]):
+        yield Fault("there is no master: no member can be master", "`corolistener why master` has the reason of each")
+
+
+@rule("ledger-closed", ERROR)
+def _ledger_closed(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["ledger"]["waits"]:
+        remedy = "start the absent nodes; `corolistener recover --ledger` forces it open with the available data"
+        yield Fault(f"the ledger is not open: {answers['ledger']['waits']}", remedy)
+
+
+@rule("xapi-fencing", ERROR, local=True)
+def _xapi_fencing(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers.get("xapi") == "fencing":
+        yield Fault(render.XAPI["fencing"], "after the reset, see `corolistener incident last`", answers["node"]["id"])
+
+
+@rule("xapi-disarmed", WARNING, local=True)
+def _xapi_disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers.get("xapi") == "disarmed":
+        yield Fault(render.XAPI["disarmed"], "disable and enable HA in the pool", answers["node"]["id"])
+
+
+@rule("no-lease", WARNING, local=True)
+def _no_lease(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["quorate"] and not answers["lease"]["valid"]:
+        text = "this node has no lease: no quorum has confirmed it lately, so what it shows may be outdated"
+        yield Fault(text, "if that lasts, look for an overloaded host or network", answers["node"]["id"])
+
+
+@rule("arming-incomplete", WARNING)
+def _arming_incomplete(answers: Answers, names: Names) -> Iterator[Fault]:
+    for line in arming_text.exceptions(answers):
+        yield Fault(line, f"repeat `corolistener {'disarm' if render.disarmed(answers) else 'arm'}` when they are members")
+
+
+@rule("arbiter-not-ready", WARNING)
+def _arbiter_not_ready(answers: Answers, names: Names) -> Iterator[Fault]:
+    if "arbiter" in answers and answers["arbiter"]["state"] in ("off", "not-ready", "bidding"):
+        text = f"the arbiter is not ready: {health_text.arbiter(answers['arbiter'])}"
+        yield Fault(text, "if that lasts, see `corolistener disk status` on each node")
+
+
+@rule("service-waits", WARNING)
+def _service_waits(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["waits_for"]:
+        text = f"the service waits: it may still run on {names.listed(answers['waits_for'])}"
+        yield Fault(text, "if that lasts, start the daemon there, or see `corolistener why master`")
+
+
+@rule("ledger-opening", NOTE)
+def _ledger_opening(answers: Answers, names: Names) -> Iterator[Fault]:
+    ledger = answers["ledger"]
+    if answers["quorate"] and not (ledger["open"] or ledger["waits"] or answers["alone"]):
+        yield Fault("the ledger is not open: no quorum has agreed on it yet", "wait a few seconds")
+
+
+@rule("ledger-doubted", NOTE, local=True)
+def _ledger_doubted(answers: Answers, names: Names) -> Iterator[Fault]:
+    if doubt := answers["ledger"]["doubt"]:
+        yield Fault(f"this node is no witness of the ledger: {doubt}", "it catches up by itself", answers["node"]["id"])
+
+
+@rule("daemon-changing", NOTE, local=True)
+def _daemon_changing(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers["mode"] not in ("running", "broken"):
+        yield Fault(f"this daemon is {render.word(render.MODE, answers['mode'])}", "wait for it", answers["node"]["id"])

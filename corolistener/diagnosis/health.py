@@ -1,0 +1,119 @@
+"""Rules about the duties of the master, the database, storage and networks."""
+
+from collections.abc import Iterator
+
+from corolistener.answers.diagnosis import Answers
+from corolistener.answers.status import Duty, LostUplink
+from corolistener.core.protocol import commands
+from corolistener.diagnosis.rule import ERROR, WARNING, Fault, Names, rule
+from corolistener.text import health_text, render, vm_text
+
+
+def _down(duty: Duty, answers: Answers) -> bool:
+    """Return whether a duty has failed. During a pause, an operator may have stopped the service or the database."""
+    return duty["state"] == "failed" and (duty["duty"] == "address" or not answers["health"]["paused_by"])
+
+
+def _of_duty(duty: Duty, answers: Answers, names: Names, remedy: str) -> Fault:
+    subject = health_text.topic(duty)
+    return Fault(f"the {subject} {health_text.duty(duty, answers, names.by_id)}", remedy, answers["master"], subject)
+
+
+@rule("state-disk-failed", ERROR)
+def _state_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["state_disks"]:
+        text = f"{names(each['node'])} cannot write to its state directory: {each['why']}"
+        yield Fault(text, "free up space there, or repair the file system", each["node"])
+
+
+@rule("storage-failed", ERROR)
+def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["storages"]:
+        remedy = "repair that node's path to it" if each["reached_by"] else "repair the server, and the VMs continue"
+        yield Fault(health_text.storage(each, names.by_id), remedy, each["node"], each["storage"])
+
+
+@rule("device-failed", ERROR)
+def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["devices"]:
+        remedy = f"`{commands.about_vm('show', each['vm'])}` says what the cluster does"
+        yield Fault(health_text.device(each, names.by_id), remedy, each["node"], each["vm"])
+
+
+def _uplink(uplink: LostUplink, names: Names) -> str:
+    return f"{uplink['device']} on {names(uplink['node'])} does not reach the network: {uplink['why']}"
+
+
+@rule("vms-cut-off", ERROR)
+def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["uplinks"]:
+        if each["count"]:
+            text = f"{_uplink(each, names)}; cut off: {vm_text.count(each['count'])} ({health_text.named(each)})"
+            remedy = f"`corolistener drain {names.word(each['node'])}` or `corolistener vm migrate` moves them"
+            yield Fault(text, remedy, each["node"], each["device"])
+
+
+@rule("heartbeat-disk-lost", ERROR, local=True)
+def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node in answers["nodes"]:
+        if "disk_error" in node:
+            text = f"{names(node['id'])} cannot use the heartbeat disk: {node['disk_error']}"
+            yield Fault(text, "repair its path to the disk, and see `corolistener disk status`", node["id"])
+
+
+@rule("duty-failed", ERROR)
+def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for duty in answers["health"]["duties"]:
+        if _down(duty, answers):
+            yield _of_duty(duty, answers, names, "remove the cause, then run `corolistener service clear`")
+
+
+@rule("duty-doubtful", WARNING)
+def _duty_doubtful(answers: Answers, names: Names) -> Iterator[Fault]:
+    for duty in answers["health"]["duties"]:
+        well = duty["state"] in ("ok", "starting") and not (duty["failures"] or duty["why"])
+        if not well and not _down(duty, answers):
+            yield _of_duty(duty, answers, names, "see `corolistener why master`")
+
+
+@rule("watching-paused", WARNING)
+def _watching_paused(answers: Answers, names: Names) -> Iterator[Fault]:
+    if by := answers["health"]["paused_by"]:
+        yield Fault(f"the watching is paused by {by}: nothing is repaired", "`corolistener service resume` ends the pause")
+
+
+@rule("replication-broken", WARNING)
+def _replication_broken(answers: Answers, names: Names) -> Iterator[Fault]:
+    for warning in answers["database"]["warnings"] if answers["database"] else ():
+        yield Fault(warning, "see `corolistener database status`", subject="replication")
+
+
+@rule("storage-slow", WARNING)
+def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["slow"]:
+        text = f"{each['storage']} on {names(each['node'])} is slow: no VM is moved for that"
+        yield Fault(text, "look for the load, such as a backup", each["node"], each["storage"])
+
+
+@rule("uplink-down", WARNING)
+def _uplink_down(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["uplinks"]:
+        if not each["count"]:
+            yield Fault(f"{_uplink(each, names)}; no VM uses it there", "repair the uplink", each["node"], each["device"])
+
+
+@rule("ring-link-down", WARNING)
+def _ring_link_down(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["health"]["links"]:
+        pair = names.listed((each["node"], each["other"]))
+        yield Fault(
+            f"link {each['link']} between {pair} is down: another link still works", "repair that network", subject=pair
+        )
+
+
+@rule("heartbeat-missing", WARNING)
+def _heartbeat_missing(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node in answers["nodes"]:
+        if node["member"] and "disk_error" not in node and node.get("disk") in ("still", "no-path", "unreadable"):
+            text = f"{names(node['id'])} has no heartbeat on the disk: {render.word(render.ON_DISK, node['disk'])}"
+            yield Fault(text, "run `corolistener disk status` on that node", node["id"])

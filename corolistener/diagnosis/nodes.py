@@ -1,0 +1,87 @@
+"""Rules about single nodes."""
+
+from collections.abc import Iterator
+
+from corolistener.answers.diagnosis import Answers
+from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
+from corolistener.text import node_text, render, vm_text, why_text
+
+
+@rule("proof-missing", ERROR)
+def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
+    for debt in answers["owed"] if answers["quorate"] else ():
+        if debt["proof"] is not None:
+            continue
+        node, details = debt["node"], [f"{vm_text.count(debt['vms'])} waiting"]
+        if debt["agent_waits_ms"]:
+            grace = render.duration(debt["agent_waits_ms"])
+            details.append(f"it gets {grace} more to appear, after a start or an outage of the network")
+        if "proof_ms" in debt:
+            details.append(f"a timeout proves it in {render.duration(debt['proof_ms'])}")
+        if "agent_said" in debt:
+            details.append(f"its fence agent failed: {debt['agent_said']}")
+        if "witness" in debt:
+            details.append(f"its fence agent waits for at most {render.duration(debt['witness_ms'])}: {debt['witness']}")
+        remedy = (
+            f"if you are certain that {names(node)} is off, `corolistener fence --confirm {names.word(node)}` confirms that"
+        )
+        yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
+
+
+@rule("cannot-be-master", ERROR)
+def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node in answers["nodes"]:
+        if "cannot-serve" in node["why"]:
+            text = f"{names(node['id'])} cannot become master: {node['unable'] or render.WHY['cannot-serve']}"
+            yield Fault(text, "repair that, and it is eligible again within 30 s", node["id"])
+
+
+@rule("node-absent", WARNING)
+def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
+    proofs = {each["node"]: each["proof"] for each in answers["proven"]}
+    for node in answers["nodes"]:
+        if node["member"] or (node["id"] == answers["node"]["id"] and node["status"] == "joined"):
+            continue
+        details = [f"it {why_text.missing(node)}"]
+        if answers["quorate"] and node["id"] in proofs:
+            details = [f"it runs nothing ({render.word(render.PROOF, proofs[node['id']])})"]
+        text = f"{names(node['id'])} is {node_text.state(node, answers)}: {'; '.join([*details, *why_text.on_disk(node)])}"
+        remedy = "start corolistener there" if node["status"] == "joined" else "bring it back"
+        yield Fault(text, f"{remedy}; see `corolistener why node {names.word(node['id'])}`", node["id"])
+
+
+@rule("node-disallowed", WARNING)
+def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
+    awaits = answers["info"]["awaits"] if "info" in answers else {}
+    for node in answers["nodes"]:
+        if "disallowed" in node["why"]:
+            remedy = render.word(render.AWAITS, awaits.get(str(node["id"]), "verdict"))
+            yield Fault(f"{names(node['id'])} is disallowed: {render.WHY['disallowed']}", remedy, node["id"])
+
+
+@rule("node-takes-no-vms", WARNING)
+def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["vms"]["nodes"] if "vms" in answers else ():
+        if each["why"] in ("hypervisor-silent", "disk-lost"):
+            remedy = "repair its path to the disk" if each["why"] == "disk-lost" else "see `systemctl status libvirtd` there"
+            yield Fault(f"{names(each['id'])} takes no VMs: {render.word(render.CLOSED, each['why'])}", remedy, each["id"])
+
+
+@rule("node-without-vote", WARNING)
+def _node_without_vote(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node in answers["info"]["voteless"] if "info" in answers else ():
+        yield Fault(f"{names(node)} has no vote", f"`corolistener votes 1 --node {names.word(node)}` gives it one", node)
+
+
+@rule("maintenance", NOTE)
+def _maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["vms"]["nodes"] if "vms" in answers else ():
+        if (maintenance := each["maintenance"]) is None:
+            continue
+        how, remedy = "given no VMs", f"`corolistener maintenance {names.word(each['id'])} off` ends it"
+        if maintenance["leaving"]:
+            how, remedy = "leaves", "it ends when the node is back"
+        elif maintenance["drained"]:
+            how = "drained"
+        by = f", by {maintenance['by']}" if maintenance["by"] else ""
+        yield Fault(f"{names(each['id'])} is in maintenance: {how}{by}; {vm_text.count(each['vms'])} there", remedy, each["id"])

@@ -1,0 +1,73 @@
+"""Collects the daemon's answers, and applies all rules to them."""
+
+import contextlib
+from collections.abc import Callable
+from typing import Any
+
+from corolistener.answers.diagnosis import Answers, Diagnosed, Problem
+from corolistener.answers.vms import VmCounts, Vms
+from corolistener.diagnosis import cluster, health, nodes, setup, vms  # noqa: F401 - fills RULES, in this order
+from corolistener.diagnosis.rule import LEVELS, RULES, Names
+from corolistener.errors import RequestRefused
+from corolistener.text import health_text
+
+CLUSTER = "cluster"
+
+
+def problems(answers: Answers) -> list[Problem]:
+    """Return what is wrong, the most urgent first."""
+    names = Names(answers)
+    found: list[Problem] = [
+        {
+            "code": code,
+            "level": rule.level,
+            "subject": fault.subject or (CLUSTER if fault.node is None else names(fault.node)),
+            "node": fault.node,
+            "text": fault.text,
+            "remedy": fault.remedy,
+        }
+        for code, rule in RULES.items()
+        for fault in rule.look(answers, names)
+    ]
+    return sorted(found, key=lambda each: LEVELS.index(each["level"]))
+
+
+def diagnosed(request: Callable[[str, dict[str, Any]], Any]) -> Diagnosed:
+    """Ask the daemon, and return its answers with their problems. Raises what `request` raises, such as ClientError."""
+    answers: Answers = request("status", {})
+    with contextlib.suppress(RequestRefused):  # an older daemon lacks the later verbs, and `layout` needs a quorum
+        answers["vms"] = counts(request("vms", {"most": 0}))
+        answers["info"] = request("info", {})
+        answers["failover"] = request("failover", {})
+        if answers["vms"]["states"]:
+            from corolistener.text import tolerance  # it imports the planner, which a cluster without VMs does not need
+
+            answers["tolerance"] = tolerance.summary(request("layout", {}))
+    return {**answers, "problems": problems(answers)}
+
+
+def counts(told: Vms) -> VmCounts:
+    """Return the summary in an answer to `vms`."""
+    return {
+        "states": told["states"],
+        "owed": told["owed"],
+        "misplaced": told["misplaced"],
+        "nodes": told["nodes"],
+        "notable": told["notable"],
+    }
+
+
+def sentence(problem: Problem) -> str:
+    """Return a problem with its remedy, as one line."""
+    return f"{problem['text']}; {problem['remedy']}"
+
+
+def level_of(found: list[Problem], node: int) -> str:
+    """Return the level of a node's most urgent problem; '' if it has no problem."""
+    return next((each["level"] for each in found if each["node"] == node), "")
+
+
+def well_duties(status: Diagnosed) -> list[tuple[str, str]]:
+    """Return the topic and the state of each duty of the master that has no problem."""
+    troubled = {each["subject"] for each in status["problems"] if each["code"].startswith("duty-")}
+    return [(topic, text) for topic, text in health_text.duties(status, Names(status).by_id) if topic not in troubled]

@@ -1,0 +1,63 @@
+"""What a rule is, and the registry of all rules."""
+
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from corolistener.answers.diagnosis import Answers
+from corolistener.core.protocol import commands
+from corolistener.text import vm_text
+
+ERROR, WARNING, NOTE = LEVELS = "error", "warning", "note"
+"""An error: something does not work, or no VM is protected. A warning: the next failure may cost more. A note: no fault."""
+
+
+class Names:
+    """The names of the nodes. Calling it returns the name of one node."""
+
+    def __init__(self, answers: Answers) -> None:
+        self.by_id = vm_text.names_of([*(answers["vms"]["nodes"] if "vms" in answers else ()), *answers["nodes"]])
+
+    def __call__(self, node: int | None) -> str:
+        return vm_text.called(self.by_id, node)
+
+    def listed(self, nodes: Iterable[int]) -> str:
+        """Return `n1, n2 and n3`."""
+        return vm_text.enumerated([self(node) for node in nodes])
+
+    def word(self, node: int) -> str:
+        """Return the node as an argument of a command."""
+        return commands.node_word(node, self.by_id)
+
+
+class Fault(NamedTuple):
+    """What a rule finds. The part of `text` before its first colon is the headline. The default `subject` is the node."""
+
+    text: str
+    remedy: str
+    node: int | None = None
+    subject: str = ""
+
+
+Look = Callable[[Answers, Names], Iterable[Fault]]
+
+
+class Rule(NamedTuple):
+    """`local`: True if the rule is about the node that answers, so that its result is current without a quorum too."""
+
+    level: str
+    look: Look
+    local: bool
+
+
+RULES: dict[str, Rule] = {}
+"""The rules by their codes. Within a level, causes are registered before their consequences."""
+
+
+def rule(code: str, level: str, local: bool = False) -> Callable[[Look], Look]:
+    """Register a rule. A code is never renamed or removed."""
+
+    def register(look: Look) -> Look:
+        RULES[code] = Rule(level, look, local)
+        return look
+
+    return register

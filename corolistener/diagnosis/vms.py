@@ -1,0 +1,129 @@
+"""Rules about VMs, and about what the loss of a node would cost."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+
+from corolistener.answers.diagnosis import Answers
+from corolistener.answers.vms import Gap, Notable
+from corolistener.core.placement.obstacles import loss_of
+from corolistener.core.protocol import commands
+from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
+from corolistener.text import render, vm_text
+
+LIST = "see `corolistener vm list`"
+NODES_MOST = 3
+"""The number of nodes for which a lack of room is shown."""
+
+
+def _groups(answers: Answers, *kinds: str) -> list[Notable]:
+    """Return the groups of VMs of these kinds. An older daemon only counts the VMs that are down."""
+    if "vms" not in answers:
+        return []
+    counted = {why: Notable(kind=why, count=count, vms=[]) for why, count in answers["vms"]["owed"].items()}
+    return [each for kind, each in (counted | {it["kind"]: it for it in answers["vms"]["notable"]}).items() if kind in kinds]
+
+
+def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
+    """Describe a group by its first VM. `otherwise`: the reason if that VM has no reason of its own."""
+    vms, count = group["vms"], group["count"]
+    reasons = "; ".join(vm_text.reasons(vms[0], names.by_id)) if vms else render.OWED.get(group["kind"], "")
+    reasons = reasons or otherwise
+    if vms and count == 1:
+        name = vms[0]["name"]
+        text = f"{name} on {names(vms[0]['node'])} is {state}"
+        return Fault(": ".join(filter(None, (text, reasons))), f"see `{commands.about_vm('show', name)}`", subject=name)
+    first = vms and vm_text.enumerated([vm["name"] for vm in vms] + [f"{count - len(vms)} more"] * (count > len(vms)))
+    example = f"{vms[0]['name']}: {reasons}" if vms and reasons else reasons
+    text = f"{vm_text.count(count)} {'is' if count == 1 else 'are'} {state}"
+    return Fault(f"{text}: {'; '.join(filter(None, (first or '', example)))}", LIST, subject=vm_text.count(count))
+
+
+def _held_up(group: Notable) -> bool:
+    return any(vm["troubles"] or vm["advice"] or vm["storage_problem"] for vm in group["vms"])
+
+
+@rule("vms-down", ERROR)
+def _vms_down(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, *render.NOT_STARTED.keys() - {"soon"}):
+        yield _about(group, names, "down")
+
+
+@rule("vms-held-up", WARNING)
+def _vms_held_up(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in filter(_held_up, _groups(answers, "starting")):
+        yield _about(group, names, "slow to start")
+
+
+@rule("vms-suspended", WARNING)
+def _vms_suspended(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, "suspended", "unplaced"):
+        yield _about(group, names, "suspended", "its node has no lease, or is not readmitted yet")
+
+
+@rule("vms-in-doubt", WARNING)
+def _vms_in_doubt(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, "in-doubt"):
+        yield _about(group, names, "in doubt", vm_text.IN_DOUBT)
+
+
+@rule("vms-troubled", WARNING)
+def _vms_troubled(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, "troubled"):
+        yield _about(group, names, "in trouble")
+
+
+@rule("vms-unprotected", WARNING)
+def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, "unkept", "bound", "local"):
+        yield _about(group, names, "not protected")
+
+
+@rule("vms-misplaced", WARNING)
+def _vms_misplaced(answers: Answers, names: Names) -> Iterator[Fault]:
+    if "vms" in answers and (count := answers["vms"]["misplaced"]):
+        text = f"{vm_text.count(count)} {'runs' if count == 1 else 'run'} against a placement rule"
+        yield Fault(text, f"{LIST} and `corolistener balance --dry-run`", subject=vm_text.count(count))
+
+
+@rule("failover-blocked", WARNING)
+def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
+    kinds = defaultdict[str, list[tuple[int, Gap]]](list)
+    for loss in answers["failover"]["losses"] if "failover" in answers and not answers["panic"] else ():
+        for gap in loss["gaps"] if len(loss["lose"]) == 1 else ():
+            kinds[gap["why"]].append((loss["lose"][0], gap))
+    for why, found in kinds.items():
+        which = " or ".join(names(node) for node, _ in found) if len(found) < len(answers["nodes"]) else "any node"
+        about = Gap(why=why, nodes=sorted({node for _, gap in found for node in gap["nodes"]}))
+        cost, _, remedy = vm_text.gap(about, names.by_id).partition(": ")
+        yield Fault(f"a failover is not certain: if {which} were lost, {cost}", remedy or "see `corolistener plan --any 1`")
+
+
+@rule("no-room-for-failover", WARNING)
+def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
+    short = answers["tolerance"]["short"] if "tolerance" in answers else []
+    losses = [f"if {names(each['node'])} were lost, {vm_text.unfitting(each['vms'])}" for each in short[:NODES_MOST]]
+    if rest := [names(each["node"]) for each in short[NODES_MOST:]]:
+        losses.append(f"the VMs of {vm_text.enumerated(rest, NODES_MOST)} would not all fit either")
+    if losses:
+        yield Fault(f"not all VMs can fail over: {'; '.join(losses)}", "see `corolistener plan --any 1`")
+
+
+@rule("reserve-too-small", WARNING)
+def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
+    if "tolerance" in answers and answers["tolerance"]["any"] < (wanted := answers["tolerance"]["tolerate"]):
+        text = f"the reserve is too small: it is not certain that all VMs survive {loss_of(wanted)} ([vms] tolerate)"
+        yield Fault(text, f"see `corolistener plan --any {wanted}`")
+
+
+@rule("vms-starting", NOTE)
+def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, "soon", "starting"):
+        if group["kind"] == "soon" or not _held_up(group):
+            yield _about(group, names, "starting")
+
+
+@rule("vms-pinned", NOTE)
+def _vms_pinned(answers: Answers, names: Names) -> Iterator[Fault]:
+    if pinned := answers["tolerance"]["pinned"] if "tolerance" in answers else []:
+        text = f"{vm_text.enumerated(pinned, vm_text.NAMED_MOST)} cannot fail over"
+        yield Fault(text, "`corolistener plan --any 1` says why", subject=vm_text.count(len(pinned)))
