@@ -31,6 +31,7 @@ class Incident(TypedDict):
     id: Annotated[str, "Id of the incident. It is the cluster's last `epoch` before a loss, or the `epoch` and a number."]
     began: Annotated[str, "Time of the last sign of life before the failure, in UTC (ISO 8601)."]
     ms: Annotated[int | None, "Duration of the incident in milliseconds. Null if no end is recorded."]
+    superseded: Annotated[bool, "True if no end is recorded, but a later incident shows that this one is not ongoing."]
     lost: Annotated[list[int], "Ids of the lost nodes."]
     quorum_kept: Annotated[bool, "Whether at least one responding node kept its lease during the incident."]
     failures: Annotated[list[Failure], "The distinct failures, oldest first."]

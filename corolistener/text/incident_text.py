@@ -45,19 +45,23 @@ def what(frame: answers.Incident, names: dict[int, str]) -> str:
     return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))
 
 
+def took(frame: answers.Incident) -> str:
+    """Return the length of an incident."""
+    if frame["ms"] is None:
+        return "no end is recorded" if frame.get("superseded") else "ongoing"  # an older daemon lacks the key
+    return render.duration(frame["ms"])
+
+
 def table(frame: answers.Incidents, names: dict[int, str]) -> Iterator[str]:
-    rows = [
-        (each["id"], when(each["began"]), "no end" if each["ms"] is None else render.duration(each["ms"]), what(each, names))
-        for each in frame["incidents"]
-    ]
+    rows = [(each["id"], when(each["began"]), took(each), what(each, names)) for each in frame["incidents"]]
     yield from render.table([("id", "began", "took", "what"), *rows]) if rows else [NONE]
     yield from frame["missing"]
 
 
 def headline(frame: answers.Incident, names: dict[int, str]) -> str:
     """Return the first line of a report."""
-    took = "no end is recorded" if frame["ms"] is None else f"over after {render.duration(frame['ms'])}"
-    return f"incident {frame['id']}: {what(frame, names)} at {when(frame['began'])}; {took}"
+    end = took(frame) if frame["ms"] is None else f"over after {took(frame)}"
+    return f"incident {frame['id']}: {what(frame, names)} at {when(frame['began'])}; {end}"
 
 
 def lines(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
@@ -139,7 +143,12 @@ def _timeline(steps: list[answers.TimelineEntry], names: dict[int, str]) -> Iter
 
 def logged(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> str:
     """Return the log line of an event, with node ids replaced by node names."""
+    return line_of(step["code"], tuple(named_fields(step, names).items()))
+
+
+def named_fields(step: answers.TimelineEntry | answers.Event, names: dict[int, str]) -> dict[str, str]:
+    """Return the fields of an event, with node ids replaced by node names."""
     fields = dict(step["fields"])
     for key in fields.keys() & fields_of_nodes(step["code"]):
         fields[key] = ",".join(names.get(int(node), node) if node.isdecimal() else node for node in fields[key].split(","))
-    return line_of(step["code"], tuple(fields.items()))
+    return fields

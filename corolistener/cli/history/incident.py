@@ -82,7 +82,7 @@ def run(args: argparse.Namespace) -> int:
     found, missing = _recorded(stores)
     frame: answers.Incidents | answers.Report
     if args.action == "list":
-        frame = {"incidents": [_heading(each) for each in found], "missing": missing}
+        frame = {"incidents": [_heading(found, at) for at in range(len(found))], "missing": missing}
         lines = incident_text.table(frame, stores.names)
     else:
         at = _chosen(found, getattr(args, "id", None), missing)
@@ -100,7 +100,7 @@ def described(stores: Stores, ids: Sequence[str], most: int) -> tuple[list[str],
     """
     found, _ = _recorded(stores)
     chosen = sorted({_chosen(found, each, []) for each in ids})
-    titles = [incident_text.headline(_heading(found[at]), stores.names) for at in chosen]
+    titles = [incident_text.headline(_heading(found, at), stores.names) for at in chosen]
     return titles, [list(incident_text.lines(_report(stores, found, at), stores.names)) for at in chosen[-most:]]
 
 
@@ -138,12 +138,14 @@ def _silent(found: Found) -> list[str]:
     return [f"no events from {why}" for why in found.missing]
 
 
-def _heading(incident: Incident) -> answers.Incident:
+def _heading(found: list[Incident], at: int) -> answers.Incident:
+    incident = found[at]
     began = incident.marks[0].began.isoformat(timespec="milliseconds")
     return {
         "id": incident.id,
         "began": began,
         "ms": incident.ms,
+        "superseded": incident.ms is None and not incident.of_links and any(not each.of_links for each in found[at + 1 :]),
         "lost": list(incident.lost),
         "quorum_kept": incident.quorum_kept,
         "failures": list(
@@ -168,7 +170,7 @@ def _report(stores: Stores, every: list[Incident], at: int) -> answers.Report:
     lost = _transactions(stores, incident, every)
     missing += _unknown(incident, steps, lost, stores.names)
     return {
-        **_heading(incident),
+        **_heading(every, at),
         "summary": [{"ms": ms, "text": text} for ms, text in _summary(incident, steps, stores.names)],
         "vms": [
             {
