@@ -8,6 +8,7 @@ import pytest
 from daemon.serving import Told, serving
 
 from corolistener.cli import main
+from corolistener.cli.checks import patience
 
 
 class Typed(NamedTuple):
@@ -24,9 +25,11 @@ Type = Callable[..., Typed]
 @pytest.fixture(autouse=True)
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Extend the timeouts of about a second for local answers, which a loaded machine exceeds. Tests of hangs set their own."""
-    of_check = ("checks.check.FILES_S", "checks.check.RING_S", "checks.check.ALL_S", "checks.check.DAEMON_S")
-    for name in (*of_check, "checks.host.PATIENCE_S", "checks.vms.PATIENCE_S", "common.listing.PATIENCE_S"):
-        monkeypatch.setattr(f"corolistener.cli.{name}", 60)
+    monkeypatch.setattr("corolistener.cli.common.listing.PATIENCE_S", 60)
+    monkeypatch.setattr(patience, "IDLE_S", 60)
+    monkeypatch.setattr(patience, "MOST_S", 60)
+    monkeypatch.setattr(patience, "REMOTE_SHARE", 1 / 60)
+    patience.local_s.cache_clear()
     monkeypatch.setattr("corolistener.effects.config.corosync_check.LIMIT_S", 60)
 
 

@@ -120,7 +120,7 @@ def test_everything_is_looked_at_even_without_corosync(typed: Type, root: Path, 
 
 def test_this_node_is_found_by_its_address() -> None:
     [finding] = check._node(found())
-    assert str(finding) == "ok       node: this is node 2, 127.0.0.1, priority 99"
+    assert str(finding) == "ok       node: this is a, id 2, 127.0.0.1, priority 99"
     [finding] = check._node(found(conf=CONF.replace("127.0.0.1", "203.0.113.2")))
     assert finding.level == "error"
     assert "(203.0.113.2, 203.0.113.4, 203.0.113.8)" in finding.text
@@ -302,7 +302,6 @@ def test_vms_and_what_a_lost_node_is_believed_by(tmp_path: Path) -> None:
 
 
 def test_a_hypervisor_that_does_not_answer_and_a_watchdog_that_is_missed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(check_vms, "PATIENCE_S", 60)  # importing libvirt can be slow on a busy machine
     told = [(each.level, each.text) for each in looked(vms("test:///nowhere.xml", watchdog_device="/nowhere"))]
     assert any(level == "error" and text.startswith("test:///nowhere.xml: ") for level, text in told)
     assert any(level == "warning" and text.startswith("no watchdog") for level, text in told)
@@ -323,11 +322,8 @@ def test_a_node_that_cannot_serve_and_old_settings_are_told(typed: Type, daemon:
     nodes[1].update(eligible=False, why=["cannot-serve"], unable="device vmbr0: is not there")
     daemon.reply = {**daemon.reply, "nodes": nodes, "unusable": "not TOML"}
     said = typed("check").out
-    assert (
-        "error    daemon: node 9 cannot become master: it cannot perform the master's duties: device vmbr0: is not there"
-        in said
-    )
-    assert "warning  daemon: it still runs with the last good settings: systemctl reload corolistener" in said
+    assert "error    daemon: n9 cannot become master: device vmbr0: is not there" in said
+    assert "warning  daemon: the daemon runs with the last good settings: not TOML; correct the file" in said
 
 
 def test_a_line_of_a_finding() -> None:
@@ -336,10 +332,13 @@ def test_a_line_of_a_finding() -> None:
     assert str(Finding("warning", "a", "b", "/f", 3)) == "warning  a: /f:3: b"
 
 
-def fencing(monkeypatch: pytest.MonkeyPatch, *fences: list[int] | None, watchdog_ms: int = 0) -> None:
+def fencing(there: Found, *fences: list[int] | None, watchdog_ms: int = 0) -> Found:
     """Let the daemon report whom the nodes 2, 4 and 8 can fence."""
-    rows = [{"id": node, "fences": each, "watchdog_ms": watchdog_ms} for node, each in zip((2, 4, 8), fences, strict=True)]
-    monkeypatch.setattr(check_fencing, "listed", lambda settings: rows)
+    rows = [
+        {"id": node, "name": "", "fences": each, "watchdog_ms": watchdog_ms}
+        for node, each in zip((2, 4, 8), fences, strict=True)
+    ]
+    return replace(there, status={"nodes": rows})
 
 
 @pytest.mark.parametrize(
@@ -355,10 +354,11 @@ def fencing(monkeypatch: pytest.MonkeyPatch, *fences: list[int] | None, watchdog
     ],
 )
 def test_whether_another_node_can_fence_this_one(
-    monkeypatch: pytest.MonkeyPatch, fences: tuple[list[int] | None, ...], watchdog_ms: int, own: int, told: list[str]
+    fences: tuple[list[int] | None, ...], watchdog_ms: int, own: int, told: list[str]
 ) -> None:
-    fencing(monkeypatch, *fences, watchdog_ms=watchdog_ms)
-    findings = check_fencing.coverage(found(Settings(agents=(Agent((own,), "/bin/true"),))))
+    findings = check_fencing.coverage(
+        fencing(found(Settings(agents=(Agent((own,), "/bin/true"),))), *fences, watchdog_ms=watchdog_ms)
+    )
     assert [f"{each.level} {each.text.partition(':')[0]}" for each in findings] == told
 
 
@@ -376,7 +376,6 @@ def test_agents_that_prove_nothing(agent: Agent, told: list[str]) -> None:
 
 
 @pytest.mark.parametrize(("mode", "level"), [("automatic", "warning"), ("required", "error")])
-def test_a_watchdog_that_the_daemon_has_refused(monkeypatch: pytest.MonkeyPatch, mode: str, level: str) -> None:
-    fencing(monkeypatch, [], [], [])
-    [finding] = check_fencing.watchdog(found(vms("test:///default", watchdog=mode)))
+def test_a_watchdog_that_the_daemon_has_refused(mode: str, level: str) -> None:
+    [finding] = check_fencing.watchdog(fencing(found(vms("test:///default", watchdog=mode)), [], [], []))
     assert (finding.level, finding.text.partition(":")[0]) == (level, "the watchdog is not used")

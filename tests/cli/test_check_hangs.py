@@ -2,14 +2,16 @@
 
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from corolistener.cli.checks import check, findings, ring
-from corolistener.cli.checks.findings import SILENT, Check, Finding, Found, run_all
+from corolistener.cli.checks import check, patience, ring
+from corolistener.cli.checks.findings import Check, Finding, Found, run_all
 from corolistener.host import resolver
 from corolistener.settings.schema import Settings
 
@@ -27,7 +29,23 @@ def over() -> Iterator[threading.Event]:
     event.set()
 
 
-def test_one_check_that_hangs_holds_up_no_other(over: threading.Event) -> None:
+def wait_at_most(seconds: float, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Limit the patience, and return the words for a wait in vain."""
+    monkeypatch.setattr(patience, "MOST_S", seconds)
+    patience.local_s.cache_clear()
+    return f"no answer within {seconds:.0f} s"
+
+
+def test_a_busy_machine_gets_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(patience, "IDLE_S", 1)
+    monkeypatch.setattr(
+        patience, "time", SimpleNamespace(monotonic=lambda: 9 * time.thread_time(), thread_time=time.thread_time)
+    )
+    assert patience.local_s() >= 9
+
+
+def test_one_check_that_hangs_holds_up_no_other(over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
+    silent = wait_at_most(5, monkeypatch)
     together = threading.Barrier(3, timeout=LIMIT_S)  # no check can finish until all three have started
 
     def look(there: Found) -> Iterator[Finding]:
@@ -47,16 +65,19 @@ def test_one_check_that_hangs_holds_up_no_other(over: threading.Event) -> None:
         Check("b", hangs, "the disk of /y", grave=True),
         Check("a", look),
         Check("c", fails),
+        Check("d", hangs),
+        Check("e", hangs, "systemd"),
         Check("a", look),
     ]
-    told = list(run_all(checks, Found(Settings("/s"), None, None), findings.time.monotonic() + 5)())
+    told = list(run_all(checks, Found(Settings("/s"), None, None)))
     assert [(each.level, each.topic, each.text) for each in told] == [
         ("ok", "a", "/s"),
-        ("error", "b", f"the disk of /y: {SILENT}"),
+        ("error", "b", f"the disk of /y: {silent}"),
         ("ok", "a", "/s"),
         ("ok", "c", "first"),
         ("error", "c", "[Errno 13] Permission denied: '/x'"),
         ("ok", "a", "/s"),
+        ("warning", "unchecked", f"could not be checked, with {silent}: d (a disk), e (systemd)"),
     ]
 
 
@@ -73,9 +94,7 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
     for name, listening in silent.items():
         listening.bind(str(root / "run" / name))
         listening.listen()
-    monkeypatch.setattr(check, "RING_S", 0.1)
-    monkeypatch.setattr(check, "ALL_S", 4)  # longer than the checks that do not hang, shorter than the client's timeout
-    monkeypatch.setattr(check.host, "PATIENCE_S", 0.1)
+    no_answer = wait_at_most(4, monkeypatch)
     monkeypatch.setattr(resolver.resolved, "__defaults__", (LIMIT_S,))
     monkeypatch.setattr(ring, "ask", hang)
     monkeypatch.setattr(socket, "getaddrinfo", hang)
@@ -84,26 +103,27 @@ def test_everything_hangs(typed: Type, root: Path, over: threading.Event, monkey
     (root / "systemctl").write_text("#!/bin/sh\nexec sleep 60\n")
     (root / "systemctl").chmod(0o755)
     lines = typed("check").out.splitlines()
-    assert f"error    corosync: {SILENT}" in lines
-    assert f"warning  node: the resolver: {SILENT}" in lines
-    assert f"warning  systemd: systemd: {SILENT}" in lines
+    assert f"error    corosync: {no_answer}" in lines
+    assert [line for line in lines if "could not be checked" in line] == [lines[-1]]
+    assert "node (the resolver)" in lines[-1]
+    assert "systemd (systemd)" in lines[-1]
     assert any(line.startswith("warning  names: n2.example cannot be resolved now") for line in lines)
-    assert f"error    daemon: the daemon: {SILENT}" in lines
+    assert f"error    daemon: the daemon: {no_answer}" in lines
     assert {"lease", "locks", "room", "clock", "key"} <= {line[9:].partition(":")[0] for line in lines}
 
 
 def test_settings_on_a_disk_that_hangs(typed: Type, root: Path, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(check, "ALL_S", 0.1)
+    silent = wait_at_most(0.1, monkeypatch)
     monkeypatch.setattr(check.settings_module, "examine", lambda _: over.wait(LIMIT_S))
     got = typed("check")
-    assert got.out == f"error    settings: {root}/corolistener.toml: a disk: {SILENT}, and nothing else is checked\n"
+    assert got.out == f"error    settings: {root}/corolistener.toml: a disk: {silent}, and nothing else is checked\n"
     assert got.status == 1
 
 
 def test_corosync_conf_on_a_disk_that_hangs(typed: Type, over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(check, "FILES_S", 0.1)
+    silent = wait_at_most(2, monkeypatch)
     monkeypatch.setattr(check.Versions, "read", lambda _: over.wait(LIMIT_S))
-    assert f"a disk: {SILENT}" in typed("check").out
+    assert f"a disk: {silent}" in typed("check").out
 
 
 def test_the_input_of_the_checks_without_corosync() -> None:

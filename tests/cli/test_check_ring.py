@@ -4,13 +4,14 @@ import gzip
 import socket
 import subprocess
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
+from corolistener.answers.vms import Endurance
 from corolistener.cli.checks import outages, ring
-from corolistener.cli.checks.findings import Finding, Ring, Votes
-from corolistener.core.fencing.endurance import Endurance
+from corolistener.cli.checks.findings import Finding, Found, Ring, Votes
 from corolistener.core.model.config import ConfigId, Timing
 from corolistener.effects.peer.pull import Answered, Pulled, PullResult
 from corolistener.ids import NodeId
@@ -118,7 +119,7 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
         return list(ring.others(found(cmap=joined)))
 
     assert [str(each) for each in told(answered(4, 0.0), answered(8, -1.5))] == [
-        "ok       clock: in sync with the nodes that responded: 4, 8"
+        "ok       clock: in sync with the nodes that responded: b, c"
     ]
     fast, slow = told(answered(4, 3600.4), answered(8, -7.2))
     assert fast.text.startswith("the clock of node 4 is 3600 s ahead of this one")
@@ -130,7 +131,10 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("two_node", [True, False])
-def test_a_pair_with_agents_is_told_which_outage_it_does_not_survive(two_node, monkeypatch):
-    monkeypatch.setattr(outages, "_told", lambda _: Endurance(None, None, None, agents=True))
-    notes = [each.text for each in outages.findings(Settings(), Timing(), two_node) if each.level == "note"]
+def test_a_pair_with_agents_is_told_which_outage_it_does_not_survive(two_node):
+    figures = Endurance(network_ms=None, with_storage_ms=None, failover_ms=None, agents=True, lock_ms=0, releases=False)
+    there = Found(
+        Settings(), None, SimpleNamespace(two_node=two_node, nodes=(1, 2)), None, {"failover": {"endurance": figures}}
+    )
+    notes = [each.text for each in outages.findings(there, Timing()) if each.level == "note"]
     assert notes == [outages.PAIR] * two_node

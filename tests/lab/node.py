@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from lab.dog import Dog
 
 WITH_DOG = Path(__file__).with_name("run_with_dog.py")
-CHECKS_MOST, SILENT = 6, "no answer within a second"
 FAVOUR = ("sh", "-c", "{ echo -15 >/proc/self/autogroup; } 2>/dev/null")
 """Gives a unit a larger share of the processors. A daemon must start within the lab's short deadlines for restarts and the
 watchdog, while the nodes of other tests keep this machine busy."""
@@ -221,18 +220,7 @@ class Node(Machine):
         self, *args: str, check: bool = True, timeout: float = LIMIT_S, input: str | None = None
     ) -> subprocess.CompletedProcess[str]:
         """Run `corolistener ARGS` on the node with the node's settings."""
-        if args[:1] == ("check",):
-            done = self._check(args, timeout)
-            assert not (check and done.returncode), f"{self.name}: check: {done.stdout}{done.stderr}"
-            return done
         return self.run(daemon_argv(*args), check=check, timeout=timeout, input=input)
-
-    def _check(self, args: Sequence[str], timeout: float) -> subprocess.CompletedProcess[str]:
-        """Return the most complete of a few runs. `check` waits only a second for answers, and this machine may be busy."""
-        runs: list[subprocess.CompletedProcess[str]] = []
-        while len(runs) < CHECKS_MOST and all(SILENT in each.stdout for each in runs):
-            runs.append(self.run(daemon_argv(*args), check=False, timeout=timeout))
-        return max(reversed(runs), key=lambda each: (SILENT not in each.stdout, each.stdout.count("ok")))
 
     def lock_files(self) -> set[str]:
         """Return the names of VMmanager's lock files in the node's /tmp that are regular files."""

@@ -5,7 +5,6 @@ ran twice at once and that no image ever had two writers.
 """
 
 import contextlib
-import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -178,11 +177,6 @@ def vms(nodes: int = 3, verdict: bool = True, **options: Any) -> Iterator[Vms]:
     made.down(verdict)
 
 
-PATIENT_CHECK = """from corolistener.cli.checks import check, locks, managed, ownership
-check.FILES_S = check.RING_S = check.ALL_S = locks.PATIENCE_S = managed.DAEMON_S = ownership.PATIENCE_S = 60
-print(*check.findings(None), sep="\\n")"""
-
-
 def checked(node: Node) -> list[str]:
-    """Return the lines of `check`, without its limit of a second, which a busy machine exceeds."""
-    return node.run([sys.executable, "-c", PATIENT_CHECK]).stdout.splitlines()
+    """Return the lines of `check`."""
+    return node.cli("check", check=False).stdout.splitlines()

@@ -1,13 +1,11 @@
 """Check the settings, corosync.conf, this machine, corosync and the other nodes for mistakes, before they cause a failure.
 
 Each finding is one line: ok, note (worth knowing), warning (works, but is probably a mistake) or error. The exit status is 1 if
-there is an error. All checks run in parallel and time out after about one second, because a disk or a program may hang.
+there is an error. All checks run in parallel. Each may take 10 s, and longer on a busy machine, because a disk or a program
+may hang.
 """
 
 import argparse
-import contextlib
-import dataclasses
-import hashlib
 import json
 import os
 import stat
@@ -17,8 +15,9 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
-from corolistener.answers.status import Status
+from corolistener.answers.diagnosis import Diagnosed
 from corolistener.cli.checks import (
+    daemon,
     database,
     disk,
     fencing,
@@ -34,35 +33,31 @@ from corolistener.cli.checks import (
     xapi,
 )
 from corolistener.cli.checks import ring as check_ring
-from corolistener.cli.checks.findings import ERROR, NOTE, OK, SILENT, WARNING, Check, Finding, Found, Ring, run_all, within
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found, Ring, run_all, within
+from corolistener.cli.checks.patience import awaited, local_s, silent
 from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.client import ClientError, connect_to_read
-from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.problems import Severity
 from corolistener.coroconf.tree import Document, parse
 from corolistener.coroconf.validate import problems
 from corolistener.corosync.errors import CsError, LibraryUnavailable
+from corolistener.diagnosis.problems import diagnosed
 from corolistener.effects.config.corosync_check import objection
 from corolistener.effects.keys.keys import AUTHKEY, load_keys
 from corolistener.effects.service.probes import Needs, directories, exists
 from corolistener.effects.service.probes import problems as problems_here
-from corolistener.errors import ConfigError
+from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.local_node import devices_with, node_here
+from corolistener.host.local_node import node_here
 from corolistener.host.threads import started
 from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
-from corolistener.text import health_text, render, vm_text
 
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
 FUTURE_S = 60
 """A file timestamp more than this many seconds in the future indicates a wrong clock."""
-FILES_S, RING_S, ALL_S = 0.5, 0.8, 1.2
-"""Three deadlines, in seconds after `check` starts: to read corosync.conf, to get corosync's answer, and to finish all
-checks."""
-DAEMON_S = 0.8
 UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
 
 
@@ -76,7 +71,10 @@ def run(args: argparse.Namespace) -> int:
     # Report a loss of quorum first, because it is the cause of most other findings.
     found = sorted(findings(args.config), key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
     if args.json:
-        shown = [outputs.Finding(level=it.level, topic=it.topic, text=it.text, path=it.path, line=it.line) for it in found]
+        shown = [
+            outputs.Finding(level=it.level, topic=it.topic, text=it.text, path=it.path, line=it.line, code=it.code)
+            for it in found
+        ]
         print(json.dumps(shown, indent=2))
     else:
         print("\n".join(map(str, found)))
@@ -85,11 +83,11 @@ def run(args: argparse.Namespace) -> int:
 
 def findings(config: str | None) -> Iterator[Finding]:
     """Yield all findings, in the order in which they should be corrected."""
-    start = time.monotonic()
+    local_s()
     try:
-        examined = within(start + ALL_S, lambda: settings_module.examine(config))
+        examined = within("the settings", lambda: settings_module.examine(config))
     except TimeoutError:
-        yield Finding(ERROR, "settings", f"a disk: {SILENT}, and nothing else is checked", config or settings_module.PATH)
+        yield Finding(ERROR, "settings", f"a disk: {silent()}, and nothing else is checked", config or settings_module.PATH)
         return
     for problem in examined.problems:
         yield Finding(ERROR, "settings", problem.why, problem.path, problem.line)
@@ -101,19 +99,37 @@ def findings(config: str | None) -> Iterator[Finding]:
         return
     settings = examined.settings
     yield Finding(OK, "settings", settings.path or "no settings file, using the defaults")
-    asked = started(check_ring.ask)
-    with contextlib.suppress(TimeoutError):  # reported below, as a disk that does not answer
-        if within(start + FILES_S, lambda: first_step.is_due(config)):
+    began, asked, answers = time.monotonic(), started(check_ring.ask), started(partial(_ask_daemon, settings.paths.run))
+    try:
+        if within("corosync.conf", lambda: first_step.is_due(config)):
             yield Finding(ERROR, "corosync.conf", first_step.INIT, settings.cluster.corosync_conf)
             return
-    document, facts, told = _corosync_conf(settings.cluster.corosync_conf, start + FILES_S)
-    yield from told
-    found = Found(settings, document, facts)
-    apart = run_all([*HERE, *_places(found), *vms.checks(found), *managed.checks(found)], found, start + ALL_S)
-    ring, told = _corosync(asked, start + RING_S)
-    yield from told
-    yield from run_all(WITH_RING, dataclasses.replace(found, ring=ring), start + ALL_S)()
-    yield from apart()
+        document, facts, of_file = _corosync_conf(settings.cluster.corosync_conf)
+    except TimeoutError:
+        document = facts = None
+        of_file = [Finding(ERROR, "corosync.conf", f"a disk: {silent()}", settings.cluster.corosync_conf)]
+    ring, of_corosync = _corosync(asked, began)
+    status, of_daemon = _daemon(answers, began)
+    yield from (*of_file, *of_corosync, *of_daemon)
+    found = Found(settings, document, facts, ring, status)
+    yield from run_all([*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found)], found)
+
+
+def _ask_daemon(run: str) -> Diagnosed:
+    with connect_to_read(run, 2 * local_s()) as session:  # so a daemon that hangs is not taken for a daemon that does not run
+        return diagnosed(session.request)
+
+
+def _daemon(answers: Future[Diagnosed], began: float) -> tuple[Diagnosed | None, list[Finding]]:
+    """Return the daemon's answers, or else a finding that says why there are none."""
+    try:
+        return awaited(answers, "the daemon", began), []
+    except TimeoutError:
+        return None, [Finding(ERROR, "daemon", f"the daemon: {silent()}")]
+    except ClientError as error:
+        return None, [Finding(WARNING, "daemon", str(error))]
+    except RequestRefused as error:
+        return None, [Finding(ERROR, "daemon", str(error))]
 
 
 def _places(found: Found) -> list[Check]:
@@ -128,8 +144,8 @@ def _places(found: Found) -> list[Check]:
 def _last_good(config: str | None) -> Iterator[Finding]:
     """Report which settings a running daemon uses while the settings file is invalid."""
     try:
-        with connect_to_read(last_good.run_directory(config), DAEMON_S) as daemon:
-            unusable = daemon.status()["unusable"]
+        with connect_to_read(last_good.run_directory(config), local_s()) as session:
+            unusable = session.status()["unusable"]
     except ClientError:
         return
     how = (
@@ -140,16 +156,14 @@ def _last_good(config: str | None) -> Iterator[Finding]:
     yield Finding(WARNING, "daemon", f"it {how}")
 
 
-def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None, list[Finding]]:
+def _corosync_conf(path: str) -> tuple[Document | None, Facts | None, list[Finding]]:
     """Read corosync.conf, and return (parsed document, extracted values, findings).
 
-    The document and the values may be None after an error.
+    The document and the values may be None after an error. Raises TimeoutError.
     """
     topic = "corosync.conf"
     try:
-        document = parse(within(end, Versions(path).read), path)
-    except TimeoutError:
-        return None, None, [Finding(ERROR, topic, f"a disk: {SILENT}", path)]
+        document = parse(within("corosync.conf", Versions(path).read), path)
     except ConfigError as error:
         quoted = f": {error.text.strip()!r}" if error.text.strip() else ""
         return None, None, [Finding(ERROR, topic, error.why + quoted, error.path, error.line)]
@@ -163,15 +177,15 @@ def _corosync_conf(path: str, end: float) -> tuple[Document | None, Facts | None
     return document, facts, [*told, Finding(OK, topic, text)]
 
 
-def _corosync(asked: Future[Ring], end: float) -> tuple[Ring | None, list[Finding]]:
-    """Wait until the pending corosync query (`asked`) finishes or the deadline `end` passes.
+def _corosync(asked: Future[Ring], began: float) -> tuple[Ring | None, list[Finding]]:
+    """Wait until the pending corosync query (`asked`) finishes.
 
     Return corosync's state (None on failure), and a finding that reports whether corosync responds.
     """
     try:
-        ring = asked.result(max(0.0, end - time.monotonic()))
+        ring = awaited(asked, "corosync", began)
     except TimeoutError:
-        return None, [Finding(ERROR, "corosync", SILENT)]
+        return None, [Finding(ERROR, "corosync", silent())]
     except LibraryUnavailable:
         return None, [Finding(ERROR, "corosync", "it does not run, or is not reachable from this process")]
     except CsError as error:
@@ -190,7 +204,9 @@ def _node(found: Found) -> Iterator[Finding]:
         text = f"no address of this machine is in the nodelist ({listed})"
         yield Finding(ERROR, "node", text, found.settings.cluster.corosync_conf)
         return
-    yield Finding(OK, "node", f"this is node {entry.nodeid}, {entry.addresses[0]}, priority {entry.prio}")
+    yield Finding(
+        OK, "node", f"this is {found.called(entry.nodeid)}, id {entry.nodeid}, {entry.addresses[0]}, priority {entry.prio}"
+    )
     name = found.said("totem.cluster_name")
     if name is not None and name != found.facts.cluster_name:
         text = f"corosync runs cluster {name}, the file says {found.facts.cluster_name or 'none'}"
@@ -204,7 +220,7 @@ def _startable(found: Found) -> Iterator[Finding]:
     """Check that the corosync program on this machine accepts corosync.conf."""
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
         return  # other checks report an invalid file, or a machine that is not in the nodelist
-    if why := objection(found.document.to_bytes()):
+    if why := objection(found.document.to_bytes(), local_s()):
         yield Finding(ERROR, "corosync.conf", f"corosync would not start with this file: {why}", found.document.path)
 
 
@@ -218,22 +234,6 @@ def _address(found: Found) -> Iterator[Finding]:
         yield Finding(OK, "cloud IP", where)
     else:
         yield Finding(ERROR, "cloud IP", f"{where}: there is no such device on this node")
-
-
-def _astray(found: Found, status: Status | None) -> Iterator[Finding]:
-    """Report each network device that has the cloud IP although the daemon does not hold the address there.
-
-    `status` is the daemon's status, or None if the daemon is not running.
-    """
-    address, told = found.settings.address, status["address"] if status else None
-    if address is None:
-        return
-    held = (address.device,) if told and told["state"] in ("held", "in-doubt") else ()
-    if astray := [name for name in devices_with(address.ip) if name not in held]:
-        what = "the daemon does not hold it there" if status else "no daemon is running to remove it"
-        yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(astray)}, and {what}: `ip addr del`")
-    for each in told["appeared"] if told else ():
-        yield Finding(WARNING, "cloud IP", f"{render.appeared(each)}: remove it from the network settings")
 
 
 def _service(found: Found) -> Iterator[Finding]:
@@ -335,72 +335,16 @@ def _writable(found: Found) -> Iterator[Finding]:
             yield Finding(ERROR, "places", f"this node cannot be master: {why}")
 
 
-def _daemon(found: Found) -> Iterator[Finding]:
-    try:
-        with connect_to_read(found.settings.paths.run) as daemon:
-            status = daemon.status()
-    except ClientError as error:
-        yield Finding(WARNING, "daemon", str(error))
-        yield from _astray(found, None)
-        return
-    yield from _astray(found, status)
-    if status["hook"] == "silent":
-        text = "libvirt does not call the hook, so users can start VMs on the wrong node: `corolistener hooks status`"
-        yield Finding(WARNING, "daemon", f"{text}; restart libvirtd if the hook is installed")
-    if status["panic"]:
-        yield Finding(ERROR, "daemon", render.panic(status["panic"]))
-    if status["mode"] == "broken":
-        yield Finding(ERROR, "daemon", "it has stopped making decisions because an invariant was violated; see its log")
-    else:
-        yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
-    yield from (*disk.arbiter(status), *disk.beat(found, status), *xapi.stage(status))
-    if status["unusable"]:
-        yield Finding(WARNING, "daemon", "it still runs with the last good settings: systemctl reload corolistener")
-    for node in status["nodes"]:
-        if "cannot-serve" in node["why"]:
-            why = render.obstacle(node, "cannot-serve")
-            yield Finding(ERROR, "daemon", f"node {node['id']} cannot become master: {why}")
-    for line in health_text.lines(status["health"], status["master"], vm_text.names_of(status["nodes"])):
-        yield Finding(*line)
-    yield from _compared(status)
-    yield from _edited(found, status)
-
-
-def _compared(status: Status) -> Iterator[Finding]:
-    """Report differences in settings and versions between this node's daemon and the daemons of the other nodes."""
-    differences = status["differences"]
-    for each in differences:
-        if each["setting"] == "version":
-            text = f"node {each['node']} runs corolistener {each['there']}, this node {each['here']}"
-            yield Finding(WARNING, "versions", f"{text}: complete the upgrade")
-        else:
-            text = f"{each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here"
-            yield Finding(WARNING, "settings", f"{text}: make it equal with `corolistener settings set`")
-    members = [node for node in status["nodes"] if node["member"]]
-    if not differences and len(members) > 1:
-        text = f"all {len(members)} daemons run version {status['version']}, and their cluster-wide settings match"
-        yield Finding(OK, "versions", text)
-
-
-def _edited(found: Found, status: Status) -> Iterator[Finding]:
-    """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
-    path, known = found.settings.cluster.corosync_conf, status["file"]["sha256"]
-    if hashlib.sha256(Versions(path).read()).hexdigest() != known:
-        text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
-        mend = f"`{commands.push(path)}` applies it to all nodes"
-        yield Finding(WARNING, "corosync.conf", f"{text}, {mend}", path)
-
-
-WITH_RING = (
+CHECKS = (
     Check("quorum", check_ring.quorum),
     Check("node", _node, "the resolver"),
     Check("versions", check_ring.versions),
     Check("versions", check_ring.others, "the other nodes"),
     Check("ports", ports.look, "the other nodes"),
     Check("lease", check_ring.times),
-)
-"""The checks that need data from the running corosync."""
-HERE = (
+    Check("daemon", daemon.look),
+    Check("corosync.conf", daemon.edited),
+    Check("cloud IP", daemon.astray, "the kernel"),
     Check("corosync version", check_ring.program, "the program"),
     Check("names", check_ring.names, "the resolver"),
     Check("corosync.conf", _startable, "the resolver"),
@@ -408,13 +352,12 @@ HERE = (
     Check("service", _service),
     Check("database", database.here, "systemd"),
     Check("database", database.requirements, "PostgreSQL"),
-    Check("database", database.replication, "the daemon"),
+    Check("database", database.replication),
     Check("fence agent", _agents),
     Check("fence agent", fencing.levels),
-    Check("fence agent", fencing.coverage, "the daemon"),
+    Check("fence agent", fencing.coverage),
     Check(disk.TOPIC, disk.look, "the heartbeat disk"),
-    Check("failover", fencing.failover, "the daemon"),
-    Check("failover", fencing.reserve, "the daemon"),
+    Check("failover", fencing.failover),
     Check(notify.TOPIC, notify.look),
     Check("safety", _safety),
     Check("locks", _locks),
@@ -429,5 +372,4 @@ HERE = (
     Check("systemd", host.units, "systemd"),
     Check("machine", host.machine),
     Check("clock", _clock),
-    Check("daemon", _daemon, "the daemon", grave=True),
 )

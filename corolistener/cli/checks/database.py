@@ -1,22 +1,18 @@
 """Checks the service's PostgreSQL database: each step of `database setup` on this node, and the replication of all nodes."""
 
-import contextlib
 import json
 import os
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from corolistener.answers.status import Status
 from corolistener.cli.checks import host
-from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
-from corolistener.client import ClientError, connect_to_read
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
+from corolistener.cli.checks.patience import local_s
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.systemd import systemd
 from corolistener.settings.schema import shipped_hook
 from corolistener.text import database_text, vm_text
-
-HOOK_S = 5.0
 
 
 def here(found: Found) -> Iterator[Finding]:
@@ -50,13 +46,6 @@ def _starters(directory: str, unit: str | None) -> dict[str, str]:
     return {**own, f"postgresql@{version}-{name}": f"write `manual` into {file}, then `systemctl daemon-reload`"}
 
 
-def _status(found: Found) -> Status | None:
-    """Return the daemon's status. Another check reports a daemon that does not answer."""
-    with contextlib.suppress(ClientError), connect_to_read(found.settings.paths.run) as daemon:
-        return daemon.status()
-    return None
-
-
 def requirements(found: Found) -> Iterator[Finding]:
     """Let the shipped hook check the server's settings and the role. It must act as the owner of the data, which needs root."""
     database = found.settings.database
@@ -65,13 +54,13 @@ def requirements(found: Found) -> Iterator[Finding]:
     if not os.path.exists(os.path.dirname(database.directory)):
         return
     facts = database.facts()
-    if (status := _status(found)) is not None:
+    if (status := found.status) is not None:
         primary = status["database"]["primary"] if status["database"] else None
         address = next((node["ip"] for node in status["nodes"] if node["id"] == primary), "")
         facts |= {"address": status["node"]["address"], "primary": address and (found.settings.facts()["cloud_ip"] or address)}
     environment = ENVIRONMENT | {f"COROLISTENER_{name.upper()}": value for name, value in facts.items()}
     words = (database.hook, "check")
-    done = subprocess.run(words, env=environment, capture_output=True, errors="replace", timeout=HOOK_S, check=False)
+    done = subprocess.run(words, env=environment, capture_output=True, errors="replace", timeout=local_s(), check=False)
     if done.returncode:
         yield Finding(ERROR, "database", done.stderr.strip().rpartition("\n")[2] or f"the hook ended with {done.returncode}")
         return
@@ -80,15 +69,13 @@ def requirements(found: Found) -> Iterator[Finding]:
 
 def replication(found: Found) -> Iterator[Finding]:
     """Report the state and the lag of each server."""
-    status = _status(found)
+    status = found.status
     if status is None or (database := status["database"]) is None:
         return
     names = vm_text.names_of(status["nodes"])
     for each in database["replicas"]:
-        unheard = each["state"] == "unknown" and database["primary"] is None
-        level = OK if each["state"] in ("primary", "streaming") else NOTE if unheard else WARNING
+        level = OK if each["state"] in ("primary", "streaming") else NOTE
         yield Finding(level, "database", f"{vm_text.called(names, each['node'])}: {database_text.replica(each)}")
-    yield from (Finding(WARNING, "database", warning) for warning in database["warnings"])
     if database["primary"] is not None and not database["synchronous"] and len(database["replicas"]) > 1:
         limit = found.settings.database.max_lag
         yield Finding(NOTE, "database", f"the replication is asynchronous: a failover can lose commits (max_lag is {limit})")

@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING
 
 from corolistener.cli.checks import ring
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.cli.checks.patience import remote_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host.corosync_conf import Versions
 from corolistener.settings.schema import Settings
-from corolistener.text import render
+from corolistener.text import health_text
 
 if TYPE_CHECKING:
     from corolistener.answers.status import Status
     from corolistener.effects.disk.layout import Table
 
 TOPIC = "disk"
-DAEMON_S = 0.4
 BALLOT_BEATS = 3
 """The winner of a split reads the claims, writes its ballot, and writes its mark."""
 KERNEL_NAME = re.compile(r"/dev/((s|v|xv)d[a-z]+[0-9]*|nvme[0-9np]+|dm-[0-9]+)")
@@ -43,33 +43,33 @@ def look(found: Found) -> Iterator[Finding]:
     listed = [node.nodeid for node in found.facts.nodes]
     follows = "the master mends this when it reaches the disk"
     mend = follows if len(listed) <= layout.slots else "`corolistener disk format --slots N` makes a larger disk"
-    wrong = [Finding(ERROR, TOPIC, f"node {node} has no slot: {mend}", path) for node in listed if node not in table.nodes]
+    wrong = [
+        Finding(ERROR, TOPIC, f"{found.called(node)} has no slot: {mend}", path) for node in listed if node not in table.nodes
+    ]
     for slot in slots:
         if slot.node not in listed:
             text = f"slot {slot.number} belongs to node {slot.node}, which is not in the nodelist: {follows}"
             wrong.append(Finding(WARNING, TOPIC, text, path))
         elif slot.cell is None and slot.damaged:
-            wrong.append(Finding(WARNING, TOPIC, f"the record of node {slot.node} is unreadable until it writes again", path))
+            wrong.append(
+                Finding(WARNING, TOPIC, f"the record of {found.called(slot.node)} is unreadable until it writes again", path)
+            )
     yield from wrong or [Finding(OK, TOPIC, f"{path}: every node has a slot, {layout.slots - len(slots)} slots are free")]
 
 
 def arbiter(status: "Status") -> Iterator[Finding]:
-    """Yield whether the heartbeat disk would decide a split into halves now."""
-    if "arbiter" in status:
-        state, why = status["arbiter"]["state"], status["arbiter"]["why"]
-        text = ": ".join(filter(None, (render.word(render.ARBITER, state), why)))
-        yield Finding({"ready": OK, "refused": ERROR}.get(state, WARNING), TOPIC, f"arbiter: {text}")
+    """Report an arbiter that works."""
+    if "arbiter" in status and status["arbiter"]["state"] in ("ready", "won"):
+        yield Finding(OK, TOPIC, f"arbiter: {health_text.arbiter(status['arbiter'])}")
 
 
 def beat(found: Found, status: "Status") -> Iterator[Finding]:
-    """Yield whether the daemon's beats work, and whether the arbiter would decide a split before the lease ends."""
+    """Yield whether the arbiter would decide a split before the lease ends."""
     me = next((each for each in status["nodes"] if each["id"] == status["node"]["id"]), None)
-    if me is not None and "disk_error" in me:
-        yield Finding(ERROR, TOPIC, f"the daemon cannot use the heartbeat disk: {me['disk_error']}")
     if me is None or "disk_beat_ms" not in me:
         return
     token_ms, consensus_ms, _ = ring.timers(found)
-    lease_ms = max(found.settings.fencing.lease_ms or 0, found.settings.least_lease_ms(token_ms, consensus_ms))
+    lease_ms = status["lease"]["duration_ms"] or found.settings.least_lease_ms(token_ms, consensus_ms)
     left_ms, needed_ms = lease_ms - token_ms - consensus_ms, BALLOT_BEATS * me["disk_beat_ms"]
     text = (
         f"a beat takes {me['disk_beat_ms']} ms, and a ballot {needed_ms} ms; after a split, {left_ms} ms of the lease are left"
@@ -98,7 +98,7 @@ def foreign(settings: Settings, table: "Table") -> str:
     except ConfigError:
         return ""
     try:
-        with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
+        with connect_to_read(settings.paths.run, remote_s()) as daemon:
             owner = daemon.status()["ledger"].get("owner") or ""
     except ClientError:
         owner = ""

@@ -7,6 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple, TypeVar
 
+from corolistener.answers.diagnosis import Diagnosed
+from corolistener.cli.checks.patience import awaited, silent
 from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document
 from corolistener.corosync.errors import CsError
@@ -16,7 +18,7 @@ from corolistener.settings.schema import Settings
 
 OK, NOTE, WARNING, ERROR = "ok", "note", "warning", "error"
 """The levels of findings. A note is only information. A warning means that something works, but is probably a mistake."""
-SILENT = "no answer within a second"
+UNCHECKED = "unchecked"
 T = TypeVar("T")
 
 
@@ -24,7 +26,8 @@ T = TypeVar("T")
 class Finding:
     """A finding is one line of the output of `check`.
 
-    `path` and `line` locate the problem in a file. They are "" and 0 if the finding is not about a file.
+    `path` and `line` locate the problem in a file. They are "" and 0 if the finding is not about a file. `code` is that of a
+    problem of the diagnosis.
     """
 
     level: str
@@ -32,10 +35,11 @@ class Finding:
     text: str
     path: str = ""
     line: int = 0
+    code: str = ""
 
     def __str__(self) -> str:
         where = f"{self.path}:{self.line}: " if self.line else f"{self.path}: " if self.path else ""
-        return f"{self.level:<8} {self.topic}: {where}{self.text}"
+        return f"{self.level:<8} {self.topic}: {where}{self.text}" + (f" [{self.code}]" if self.code else "")
 
 
 class Votes(NamedTuple):
@@ -56,12 +60,18 @@ class Ring(NamedTuple):
 @dataclasses.dataclass(frozen=True, slots=True)
 class Found:
     """The input of the checks. `document` and `facts` are None if corosync.conf is not valid, `ring` is None if corosync
-    does not answer."""
+    does not answer, and `status` if the daemon does not."""
 
     settings: Settings
     document: Document | None
     facts: Facts | None
     ring: Ring | None = None
+    status: Diagnosed | None = None
+
+    def called(self, node: int) -> str:
+        """Return the name of a node in corosync.conf."""
+        entry = self.facts.node(node) if self.facts is not None else None
+        return entry.name if entry is not None and entry.name else f"node {node}"
 
     def said(self, key: str) -> object:
         """Return the value of a cmap key, or None if corosync does not respond or the key does not exist."""
@@ -74,7 +84,7 @@ class Check(NamedTuple):
     - `topic`: the prefix of the check's output lines.
     - `look`: the function that performs the check.
     - `asks`: the component that the check queries. The timeout message names this component.
-    - `grave`: True if a timeout is an error, False if it is a warning.
+    - `grave`: True if a timeout is an error, False if it only leaves something unchecked.
     """
 
     topic: str
@@ -83,33 +93,27 @@ class Check(NamedTuple):
     grave: bool = False
 
 
-def within(end: float, function: Callable[[], T]) -> T:
-    """Run the function with a deadline. Return its result, or re-raise its exception.
+def within(what: str, function: Callable[[], T]) -> T:
+    """Run a function that may hang, and return its result. Raises its exception, or TimeoutError."""
+    return awaited(started(function), what, time.monotonic())
 
-    Raises TimeoutError if the function has not finished by the deadline `end`, a time.monotonic() value.
+
+def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
+    """Run all checks in parallel, and yield their findings in the order of `checks`.
+
+    The checks that get no answer share one last finding, unless their silence is an error.
     """
-    return started(function).result(max(0.0, end - time.monotonic()))
-
-
-def run_all(checks: Sequence[Check], found: Found, end: float) -> Callable[[], Iterator[Finding]]:
-    """Start all checks in parallel, and return a function that yields their findings in the order of `checks`.
-
-    A check that is still running at the deadline `end` is reported as timed out.
-    """
-    running = [(check, started(partial(_looked, check, found))) for check in checks]
-
-    def findings() -> Iterator[Finding]:
-        for check, result in running:
-            try:
-                yield from result.result(max(0.0, end - time.monotonic()))
-            except TimeoutError:
-                yield _silent(check)
-
-    return findings
-
-
-def _silent(check: Check) -> Finding:
-    return Finding(ERROR if check.grave else WARNING, check.topic, f"{check.asks}: {SILENT}")
+    began, unchecked = time.monotonic(), list[str]()
+    for check, result in [(check, started(partial(_looked, check, found))) for check in checks]:
+        try:
+            yield from awaited(result, check.asks, began)
+        except (TimeoutError, subprocess.TimeoutExpired):
+            if check.grave:
+                yield Finding(ERROR, check.topic, f"{check.asks}: {silent()}")
+            else:
+                unchecked.append(f"{check.topic} ({check.asks})")
+    if unchecked:
+        yield Finding(WARNING, UNCHECKED, f"could not be checked, with {silent()}: {', '.join(dict.fromkeys(unchecked))}")
 
 
 def _looked(check: Check, found: Found) -> list[Finding]:
@@ -117,8 +121,8 @@ def _looked(check: Check, found: Found) -> list[Finding]:
     findings: list[Finding] = []
     try:
         findings.extend(check.look(found))
-    except subprocess.TimeoutExpired:
-        findings.append(_silent(check))
+    except TimeoutError:
+        raise
     except (OSError, CorolistenerError, CsError) as error:
         findings.append(Finding(ERROR, check.topic, str(error)))
     return findings

@@ -14,10 +14,10 @@ from shlex import quote
 
 import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.cli.checks.patience import local_s
 from corolistener.host.weak_watchdog import virtual
 from corolistener.settings.schema import shipped
 
-PATIENCE_S = 0.8
 NEEDED, LITTLE = 1 << 20, 64 << 20
 """Thresholds for free disk space, in bytes. NEEDED is enough for a few versions of corosync.conf or the ledger. Below LITTLE,
 `check` warns that the disk is nearly full."""
@@ -93,7 +93,7 @@ def units(found: Found) -> Iterator[Finding]:
     if program is None or not SYSTEMD.is_dir():
         return
     words = [program, "show", "--property=Id,LoadState,UnitFileState,NeedDaemonReload,After,Before,Wants", UNIT, COROSYNC]
-    said = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=False).stdout
+    said = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
     wanted = Path(shipped("conf/corolistener.service"))
     yield from judged(said, wanted.read_text() if wanted.is_file() else "")
 
@@ -101,9 +101,7 @@ def units(found: Found) -> Iterator[Finding]:
 def enabled(unit: str) -> bool:
     """Return whether systemd starts this unit at boot. The state `enabled-runtime` (set by systemd generators) counts too."""
     try:
-        done = subprocess.run(
-            ["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=PATIENCE_S, check=False
-        )
+        done = subprocess.run(["systemctl", "is-enabled", unit], capture_output=True, text=True, timeout=local_s(), check=False)
     except FileNotFoundError:
         return False
     return done.stdout.startswith("enabled")

@@ -5,6 +5,7 @@ import sys
 from collections.abc import Iterator
 
 from corolistener.cli.checks.findings import NOTE, OK, WARNING, Finding
+from corolistener.cli.checks.patience import local_s
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.effects.vm.storages import LOCAL_LOCKS, lasting
@@ -14,7 +15,6 @@ from corolistener.text.failover_time import seconds
 TOPIC = "locks"
 SOFT = frozenset({"soft", "softerr"})
 SECOND = "a second QEMU on another node is not refused, so only libvirt's hook keeps a VM from running twice"
-PATIENCE_S = 0.9
 ASK = """
 import fcntl, os, struct, sys
 owner = os.stat(sys.argv[1])
@@ -48,7 +48,7 @@ def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
 def tried(storage: str, image: str, node: str) -> Finding:
     """Try the lock on the image of a VM that runs on another node."""
     words = [sys.executable, "-I", "-S", "-c", ASK, image]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False)
     if done.returncode:
         return Finding(NOTE, TOPIC, f"its lock cannot be tried: {(done.stderr.splitlines() or ['no answer'])[-1]}", image)
     if done.stdout.strip() == "locked":

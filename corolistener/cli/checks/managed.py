@@ -10,6 +10,7 @@ from pathlib import Path
 from corolistener.answers.vms import Vm, Vms
 from corolistener.cli.checks import locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
+from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import session
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.ledger.definitions import Definitions
@@ -22,7 +23,6 @@ from corolistener.host.vm_addresses import located
 from corolistener.ids import VmName
 from corolistener.text import vm_text
 
-DAEMON_S, LOOK_UP_S = 0.8, 0.5
 NAMES_MOST = 5
 
 
@@ -40,11 +40,11 @@ def checks(found: Found) -> list[Check]:
 
 def _ask(found: Found) -> Vms | None:
     """Return all managed VMs. Return None without a daemon, which another check reports."""
-    try:
-        with connect_to_read(found.settings.paths.run, DAEMON_S) as daemon:
-            return session.vms(daemon)
-    except ClientError:
+    if found.status is None:
         return None
+    with contextlib.suppress(ClientError), connect_to_read(found.settings.paths.run, local_s()) as daemon:
+        return session.vms(daemon)
+    return None
 
 
 def _some(names: Sequence[str]) -> str:
@@ -170,7 +170,7 @@ def _witness(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, "witness", "it has no effect, because it only delays fence agents, and this node has none")
     if (told := _ask(found)) is None:
         return
-    targets = located({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, LOOK_UP_S)
+    targets = located({vm["name"]: vm["addresses"] for vm in told["vms"] if vm["on"]}, local_s() / 2)
     if unknown := [name for name, addresses in targets.items() if not addresses]:
         mend = "add the name to DNS, run a guest agent, or put the address into the metadata (docs/fencing.md)"
         yield Finding(WARNING, "witness", f"this node cannot ping {_some(unknown)}, for lack of an address: {mend}")

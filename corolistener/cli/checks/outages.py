@@ -2,20 +2,17 @@
 
 from collections.abc import Iterator
 
-from corolistener.answers.vms import Endurance, Failover
-from corolistener.cli.checks.findings import NOTE, OK, Finding
-from corolistener.client import ClientError, connect_to_read
+from corolistener.answers.vms import Endurance
+from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
 from corolistener.core.fencing import endurance, kinds
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import kind_of
 from corolistener.effects.vm.storages import lasting, unlocked
-from corolistener.errors import RequestRefused
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted, seconds
 
 TOPIC = "outage"
-DAEMON_S = 0.5
 EXCEPTION = (
     "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"
     " such as the reboot of a switch, boots all VMs: add fence agents or a heartbeat disk"
@@ -26,24 +23,16 @@ PAIR = (
 )
 
 
-def findings(settings: Settings, timing: Timing, two_node: bool) -> Iterator[Finding]:
+def findings(found: Found, timing: Timing) -> Iterator[Finding]:
     """Report the figures of the running cluster, or else those that follow from this node's settings."""
-    told = _told(settings)
-    figures = told or expected(settings, timing, two_node)
+    two_node = found.facts is not None and found.facts.two_node and len(found.facts.nodes) == 2
+    told = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
+    figures = told or expected(found.settings, timing, two_node)
     yield from (Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)") for text in sentences(figures))
     if figures["network_ms"] is not None and not figures["agents"]:
         yield Finding(NOTE, TOPIC, EXCEPTION)
     if two_node and figures["agents"]:
         yield Finding(NOTE, TOPIC, PAIR)
-
-
-def _told(settings: Settings) -> Endurance | None:
-    try:
-        with connect_to_read(settings.paths.run, DAEMON_S) as daemon:
-            answer: Failover = daemon.request("failover", {})
-    except (ClientError, RequestRefused):  # another check reports a silent daemon
-        return None
-    return answer["endurance"]
 
 
 def expected(settings: Settings, timing: Timing, two_node: bool = False) -> Endurance:

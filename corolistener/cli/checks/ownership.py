@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
+from corolistener.cli.checks.patience import local_s
 from corolistener.effects.vm.settings import GIVES, QEMU, kind_of
 from corolistener.errors import EffectError
 from corolistener.host import files
@@ -31,7 +32,6 @@ MOST = 1 << 20
 OWNER = "images must then belong to QEMU's user (Debian: chown libvirt-qemu IMAGE)"
 OPENS = 'while [ $# -gt 0 ]; do test -r "$2" && test "$1" "$2"; echo $?; shift 2; done'
 """Asks the kernel, and so an NFS server too. An `open` could recall a delegation, and makes udev renew a device."""
-PATIENCE_S = 0.9
 
 
 def matters(settings: Settings) -> bool:
@@ -117,7 +117,7 @@ def _closed(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
     own = [use for use in uses if use.user == label]
     words = ["/bin/sh", "-c", OPENS, "sh", *(word for use in own for word in ("-w" if use.writes else "-r", use.path))]
     groups = os.getgrouplist(user, gid)
-    said = subprocess.check_output(words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=PATIENCE_S)
+    said = subprocess.check_output(words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=local_s())
     for use, status in zip(own, said.split(), strict=True):
         if status != "0":
             mend = (

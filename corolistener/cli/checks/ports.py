@@ -8,6 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from corolistener.cli.checks.findings import OK, WARNING, Finding, Found
+from corolistener.cli.checks.patience import remote_s
 from corolistener.cli.common import tls
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
@@ -27,7 +28,6 @@ LIBVIRT = {"tls": 16514, "tcp": 16509, "ssh": 22, "libssh": 22, "libssh2": 22}
 """libvirt's ports, by the transport in `[vms] migrate_uri`."""
 MEMORY = (49152, 49215)
 """libvirt's defaults for migration_port_min and migration_port_max in qemu.conf."""
-PATIENCE_S = 0.6
 MEND = "open it in the firewalls of both machines"
 
 
@@ -127,7 +127,7 @@ def _probe(settings: Settings, document: Document, facts: Facts, others: Sequenc
     """Probe the other nodes (TCP ports, ring links and TLS handshake), and return a message for each failure."""
     with_tls = others if certificates.LIBVIRT in tls.needed(settings) else []
     handshakes = [started(partial(_handshake, node, migration(settings)[0])) for node in with_tls]
-    answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], PATIENCE_S)
+    answers = reach([(node.addresses[0], port.first) for node in others for port in tcp], remote_s())
     silent = silent_ring(document, facts)
     wrong = list[str]()
     for node in others:
@@ -138,7 +138,7 @@ def _probe(settings: Settings, document: Document, facts: Facts, others: Sequenc
 
 def _handshake(node: NodeFacts, port: Port) -> str:
     """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
-    why = certificates.objection(node.addresses[0], port.first, PATIENCE_S)
+    why = certificates.objection(node.addresses[0], port.first, remote_s())
     mend = "`corolistener config keygen --tls` on both nodes creates matching certificates"
     return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"
 

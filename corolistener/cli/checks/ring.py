@@ -4,10 +4,12 @@ import gzip
 import shutil
 import subprocess
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found, Ring, Votes
+from corolistener.cli.checks.patience import local_s, remote_s
 from corolistener.core.protocol import commands
 from corolistener.coroconf import restart
 from corolistener.coroconf.validate_totem import crypto
@@ -22,13 +24,13 @@ from corolistener.errors import ConfigError
 from corolistener.host.resolver import address_of, unresolved
 from corolistener.text import render
 
-PATIENCE_S = 0.8
-"""Timeout in seconds for queries to other nodes, programs and the DNS resolver. It is shorter than the timeout of `check`."""
 CONSENSUS_PERCENT = 120
 """corosync's default: consensus is 120 % of token."""
+SYNC_TIMEOUT_MS = 30_000
+"""votequorum's default."""
 CLOCK_S = 2.0
 """Maximum clock difference between nodes in seconds. A smaller difference is normal and harmless."""
-KEYS = ("totem.", "runtime.config.totem.", "runtime.members.", "runtime.votequorum.")
+KEYS = ("totem.", "runtime.config.totem.", "runtime.members.", "runtime.votequorum.", "quorum.device.")
 MENDED = {"CVE-2025-30472": (3, 1, 10), "CVE-2026-35091": (3, 2, 0), "CVE-2026-35092": (3, 2, 0)}
 """Maps each corosync vulnerability to the first version that fixes it.
 
@@ -59,7 +61,8 @@ def quorum(found: Found) -> Iterator[Finding]:
         return
     text = f"{votes.here} votes are present, {votes.needed} are needed"
     if not votes.quorate:
-        yield Finding(ERROR, "quorum", f"{render.NO_QUORUM} ({text})")
+        if found.status is None or found.status["quorate"]:  # otherwise the diagnosis reports it
+            yield Finding(ERROR, "quorum", f"{render.NO_QUORUM} ({text})")
     elif 1 < votes.here == votes.needed:
         yield Finding(WARNING, "quorum", f"{text}: if one more node is lost, everything stops")
     else:
@@ -72,7 +75,7 @@ def versions(found: Found) -> Iterator[Finding]:
     if found.ring is None:
         return
     running = _running(found)
-    told = ", ".join(f"node {node} has {version}" for node, version in sorted(running.items()))
+    told = ", ".join(f"{found.called(node)} has {version}" for node, version in sorted(running.items()))
     if len(set(running.values())) > 1:
         yield Finding(ERROR, "versions", f"the nodes run with different versions of corosync.conf: {told}")
         return
@@ -105,14 +108,14 @@ def others(found: Found) -> Iterator[Finding]:
     cluster = found.settings.cluster
     keys = (Path(cluster.key_file), AUTHKEY)
     try:
-        asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=PATIENCE_S))
+        asked = compare(Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, timeout_s=remote_s()))
     except ConfigError:  # other checks report problems with corosync.conf and the shared key
         return
-    names = ", ".join(str(answer.node) for answer in asked.answers)
+    names = ", ".join(found.called(answer.node) for answer in asked.answers)
     if len(_running(found)) < len(found.facts.nodes):
         if asked.chosen is not None and asked.local is not None:
-            who = next(answer.node for answer in asked.answers if answer.id == asked.chosen)
-            text = f"version {asked.local.version}, but {asked.chosen.version} on node {who}: corosync would exit on joining"
+            who = next(found.called(answer.node) for answer in asked.answers if answer.id == asked.chosen)
+            text = f"version {asked.local.version}, but {asked.chosen.version} on {who}: corosync would exit on joining"
             mend = f"{text}; `corolistener config pull`, then start corosync"
             yield Finding(ERROR, "versions", mend, cluster.corosync_conf)
         elif asked.answers:
@@ -122,23 +125,23 @@ def others(found: Found) -> Iterator[Finding]:
     for address, why in asked.failures:
         if why.startswith("refused: ") or why == TOO_OLD:
             yield Finding(WARNING, "key", f"{address} does not answer `config pull` of this node: {why}")
-    yield from _clocks(asked, names)
+    yield from _clocks(found, asked, names)
 
 
 def old_protocol(found: Found) -> Iterator[Finding]:
     """Report the nodes because of which this node still speaks the old protocol."""
     conf = Path(found.settings.cluster.corosync_conf)
-    if nodes := ", ".join(map(str, sorted(old_nodes.read(conf, None)))):
-        text = f"the old protocol is still allowed, because node {nodes} may run an earlier release"
+    if nodes := ", ".join(map(found.called, sorted(old_nodes.read(conf, None)))):
+        text = f"the old protocol is still allowed, because {nodes} may run an earlier release"
         yield Finding(WARNING, "versions", f"{text}: upgrade and start it, or remove it")
 
 
-def _clocks(asked: PullResult, names: str) -> Iterator[Finding]:
+def _clocks(found: Found, asked: PullResult, names: str) -> Iterator[Finding]:
     """Compare this node's clock with the clocks of the nodes that answered. `names` lists these nodes."""
     wrong = [answer for answer in asked.answers if abs(answer.ahead_s) > CLOCK_S]
     for answer in wrong:
         where = "ahead of" if answer.ahead_s > 0 else "behind"
-        text = f"the clock of node {answer.node} is {abs(answer.ahead_s):.0f} s {where} this one"
+        text = f"the clock of {found.called(answer.node)} is {abs(answer.ahead_s):.0f} s {where} this one"
         yield Finding(WARNING, "clock", f"{text}: logs cannot be compared, and certificates may fail; synchronise them (NTP)")
     if asked.answers and not wrong:
         yield Finding(OK, "clock", f"in sync with the nodes that responded: {names}")
@@ -147,19 +150,22 @@ def _clocks(asked: PullResult, names: str) -> Iterator[Finding]:
 def times(found: Found) -> Iterator[Finding]:
     """Report the lease duration and the deadlines described in safety.md.
 
-    The values are computed from the timers of the running corosync, or from corosync.conf if corosync does not answer.
+    The lease is the daemon's. Without a daemon, it follows from the timers of corosync, or else from corosync.conf.
     """
     token, consensus, source = timers(found)
     if not token:
         return
-    settings, fencing = found.settings, found.settings.fencing
+    settings, fencing, device = found.settings, found.settings.fencing, _device_ms(found)
     try:
-        timing = settings.timing(token, consensus)
+        timing = settings.timing(token, consensus, device)
     except ConfigError as error:
         yield Finding(ERROR, "lease", error.why, error.path, error.line)
         return
-    terms = f"token {token} + consensus {consensus} + 2 * heartbeat {fencing.heartbeat_ms} + 500, timers of {source}"
-    least = settings.least_lease_ms(token, consensus)
+    if found.status is not None and (used := found.status["lease"]["duration_ms"]):
+        timing = replace(timing, lease_ms=used)
+    sync = f" + sync_timeout {device}" if device else ""
+    terms = f"token {token} + consensus {consensus}{sync} + 2 * heartbeat {fencing.heartbeat_ms} + 500, timers of {source}"
+    least = settings.least_lease_ms(token, consensus, device)
     chosen = f"{timing.lease_ms} ms ({terms})" if timing.lease_ms == least else f"{timing.lease_ms} ms, at least {least}"
     yield Finding(OK, "lease", chosen)
     text = f"a lost master stops the service within {timing.holder_deadline_ms} ms"
@@ -168,8 +174,17 @@ def times(found: Found) -> Iterator[Finding]:
     terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
     yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:
-        facts = found.facts
-        yield from outages.findings(settings, timing, facts is not None and facts.two_node and len(facts.nodes) == 2)
+        yield from outages.findings(found, timing)
+
+
+def _device_ms(found: Found) -> int:
+    """Return how long a quorum device or the arbiter may delay a ring; 0 without one."""
+    if found.ring is not None:
+        given = found.said("quorum.device.sync_timeout")
+        return 0 if found.said("quorum.device.model") is None else int(str(given or SYNC_TIMEOUT_MS))
+    if found.document is None or found.document.get("quorum.device.model") is None:
+        return 0
+    return found.document.integer("quorum.device.sync_timeout") or SYNC_TIMEOUT_MS
 
 
 def timers(found: Found) -> tuple[int, int, str]:
@@ -189,7 +204,7 @@ def program(found: Found) -> Iterator[Finding]:
     if path is None:
         yield Finding(ERROR, "corosync version", "it is not installed here")
         return
-    version = corosync_check.version()
+    version = corosync_check.version(local_s())
     if version is None:
         yield Finding(WARNING, "corosync version", "cannot determine the version", path)
         return
@@ -227,7 +242,7 @@ def _changes() -> str:
     if rpm is None:
         return ""
     words = [rpm, "--query", "--changelog", "corosync"]
-    return subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=False).stdout
+    return subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
 
 
 def names(found: Found) -> Iterator[Finding]:
@@ -236,7 +251,7 @@ def names(found: Found) -> Iterator[Finding]:
     wanted = {"corosync cannot start or reload its configuration": nodes, "their nodes cannot be fenced": _devices(found)}
     known = _local_names()
     remote = {so: sorted({name for name in listed if not address_of(name)} - known) for so, listed in wanted.items()}
-    lost = set(unresolved([name for listed in remote.values() for name in listed], PATIENCE_S))
+    lost = set(unresolved([name for listed in remote.values() for name in listed], local_s() / 2))
     for so, listed in remote.items():
         if unknown := [name for name in listed if name in lost]:
             text = f"{', '.join(unknown)} cannot be resolved now, so {so}"

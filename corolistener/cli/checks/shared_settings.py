@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.cli.checks.patience import local_s
 from corolistener.client import connect_to_read
 from corolistener.errors import CorolistenerError
 from corolistener.settings.schema import PATH
@@ -26,7 +27,9 @@ def look(found: Found) -> Iterator[Finding]:
         yield Finding(WARNING, TOPIC, "only root can read the shared settings, so the checks lack their values", shared.path)
     for key in shared.overridden:
         yield Finding(OK, TOPIC, f"overrides the shared {key}", *settings.place(key))
-    with contextlib.suppress(CorolistenerError), connect_to_read(settings.paths.run) as daemon:
+    if found.status is None:
+        return
+    with contextlib.suppress(CorolistenerError), connect_to_read(settings.paths.run, local_s()) as daemon:
         state: SharedSettings = daemon.request("settings-status", {})
         for topic, line in settings_text.remarks(state, settings.path or PATH):
             yield Finding(LEVELS[topic], TOPIC, line)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.cli.checks.patience import local_s
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.service.lockfiles import PREFIX
 from corolistener.settings.schema import PATH, Locks, Settings, shipped_hook
@@ -61,7 +62,7 @@ def _locks(settings: Settings) -> Iterator[Finding]:
     path = os.path.join(settings.locks.directory, f"{PREFIX}relocated")
     there = os.path.lexists(path)
     try:
-        with connect_to_read(settings.paths.run) as daemon:
+        with connect_to_read(settings.paths.run, local_s()) as daemon:
             status = daemon.status()
     except ClientError:
         return  # another check reports this

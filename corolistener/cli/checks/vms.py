@@ -11,17 +11,14 @@ from pathlib import Path
 
 from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
-from corolistener.cli.common import session
-from corolistener.client import ClientError, connect_to_read
+from corolistener.cli.checks.patience import local_s
 from corolistener.effects.vm.settings import kind_of
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
 from corolistener.settings.schema import Settings
-from corolistener.text import render, vm_text
 
 HOOKS = "/etc/libvirt/hooks"
 CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"
-PATIENCE_S = 0.9
 PROC = Path("/proc")
 
 
@@ -44,7 +41,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _rivals),
         Check("vms", fencing.watchdog, "the watchdog's driver"),
         Check("vms", _agents, "the resolver"),
-        Check("vms", needs, "the daemon"),
+        Check("vms", needs),
     ]
 
 
@@ -55,7 +52,7 @@ def _libvirt(found: Found) -> Iterator[Finding]:
         return
     uri = str(found.settings.vms.uri)
     words = [sys.executable, "-c", CONNECT, uri]
-    done = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
+    done = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False)
     if done.returncode:
         why = (done.stderr.strip().splitlines() or ["no connection"])[-1].removeprefix("libvirt.libvirtError: ")
         yield Finding(ERROR, "vms", f"{uri}: {why}")
@@ -73,16 +70,10 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
 
 
 def needs(found: Found) -> Iterator[Finding]:
-    """Warn if this node lacks something that a VM requires, or if a VM could not start on any other node or breaks a rule.
-
-    Queries the daemon.
-    """
-    try:
-        with connect_to_read(found.settings.paths.run, PATIENCE_S) as daemon:
-            me, told = daemon.status()["node"]["id"], session.summary(daemon)
-    except ClientError:  # another check reports an unreachable daemon
+    """Warn if this node lacks something that a VM requires."""
+    if found.status is None or "vms" not in found.status:
         return
-    own = next((node for node in told["nodes"] if node["id"] == me), None)
+    own = next((node for node in found.status["vms"]["nodes"] if node["id"] == found.status["node"]["id"]), None)
     for name in own["blocked"] if own else ():
         yield Finding(
             WARNING, "vms", f"{name} cannot start here, because a different VM has its name: rename or undefine that VM"
@@ -90,12 +81,6 @@ def needs(found: Found) -> Iterator[Finding]:
     for need in (own["lacks"] if own else None) or ():
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
         yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}")
-    for why in ("bound", "unkept"):
-        if vms := told["owed"].get(why, 0):
-            text = f"{vm_text.count(vms)}: {render.word(render.OWED, why)}; see `corolistener vm list`"
-            yield Finding(WARNING, "vms", text)
-    if told["misplaced"]:
-        yield Finding(WARNING, "vms", vm_text.misplaced(told["misplaced"]))
 
 
 def _own_memory(found: Found) -> Iterator[Finding]:
@@ -103,7 +88,7 @@ def _own_memory(found: Found) -> Iterator[Finding]:
     if not (words := kind_of(found.settings.vms.uri).boot_line):
         return
     try:
-        line = subprocess.run(words, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
+        line = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=True).stdout
     except (OSError, subprocess.CalledProcessError):
         yield Finding(ERROR, "vms", f"`{' '.join(words)}` fails, and the daemon needs {words[0]}: run this as root in dom0")
         return

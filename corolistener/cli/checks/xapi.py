@@ -9,7 +9,6 @@ from corolistener.effects.xapi import xhad_conf
 from corolistener.text import render
 
 TOPIC = "xapi"
-LEVELS = {"online": OK, "disarmed": WARNING, "fencing": ERROR}
 
 
 def look(found: Found) -> Iterator[Finding]:
@@ -32,5 +31,5 @@ def look(found: Found) -> Iterator[Finding]:
 
 def stage(status: Status) -> Iterator[Finding]:
     """Report what xapi has made of this host."""
-    if "xapi" in status:
-        yield Finding(LEVELS.get(status["xapi"], NOTE), TOPIC, render.word(render.XAPI, status["xapi"]))
+    if "xapi" in status and status["xapi"] not in ("disarmed", "fencing"):  # the diagnosis reports these
+        yield Finding(OK if status["xapi"] == "online" else NOTE, TOPIC, render.word(render.XAPI, status["xapi"]))

@@ -5,7 +5,7 @@ import socket
 from dataclasses import replace
 from pathlib import Path
 
-from corolistener.cli.checks import ports
+from corolistener.cli.checks.patience import remote_s
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.setup import config, import_, steps
 from corolistener.coroconf.facts import Facts
@@ -162,7 +162,7 @@ def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
     """Ask the member at ADDRESS whether this machine was removed from the nodelist. Return an error message if so, else ""."""
     found, node = steps.settings(args), facts.node(me)
     wanted = Pull(Path(found.cluster.corosync_conf), steps.key_paths(found), found.cluster.pull_port, args.source)
-    asked = compare(replace(wanted, timeout_s=ports.PATIENCE_S))
+    asked = compare(replace(wanted, timeout_s=remote_s()))
     if node is None or asked.chosen is None or asked.answers[0].here is not None:
         return ""
     mend = f"`corolistener node add {','.join(node.addresses)} --id {me}` on a member, then `systemctl restart corosync` here"

@@ -53,10 +53,10 @@ def worse(old: bytes, new: bytes) -> str:
     return ""
 
 
-def objection(text: bytes) -> str | None:
+def objection(text: bytes, limit_s: float | None = None) -> str | None:
     """Test whether corosync would start with this file on this node. Returns the error, or "". Blocks. Raises ConfigError.
 
-    Returns None if corosync is not installed, or does not answer within LIMIT_S.
+    Returns None if corosync is not installed, or does not answer within `limit_s` (default: LIMIT_S).
     """
     path = program()
     if path is None:
@@ -70,7 +70,9 @@ def objection(text: bytes) -> str | None:
         file.flush()
         command = [path, "-t", "-c", f"/proc/self/fd/{file.fileno()}"]
         try:
-            done = subprocess.run(command, pass_fds=(file.fileno(),), capture_output=True, timeout=LIMIT_S, check=False)
+            done = subprocess.run(
+                command, pass_fds=(file.fileno(),), capture_output=True, timeout=limit_s or LIMIT_S, check=False
+            )
         except (OSError, subprocess.TimeoutExpired):
             return None
     if done.returncode == 0:

@@ -1,0 +1,75 @@
+"""Lays out the diagnosis of the cluster as findings, and compares the daemon's status with this machine."""
+
+import hashlib
+from collections.abc import Iterator
+
+from corolistener.answers.diagnosis import Diagnosed, Problem
+from corolistener.cli.checks import disk, xapi
+from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.core.protocol import commands
+from corolistener.diagnosis.problems import sentence, well_duties
+from corolistener.host.corosync_conf import Versions
+from corolistener.host.local_node import devices_with
+
+TOPICS = {
+    "quorum": ("no-quorum",),
+    "failover": ("cannot-go-on-alone", "failover-blocked", "no-room-for-failover", "reserve-too-small"),
+    "storage": ("storage-failed", "storage-slow"),
+    "device": ("device-failed",),
+    "state disk": ("state-disk-failed",),
+    "uplink": ("vms-cut-off", "uplink-down"),
+    "ring link": ("ring-link-down",),
+    "watching": ("watching-paused",),
+    "database": ("replication-broken",),
+    "disk": ("arbiter-refused", "arbiter-not-ready", "heartbeat-disk-lost", "heartbeat-missing"),
+    "versions": ("versions-differ",),
+    "settings": ("settings-differ",),
+    "cloud IP": ("cloud-ip-appeared",),
+    "daemon": ("daemon-broken", "panic", "disarmed", "cannot-be-master", "hook-silent", "settings-unusable"),
+}
+"""The topics under which earlier releases report these problems. Any other problem has the first word of its code."""
+
+
+def _topic(problem: Problem) -> str:
+    if problem["code"].startswith("duty-"):
+        return problem["subject"]
+    return next((topic for topic, codes in TOPICS.items() if problem["code"] in codes), problem["code"].partition("-")[0])
+
+
+def look(found: Found) -> Iterator[Finding]:
+    """Yield the problems of the cluster, and what works."""
+    if (status := found.status) is None:
+        return
+    yield from (Finding(each["level"], _topic(each), sentence(each), code=each["code"]) for each in status["problems"])
+    yield from _working(status)
+    yield from (*disk.beat(found, status), *xapi.stage(status))
+
+
+def _working(status: Diagnosed) -> Iterator[Finding]:
+    if status["mode"] != "broken":
+        yield Finding(OK, "daemon", f"it runs, version {status['version']}, role {status['role']}")
+    yield from (Finding(OK, topic, text) for topic, text in well_duties(status))
+    yield from disk.arbiter(status)
+    members = sum(node["member"] for node in status["nodes"])
+    if not status["differences"] and members > 1:
+        text = f"all {members} daemons run version {status['version']}, and their cluster-wide settings match"
+        yield Finding(OK, "versions", text)
+
+
+def astray(found: Found) -> Iterator[Finding]:
+    """Report each network device that has the cloud IP although the daemon does not hold the address there."""
+    address, told = found.settings.address, found.status["address"] if found.status else None
+    if address is None:
+        return
+    held = (address.device,) if told and told["state"] in ("held", "in-doubt") else ()
+    if devices := [name for name in devices_with(address.ip) if name not in held]:
+        what = "the daemon does not hold it there" if found.status else "no daemon is running to remove it"
+        yield Finding(ERROR, "cloud IP", f"{address.ip} is on {', '.join(devices)}, and {what}: `ip addr del`")
+
+
+def edited(found: Found) -> Iterator[Finding]:
+    """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
+    path = found.settings.cluster.corosync_conf
+    if found.status is not None and hashlib.sha256(Versions(path).read()).hexdigest() != found.status["file"]["sha256"]:
+        text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
+        yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.push(path)}` applies it to all nodes", path)
