@@ -16,6 +16,7 @@ from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.arbiter import ArbiterChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.commits import CommitChecker
+from corolistener.sim.checkers.diagnosis import DiagnosisChecker, SettingsChecker
 from corolistener.sim.checkers.disk import DiskChecker
 from corolistener.sim.checkers.duties import DutyChecker
 from corolistener.sim.checkers.halves import HalfChecker
@@ -30,7 +31,6 @@ from corolistener.sim.checkers.restart import RestartChecker
 from corolistener.sim.checkers.rule import Records, Rule, VmRule
 from corolistener.sim.checkers.rule import Violated as Violated
 from corolistener.sim.checkers.service import ServiceChecker
-from corolistener.sim.checkers.settings import SettingsChecker
 from corolistener.sim.checkers.twins.passes import PassChecker
 from corolistener.sim.checkers.vms import settled
 from corolistener.sim.checkers.vms.checker import VmChecker
@@ -83,6 +83,7 @@ RULES: tuple[type[Rule], ...] = (
     XapiChecker,
     HarmChecker,
     PassChecker,
+    DiagnosisChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 
