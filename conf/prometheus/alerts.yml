@@ -24,6 +24,15 @@ groups:
           summary: "corolistener web on {{ $labels.instance }} gets no answer from its daemon"
           runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#there-are-no-metrics
 
+      # Whatever the rules below miss. The label `code` is explained in docs/troubleshooting.md.
+      - alert: CorolistenerProblem
+        expr: max by (cluster, code, level) (corolistener_problems{level!="note"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} has the problem {{ $labels.code }}"
+          runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#problems
+
       - alert: CorolistenerNoQuorum
         expr: max by (cluster) (corolistener_lease_valid) == 0
         for: 30s

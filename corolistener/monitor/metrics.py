@@ -19,6 +19,7 @@ from prometheus_client.registry import Collector
 from corolistener.answers.history import Incident, Report
 from corolistener.answers.status import Status
 from corolistener.client import ClientError
+from corolistener.diagnosis.rule import RULES
 from corolistener.errors import RequestRefused
 from corolistener.history.incidents import RING_LINK, STORAGE, UPLINK
 from corolistener.history.overview import waits
@@ -37,6 +38,7 @@ GAUGES = {
     "votes": ("node", "Votes in the ring of this node."),
     "votes_expected": ("node", "Expected votes."),
     "votes_needed": ("node", "Votes that a quorum needs."),
+    "problems": ("code level", "Problems that this node shows. Without a quorum and a lease, only its own."),
     # the cluster
     "panic": ("", "Whether an operator has stopped all decisions about VMs by a panic."),
     "disarmed": ("", "Whether an operator has disarmed the cluster, so that no VM is protected."),
@@ -135,6 +137,7 @@ class Metrics(Collector):
             yield from _gauges(cluster, [("up", [me], False)])
             return
         yield from _gauges(cluster, _own(snapshot, status, me))
+        yield from _gauges(cluster, _problems(snapshot, status))
         yield from _of_process(snapshot, status, {"cluster": cluster, "node": me})
         if _agreed(status):
             yield from _gauges(cluster, (*_cluster(status), *_nodes(status, names), *_database(status, names)))
@@ -221,6 +224,11 @@ def _own(snapshot: Snapshot, status: Status, me: str) -> Iterator[Sample]:
         yield "votes", [me], info["votes"]
         yield "votes_expected", [me], info["expected"]
         yield "votes_needed", [me], info["quorum"]
+
+
+def _problems(snapshot: Snapshot, status: Status) -> Iterator[Sample]:
+    found = Counter(each["code"] for each in snapshot.diagnosed(status)["problems"])
+    return (("problems", [code, rule.level], found[code]) for code, rule in RULES.items() if rule.local or _agreed(status))
 
 
 def _of_process(snapshot: Snapshot, status: Status, labels: Mapping[str, str]) -> Iterator[Metric]:

@@ -10,19 +10,21 @@ from urllib.parse import urlencode
 import jinja2
 from markupsafe import Markup
 
-from corolistener.answers.history import Incident
+from corolistener.answers.history import Event, Incident
 from corolistener.answers.status import Status
+from corolistener.diagnosis.problems import well_duties
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
 from corolistener.monitor.snapshot import Snapshot, Watcher
 from corolistener.monitor.timeline import Picture
-from corolistener.text import database_text, health_text, history_text, incident_text, render, vm_text, why_text
+from corolistener.text import database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text
 from corolistener.wire.control.arguments import one_line
 
 Query = dict[str, list[str]]
 Data = dict[str, Any]
 ROWS = 100
 """The number of rows of a table on one page."""
+ONGOING_S = 2.0
 WAIT_S = 0.4
 """How long a page waits for an answer. After that it is sent without the answer, and its next update brings it."""
 KEEP_S = 120.0
@@ -36,9 +38,10 @@ class View:
     """What one request sees. Each coroutine returns the data of the template that has its name."""
 
     def __init__(self, snapshot: Snapshot, status: Status, fleet: cluster.Fleet, questions: Questions, query: Query) -> None:
-        self.snapshot, self.status, self.fleet, self._questions, self._query = snapshot, status, fleet, questions, query
+        self.snapshot, self.fleet, self._questions, self._query = snapshot, fleet, questions, query
+        self.status = snapshot.diagnosed(status)
         self.names = vm_text.names_of(status["nodes"])
-        self.nodes = cluster.nodes(status, snapshot)
+        self.nodes = cluster.nodes(self.status, snapshot)
 
     def given(self, name: str) -> str:
         """Return a parameter of the address, or ''."""
@@ -49,8 +52,10 @@ class View:
 
     async def _report(self, incident: Incident, wait_s: float = WAIT_S) -> Answer:
         # A lost node's own events arrive when it is back, and that changes the epoch.
-        basis, keep_s = (incident, self.status["epoch"]), 10.0 if incident["ms"] is None else 5 * KEEP_S
-        return await self._ask("incident", {"id": incident["id"]}, basis, keep_s, wait_s)
+        basis, keep_s = (incident, self.status["epoch"]), ONGOING_S if incident["ms"] is None else 5 * KEEP_S
+        answer = await self._ask("incident", {"id": incident["id"]}, basis, keep_s, wait_s)
+        outdated = answer.value and (answer.value["ms"], answer.value["failures"]) != (incident["ms"], incident["failures"])
+        return Answer() if outdated else answer  # the chart must not contradict its headline
 
     async def _events(self, **about: object) -> Answer:
         return await self._ask("events", about, self.snapshot.events[-1:])
@@ -72,28 +77,21 @@ class View:
     async def overview(self) -> Data:
         latest = self.snapshot.incidents[-1] if self.snapshot.incidents else None
         return {
-            "problems": cluster.problems(self.status, self.snapshot, self.nodes, self.fleet),
-            "duties": list(health_text.duties(self.status["health"], self.status["master"], self.names)),
+            "duties": well_duties(self.status),
             "latest": latest,
             "report": latest and await self._report(latest, 0.05),
         }
 
     async def node(self) -> Data:
-        row, health = self._node(self.given("id")), self.status["health"].copy()
-        for key in ("storages", "devices", "uplinks", "state_disks", "slow"):
-            health[key] = [each for each in health[key] if each["node"] == row.id]  # type: ignore[typeddict-item]
-        health["links"] = [each for each in health["links"] if row.id in (each["node"], each["other"])]
-        if not row.master:
-            health["duties"], health["paused_by"] = [], None
-        debt = next((each for each in self.status["owed"] if each["node"] == row.id), None)
+        row = self._node(self.given("id"))
         replicas = self.status["database"]["replicas"] if self.status["database"] else []
         return {
             "row": row,
-            "standing": list(cluster.standing(row, debt, self.status["quorate"])),
-            "health": list(health_text.lines(health, self.status["master"], self.names)),
+            "problems": [each for each in self.status["problems"] if each["node"] == row.id],
+            "duties": well_duties(self.status) if row.master else [],
             "replica": next((database_text.replica(each) for each in replicas if each["node"] == row.id), ""),
             "paged": self._paged(self.fleet.on.get(row.id, [])),
-            "events": await self._events(node=row.id, most=15),
+            "events": await self._events(node=row.id, most=40),
         }
 
     async def vms(self) -> Data:
@@ -109,7 +107,7 @@ class View:
             self._ask("plan", {"lose": [vm["node"]]}, self.snapshot.revision),
             self._ask("vms", {"names": [name], "explain": True}, self.snapshot.revision),
             self._ask("decision", {"vm": name}, (vm["node"], vm["to"], vm["generation"]), 5 * KEEP_S),
-            self._events(vm=name, most=15),
+            self._events(vm=name, most=40),
         )
         candidates = (explained.value or {}).get("candidates", ()) if self.status["quorate"] else ()
         return {
@@ -131,7 +129,18 @@ class View:
         return {"incident": found, "report": report, "paged": self._paged(report.value["vms"] if report.value else [])}
 
     async def events(self) -> Data:
-        return {"events": await self._events()}
+        answer, words = await self._events(), self.given("text").casefold().split()
+        shown = {"all": lambda _: True, "problems": lambda each: each["severity"] != "INFO"}.get(
+            self.given("show"), event_text.told
+        )
+        events = [each for each in filter(shown, (answer.value or {}).get("events", ())) if self._mentions(each, words)]
+        return {"events": answer, "shown": events}
+
+    def _mentions(self, event: Event, words: list[str]) -> bool:
+        text = (
+            f"{vm_text.called(self.names, event['node'])} {event['code']} {event_text.sentence(event, self.names)}".casefold()
+        )
+        return all(word in text for word in words)
 
     async def plan(self) -> Data:
         lose = sorted({self._node(each).id for each in self._query.get("lose", ())})
@@ -192,11 +201,12 @@ class Pages:
             trim_blocks=True,
             lstrip_blocks=True,
         )
-        texts = (database_text, history_text, incident_text, render, vm_text, why_text, cluster)
+        texts = (database_text, event_text, health_text, history_text, incident_text, render, vm_text, why_text, cluster)
         self._templates.globals |= {each.__name__.rpartition(".")[2]: each for each in texts}
         self._templates.globals |= {"edition": edition, "Picture": Picture}
         self._templates.filters |= {"said": _said, "ago": _ago, "memory": vm_text.memory, "duration": render.duration}
         self._templates.filters["clock"] = _clock
+        self._templates.tests["told"] = event_text.told
         self._templates.filters["quoted"] = lambda text: urlencode({"": text}, errors="replace")[1:]
         for name in self._templates.list_templates():
             self._templates.get_template(name)

@@ -12,15 +12,17 @@ import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, cast
 
+from corolistener.answers.diagnosis import Answers, Diagnosed
 from corolistener.answers.history import Event, Incident, Report
 from corolistener.answers.losses import Tolerance
 from corolistener.answers.members import Info
 from corolistener.answers.statistics import Statistics
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Carrier, Unmanaged, Vm
+from corolistener.answers.vms import Carrier, Failover, Unmanaged, Vm, VmCounts
 from corolistener.client import ClientError, aio
+from corolistener.diagnosis.problems import counts, problems
 from corolistener.effects.store.record import FAILURE, LOSS, OVER
 from corolistener.errors import RequestRefused
 from corolistener.host.threads import detached
@@ -31,7 +33,7 @@ RENEW_S = 120.0
 """The VMs are fetched after this time even if no change was noticed."""
 REST = 3
 """After a fetch, a part's pause is longer by this many times the duration of the fetch, up to STALE_S."""
-PAGE, EVENTS = 250, 40
+PAGE, EVENTS = 250, 80
 SLOW_S = 30.0
 """The timeout of requests for which the daemon asks other nodes."""
 SPREAD_S = 0.1
@@ -53,7 +55,7 @@ class Snapshot:
     - `states`: the number of VMs by `vm_text.state`.
     - `revision`: grows whenever the VMs were fetched.
     - `tolerance`: None without a quorum or without VMs.
-    - `risks`: what the loss of one more node would cost, as sentences. Empty if the cluster survives it.
+    - `summary`, `failover`: further input of the diagnosis; None before the first answer.
     - `events`: the newest events of this node, oldest first.
     - `incidents`: those of all nodes, oldest first. `recalled` is False until they have arrived.
     - `no_history`: why events or incidents are missing.
@@ -71,11 +73,18 @@ class Snapshot:
     states: Mapping[str, int] = field(default_factory=dict)
     revision: int = 0
     tolerance: Tolerance | None = None
-    risks: Sequence[str] = ()
+    summary: VmCounts | None = None
+    failover: Failover | None = None
     events: Sequence[Event] = ()
     incidents: Sequence[Incident] = ()
     recalled: bool = False
     no_history: str = ""
+
+    def diagnosed(self, status: Status) -> Diagnosed:
+        """Return `status`, which is known to have arrived, with the other answers and the problems."""
+        parts = {"info": self.info, "vms": self.summary, "tolerance": self.tolerance, "failover": self.failover}
+        answers = cast(Answers, status | {key: part for key, part in parts.items() if part is not None})
+        return {**answers, "problems": problems(answers)}
 
     @property
     def age_s(self) -> float:
@@ -164,13 +173,14 @@ class Watcher:
         except RequestRefused:  # an older daemon
             revision = time.monotonic() // 5
         debts = [(each["node"], each["proof"], each.get("agent_said"), each.get("witness")) for each in status["owed"]]
-        failed = status["health"]["storages"], status["health"]["devices"]
-        standing = (status["quorate"], status["ledger"], status["panic"], failed, status["nodes"])
+        failed = status["health"]["storages"], status["health"]["devices"], status["health"]["state_disks"]
+        nodes = [each | {"disk_beat_ms": 0} for each in status["nodes"]]
+        standing = (status["quorate"], status["ledger"], status["panic"], status.get("arbiter"), failed, nodes)
         if self._changed("_vms", (revision, debts, standing, time.monotonic() // RENEW_S)):
             await self._list(daemon)
 
     async def _list(self, daemon: aio.Client) -> None:
-        first = page = await daemon.request("vms", {"most": PAGE})
+        page = await daemon.request("vms", {"most": PAGE})
         vms, before = dict[str, Vm](), self.snapshot.vms
         while True:
             for vm in page["vms"]:
@@ -180,11 +190,13 @@ class Watcher:
             if page["more"] is None:
                 break
             page = await daemon.request("vms", {"most": PAGE, "after": page["more"]})
+        summary = await daemon.request("vms", {"most": 0})
         self._set(
+            summary=counts(summary),
             listed=True,
             vms=vms,
-            carriers={each["id"]: each for each in first["nodes"]},
-            unmanaged=first["unmanaged"],
+            carriers={each["id"]: each for each in summary["nodes"]},
+            unmanaged=summary["unmanaged"],
             states=Counter(map(vm_text.state, vms.values())),
             revision=self.snapshot.revision + 1,
         )
@@ -192,15 +204,14 @@ class Watcher:
     async def _tolerance(self, daemon: aio.Client) -> None:
         if not self._changed("_tolerance", self.snapshot.revision):
             return
+        with contextlib.suppress(RequestRefused):  # an older daemon
+            self._set(failover=await daemon.request("failover", {}))
         try:
             layout = await daemon.request("layout", {}) if self.snapshot.vms else None
         except RequestRefused:  # no quorum, or the ledger is not open
             layout = None
         if self._changed("layout", layout):
-            found, names = layout and await detached(lambda: tolerance.summary(layout)), self.snapshot.carriers.values()
-            endangered = layout if found and not found["any"] else None
-            risks = await detached(lambda: tolerance.risks(endangered, vm_text.names_of(names))) if endangered else ()
-            self._set(tolerance=found, risks=risks)
+            self._set(tolerance=layout and await detached(lambda: tolerance.summary(layout)))
 
     async def _events(self, daemon: aio.Client) -> None:
         with contextlib.suppress(RequestRefused):  # `_incidents` reports why

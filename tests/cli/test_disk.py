@@ -32,7 +32,6 @@ LAYOUT = Layout(64)
 def disk(tmp_path_factory, monkeypatch):
     if reason := lab_disk.cannot():
         pytest.skip(reason)
-    monkeypatch.setattr("corolistener.cli.checks.disk.DAEMON_S", 60)
     monkeypatch.setattr("corolistener.effects.disk.formatting.time", SimpleNamespace(sleep=lambda _: None, time=lambda: 1))
     with SharedDisk(tmp_path_factory.mktemp("disk"), faults=False) as made:
         made.path = made.device(SimpleNamespace(name="here"))
@@ -192,5 +191,6 @@ def test_check_compares_the_beat_with_the_lease(beat_ms, lease_ms, arbiter, leve
     settings = schema.Settings(fencing=schema.Fencing(lease_ms=lease_ms))
     told = status(2, **({"arbiter": {}} if arbiter else {}))
     told["nodes"][0]["disk_beat_ms"] = beat_ms
+    told["lease"] = {"duration_ms": lease_ms or 0}
     (finding,) = disk_checks.beat(Found(settings, None, None), told)
     assert (finding.level, finding.text.startswith(f"a beat takes {beat_ms} ms")) == (level, True)

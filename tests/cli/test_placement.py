@@ -8,10 +8,6 @@ import pytest
 from daemon.simulated import Scene, simulated
 from lab.waiting import wait_for
 
-from corolistener.cli.checks import vms
-from corolistener.cli.checks.findings import Found
-from corolistener.settings.schema import Paths, Settings
-
 from .conftest import Type
 
 BEGIN = ("nodes 3", "vms memory=16G return hold-off=600s", "boot", "settle", "vm create web1 web2 db on n1", "settle")
@@ -30,9 +26,7 @@ def shown(typed: Type, name: str) -> dict:
 def test_a_broken_rule_is_shown_and_mended(typed: Type, scene: Scene, root: Path) -> None:
     assert typed("vm", "set", "web1", "web2", "--apart", "web") == (0, "web1 is changed\nweb2 is changed\n", "")
     wait_for(lambda: "breaks a rule: it must not be with web2" in typed("vm", "list").out, "vm list shows it")
-    assert "rules:        2 VMs run against a placement rule" in typed("status").out
-    (finding,) = vms.needs(Found(Settings(paths=Paths(run=str(root / "run"))), None, None))
-    assert finding.text.startswith("2 VMs run against")
+    assert "warning:      2 VMs run against a placement rule" in typed("status").out
     assert typed("balance", "--dry-run") == (
         0,
         "step  vm    from  to  because\n"

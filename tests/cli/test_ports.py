@@ -27,7 +27,7 @@ PAIR = CONF[: CONF.index("\tnode {\n\t\tring0_addr: 203.0.113.8")].replace("203.
 @pytest.fixture
 def listening(monkeypatch: pytest.MonkeyPatch) -> Iterator[int]:
     """The port of a program that listens on both addresses."""
-    monkeypatch.setattr(ports, "PATIENCE_S", 60)
+    monkeypatch.setattr(ports, "remote_s", lambda: 60)
     with socket.create_server((HERE, 0)) as first, socket.create_server((OTHER, first.getsockname()[1])):
         yield first.getsockname()[1]
 

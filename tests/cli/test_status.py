@@ -12,13 +12,15 @@ from corolistener.core.configuration.transaction import Stage
 from corolistener.core.mastership.election import Ineligible
 from corolistener.core.model.lifecycle import Mode, Phase
 from corolistener.core.protocol.reasons import Reason
+from corolistener.diagnosis.problems import problems
 from corolistener.text import render
+from corolistener.wire.control.older import complete
 
 from .conftest import Type
 
 SETTLED = """\
 version:      0.1.0, protocol level 2, running for 1 d 2 h
-node:         7 n7 172.31.224.72
+node:         n7, id 7, 172.31.224.72
 cluster:      VMmanager, quorate
 ring:         7.24, epoch 24.0
 role:         master
@@ -40,13 +42,14 @@ def test_a_settled_master(typed: Type, daemon: Told) -> None:
 
 
 def test_json_is_what_the_daemon_says(typed: Type, daemon: Told) -> None:
-    assert json.loads(typed("status", "--json").out) == STATUS
+    assert json.loads(typed("status", "--json").out) == complete("status", copy.deepcopy(STATUS)) | {"problems": []}
 
 
 def changed(**changes: Any) -> dict[str, str]:
     told = copy.deepcopy(STATUS)
     told.update(changes)
-    return dict(status.facts(told))
+    found = problems(complete("status", told))
+    return dict(status.facts(told | {"problems": found})) | {each["code"]: each["text"] for each in found}
 
 
 def test_what_is_not_as_it_should_be_is_said() -> None:
@@ -66,16 +69,16 @@ def test_what_is_not_as_it_should_be_is_said() -> None:
     )
     assert facts["cluster"] == "VMmanager, NOT quorate"
     assert (facts["role"], facts["ring"], facts["lease"]) == ("no master", "none, epoch 24.0", "none")
-    assert facts["mode"].startswith("stopped making decisions")
+    assert "stopped making decisions" in facts["daemon-broken"]
     assert (facts["cloud IP"], facts["service"]) == ("none is configured", "in-doubt, lock files: none")
     assert facts["config"].endswith("this node's file is version 2 (abababab); a new version is offered to the members")
-    assert facts["undecodable"].startswith("4 ")
+    assert ": 4 since" in facts["undecodable-messages"]
 
 
 def test_an_older_member_holds_the_protocol_level_back() -> None:
     facts = changed(level=1, held_back_by=[9, 13])
     assert facts["version"] == "0.1.0, protocol level 1, running for 1 d 2 h"
-    assert facts["upgrade"] == "the cluster uses protocol level 1, because nodes 9, 13 know no higher level yet"
+    assert facts["versions-differ"] == "the cluster uses protocol level 1: that is the highest of n9 and n13"
 
 
 def test_a_daemon_without_a_view_or_of_an_older_version_reports_no_level() -> None:
@@ -85,8 +88,9 @@ def test_a_daemon_without_a_view_or_of_an_older_version_reports_no_level() -> No
 def test_a_master_that_waits_says_for_whom() -> None:
     facts = changed(acting=False, phase="waiting-for-former-master", waits_for=[4, 9])
     assert facts["role"] == "master, not acting yet"
-    assert facts["doing"] == "waiting until the former master has stopped the service (node 4, 9)"
-    assert changed(role="slave", master=9)["role"] == "slave, the master is node 9"
+    assert facts["doing"] == "waiting until the former master has stopped the service"
+    assert facts["service-waits"] == "the service waits: it may still run on node 4 and n9"
+    assert changed(role="slave", master=9)["role"] == "slave, the master is n9"
 
 
 def test_a_node_that_cannot_be_master_says_why(daemon: Told, typed: Type) -> None:
@@ -103,7 +107,9 @@ def test_what_a_node_cannot_do_and_old_settings_are_told(daemon: Told, typed: Ty
     daemon.reply["nodes"][1].update(eligible=False, why=["cannot-serve"], unable="lock directory /tmp: Read-only file system")
     lines = typed("status").out.splitlines()
     assert lines[-2].endswith("it cannot perform the master's duties: lock directory /tmp: Read-only file system")
-    assert "settings:     using the last good settings: corolistener.toml:3: not TOML" in lines
+    assert (
+        "warning:      the daemon runs with the last good settings: corolistener.toml:3: not TOML [settings-unusable]" in lines
+    )
     del daemon.reply["nodes"][1]["unable"]  # a daemon of an older version
     assert typed("status").out.splitlines()[-2].endswith("it cannot perform the master's duties")
 

@@ -7,13 +7,11 @@ from pathlib import Path
 import pytest
 from daemon.simulated import Scene, simulated
 
-from corolistener.cli.checks import fencing
-from corolistener.cli.checks.findings import Found
 from corolistener.client import connect_admin
-from corolistener.settings.schema import Paths, Settings
 from corolistener.text import tolerance
 
 from .conftest import Type
+from .test_check import CONF
 
 VMS = ("vm create spare memory=10G on n1", "settle", "vm stop spare", "vm create db on n2 memory=8G")
 BEGIN = ("nodes 3", "vms memory=16G tolerate=1", "boot", "settle", *VMS, "vm create web on n3 memory=8G", "settle")
@@ -26,8 +24,8 @@ def scene(root: Path) -> Iterator[Scene]:
         yield scene
 
 
-def checked(root: Path) -> list[str]:
-    return [each.level for each in fencing.reserve(Found(Settings(paths=Paths(run=str(root / "run"))), None, None))]
+def checked(typed: Type) -> list[str]:
+    return [each["level"] for each in json.loads(typed("check", "--json").out) if "[vms] tolerate" in each["text"]]
 
 
 def test_the_plan_names_the_worst_case_and_the_pinned_vms(typed: Type, scene: Scene) -> None:
@@ -41,7 +39,7 @@ def test_the_plan_names_the_worst_case_and_the_pinned_vms(typed: Type, scene: Sc
         "yes: the other VMs survive the loss of any node (the search was exhaustive)\n",
         "",
     )
-    assert "pinned:       dongle cannot fail over\n" in typed("status").out
+    assert "note:         dongle cannot fail over [vms-pinned]" in typed("status").out
     done = typed("plan", "--any", "2")
     assert (done.status, "would have no quorum" in done.out) == (1, True)
     assert done.out.endswith("no: the cluster does not survive the loss of any 2 nodes (the search was exhaustive)\n")
@@ -57,16 +55,17 @@ def test_a_search_that_is_too_large_says_so(typed: Type, scene: Scene, monkeypat
 
 
 def test_a_start_is_refused_until_the_operator_overrides(typed: Type, scene: Scene, root: Path) -> None:
+    (root / "corosync.conf").write_text(CONF)
     assert "tolerates:    the loss of any node\nload:         50 % of the memory" in typed("status").out
-    assert checked(root) == ["ok"]
+    assert checked(typed) == ["ok"]
     done = typed("vm", "start", "spare")
     assert done == (1, "", f"corolistener: spare is not started: {LOSES}; --overcommit does it anyway\n")
     with connect_admin(str(root / "run")) as hook:
         assert hook.request("may-start", {"vm": "spare"})["why"].startswith(LOSES)
     done = typed("vm", "start", "spare", "--overcommit")
     assert (done.status, done.err) == (0, f"corolistener: warning: {LOSES}\n")
-    assert "LESS than [vms] tolerate = 1" in typed("status").out
-    assert checked(root) == ["warning"]
+    assert "[reserve-too-small]" in typed("status").out
+    assert checked(typed) == ["warning"]
     done = typed("plan", "--any", "1")
     assert (done.status, "spare  n1    not enough memory (2 nodes)" in done.out) == (1, True)
     for words in (("maintenance", "n1", "on"), ("drain", "n1", "--no-wait")):

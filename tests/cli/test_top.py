@@ -53,7 +53,8 @@ def crowded(small: Snapshot) -> Snapshot:
     carriers: Any = {n: {**small.carriers[3 if n == 64 else 2], "id": n, "name": f"host-{n}"} for n in ids}
     like = [{**small.vms["a"], "node": 64}, small.vms["d"], small.vms["d"]]
     vms: Any = {f"仮想-{n}": {**like[n % 3], "name": f"仮想-{n}"} for n in range(3000)}
-    return replace(small, status={**small.status, "nodes": nodes}, carriers=carriers, vms=vms, taken=small.taken + 3600)
+    status = {**small.status, "nodes": nodes, "owed": [{**small.status["owed"][0], "node": 64}]}
+    return replace(small, status=status, carriers=carriers, vms=vms, taken=small.taken + 3600)
 
 
 def test_a_report_follows_the_loss_of_a_node_and_of_the_quorum(typed: Type, root: Path) -> None:
@@ -61,20 +62,23 @@ def test_a_report_follows_the_loss_of_a_node_and_of_the_quorum(typed: Type, root
         before = typed("top", "--once")
         assert (before.status, before.err) == (0, "")
         assert "quorate with 3 of 3 votes; master n1, serving; 4 VMs: 4 running" in before.out
-        assert "n3 slave member ok 2 [#########.] 2 GiB free" in words(before.out)
-        assert "if n3 were lost: 2 VMs do not fit" in before.out
+        assert "n3 slave online ok 2 [#########.] 2 GiB free" in words(before.out)
+        assert "if n3 were lost, 2 VMs do not fit" in words(before.out)
         assert "\nVM " not in before.out, "VMs that run are not listed"
         scene.play("kill n3", "advance 8s")
-        assert "a n3 lost owed: waiting for proof" in words(typed("top").out), "a pipe gets one report"
+        assert "a n3 lost waiting for proof" in words(typed("top").out), "a pipe gets one report"
         scene.play("fence --confirm n3 at n1", "advance 20s", "order n1 maintenance n2", "advance 2s")
         after = typed("top", "--once").out
-        assert all(each in words(after) for each in ("n3 - LOST", "n3 lost: 2 VMs do not fit", "n2 slave maintenance"))
+        assert all(
+            each in words(after)
+            for each in ("n3 - off", "2 VMs are down: a and b; a: no node can take it", "n2 slave in maintenance")
+        )
         assert after.isascii()
         assert [line for line in after.splitlines() if len(line) > 78 or line != line.rstrip() or "\x1b" in line] == []
         scene.play("kill n2", "advance 20s")
         alone = typed("top", "--once").out
         assert alone.splitlines()[1] == "this node has no quorum: what follows is what it last knew"
-        assert "n2 - UNREACHABLE" in words(alone)
+        assert "n2 - unreachable" in words(alone)
     gone = typed("top", "--once")
     assert (gone.status, gone.out, gone.err.count("\n")) == (1, "", 1)
 
@@ -112,7 +116,7 @@ def test_a_large_cluster_fits_every_screen_with_its_problems_first(root: Path) -
                 each in words(" ".join(lines)) for each in ("host-64 - LOST", "仮想-0 host-64 lost", "more: `corolistener")
             )
     wordy: Any = {"a": {**snapshot.vms["仮想-0"], "name": "a", "agent_said": "no " * 900}}
-    assert "a host-64 lost owed" in words(" ".join(drawn(replace(snapshot, vms=wordy), 80, 24)))
+    assert "a host-64 lost waiting" in words(" ".join(drawn(replace(snapshot, vms=wordy), 80, 24)))
     report = "\n".join(drawn(snapshot, 78, None))
     assert all(f"host-{n} " in report for n in range(1, 65))
     assert "900 more: `corolistener vm list`" in report
@@ -144,8 +148,8 @@ def test_the_screen_outlives_the_daemon_and_gives_the_terminal_back(terminal: Te
     terminal.type(*program(root), "top")
     terminal.shows("NO DATA: ")
     with simulated(str(root / "run"), *WATCHED):
-        terminal.shows("1 VM: 1 running", "n1 master member")
-    terminal.shows("NO DATA for ", "n1 master member")
+        terminal.shows("1 VM: 1 running", "n1 master online")
+    terminal.shows("NO DATA for ", "n1 master online")
     with simulated(str(root / "run"), *WATCHED, "kill n3", "advance 8s"):
         assert "NO DATA" not in terminal.shows("n3 - LOST", "proof in")
         assert "\x1b[31m" in terminal.screen(colours=True)

@@ -19,9 +19,10 @@ from daemon.simulated import Scene, simulated
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import Found
 from corolistener.client import connect, connect_admin
+from corolistener.diagnosis.problems import diagnosed
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.settings.schema import Paths, Settings, Vms
+from corolistener.settings.schema import Settings
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
 from corolistener.wire.control.requests import selection_in
@@ -477,12 +478,11 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     scene.play("lacks n3 bridge:vmbr9", "advance 2s")
     assert "not relocatable: no other node has bridge vmbr9" in typed("vm", "list").out
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
-    assert "1 VM: running, but no other node could start it" in typed("status").out
-    settings = Settings(paths=Paths(run=str(root / "run")), vms=Vms(uri="qemu:///system"))
-    (found,) = vms.needs(Found(settings, None, None))
-    assert (found.level, found.text.startswith("1 VM: running, but no other node could start it")) == ("warning", True)
+    assert "warning:      big on n1 is not protected: not relocatable: no other node has" in typed("status").out
     scene.play("lacks n1 bridge:vmbr7", "advance 2s")
-    assert "there is no bridge vmbr7" in next(iter(vms.needs(Found(settings, None, None)))).text
+    with connect_admin(str(root / "run")) as daemon:
+        (found,) = vms.needs(Found(Settings(), None, None, None, diagnosed(daemon.request)))
+    assert "there is no bridge vmbr7" in found.text
     done = typed("drain", "n1")
     assert (done.status, "big: missing there: bridge vmbr9 (2 nodes)" in done.err) == (1, True)
 

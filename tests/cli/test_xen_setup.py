@@ -39,5 +39,4 @@ def test_dom0_needs_a_fixed_size(tmp_path, monkeypatch, xl, said):
     (tmp_path / "xl").write_text(f"#!/bin/sh\n{xl}\n")
     (tmp_path / "xl").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setattr(vms, "PATIENCE_S", 60)
     assert [said in each.text for each in vms._own_memory(Found(XEN, None, None))] == [True] * bool(said)

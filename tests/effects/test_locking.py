@@ -39,7 +39,7 @@ def host(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
     monkeypatch.setattr(storages, "LVMLOCKD", str(tmp_path / "lvmlockd"))
     (tmp_path / "stats").write_text(STATS)
-    monkeypatch.setattr(locks, "PATIENCE_S", 60)
+    monkeypatch.setattr(locks, "local_s", lambda: 60)
     monkeypatch.setattr(storages, "MOUNT_STATS", str(tmp_path / "stats"))
 
 

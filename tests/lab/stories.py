@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from corolistener.cli.status import fetch
 from corolistener.client import ClientError, connect_to_read
+from corolistener.diagnosis.problems import diagnosed
 from corolistener.errors import RequestRefused
 from corolistener.wire.control.frames import RUN_DIRECTORY
 from lab.cluster import Cluster, Node, daemon_argv
@@ -30,7 +30,7 @@ def status(node: Node) -> dict[str, Any]:
     """
     try:
         with connect_to_read(str(node.path(RUN_DIRECTORY))) as daemon:
-            return fetch(daemon)
+            return diagnosed(daemon.request)
     except (ClientError, RequestRefused):
         return {}
 

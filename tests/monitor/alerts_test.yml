@@ -224,6 +224,21 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples: []
 
+  - name: a problem without an alert of its own lasts, and so does a note
+    interval: 1m
+    input_series:
+      - {values: 1x20, series: 'corolistener_problems{instance="a", cluster="c", code="hook-silent", level="warning"}'}
+      - {values: 0x20, series: 'corolistener_problems{instance="b", cluster="c", code="hook-silent", level="warning"}'}
+      - {values: 1x20, series: 'corolistener_problems{instance="a", cluster="c", code="maintenance", level="note"}'}
+    promql_expr_test:
+      - eval_time: 14m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples: []
+      - eval_time: 16m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="CorolistenerProblem", alertstate="firing", severity="warning", cluster="c", code="hook-silent", level="warning"}'}
+
   - name: a switch fails for all nodes
     interval: 1m
     input_series:

@@ -30,7 +30,7 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             web.shows("/plan?lose=1&lose=3", "The quorum would be lost", "no node")
             web.shows("/vm?name=db", "it would start on", "can take it as soon as")
             cluster.play("agent n1 fails", "kill n1", "advance 10s")
-            web.shows("/", "is lost", "2 VMs are down or in doubt", "no proof yet", "no end is recorded")
+            web.shows("/", "is lost", "2 VMs are down", "no proof yet", "ongoing")
             web.shows("/vm?name=web", "waiting for proof", "corolistener fence --confirm 1")
             assert "big" not in web.shows("/vms?state=troubled", "web", "db").text
             assert "web" not in web.shows("/vms?name=BI", "big").text
@@ -41,6 +41,9 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             (link,) = (each["href"] for _, each in web.get("/incidents").tags if "incident?" in each.get("href", ""))
             picture = web.shows(f"/{link}", "the manager was down", "runs on", "until the proof")
             assert sum(each.get("class") == "down" for _, each in picture.tags) == 4
+            assert "placed" not in web.shows("/events?text=N1+operator", "n1 runs nothing: confirmed by an operator").text
+            assert "phase" not in web.shows("/events", "web is placed on").text
+            web.shows("/events?show=all&text=phase", "phase settled")
             cluster.play("vm suspend big on n2", "advance 1s")  # no change of the ledger
             web.shows("/vms", "suspended: by its user")
             cluster.play("kill n3", "advance 10s")
@@ -61,7 +64,7 @@ def test_names_stay_text(tmp_path: Path) -> None:
         assert {web.get(f"/{link}").status for link in links} == {200}
         replies.append(web.shows(f"/vm?name={quote(HOSTILE[6])}", "last recorded decision"))
         cluster.play("kill n1", "advance 30s")
-        replies += [web.shows("/", "then on", *HOSTILE), web.shows("/events", "vm-placed", HOSTILE[0])]
+        replies += [web.shows("/", "then on", *HOSTILE), web.shows("/events?show=all", f"{HOSTILE[0]} is placed on")]
         for name in HOSTILE[:3]:
             replies += [web.get(f"{path}={quote(name)}") for path in ("/vm?name", "/vms?name", "/node?id", "/incident?id")]
     for reply in replies:

@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator, Sequence
 
 from corolistener.answers.members import Member, Members
 from corolistener.cli.common import session
+from corolistener.cli.common.colour import GREEN, RED, YELLOW, coloured
 from corolistener.cli.common.parser import Parser
-from corolistener.text import render
 from corolistener.wire.control.arguments import one_line
 
 HEAD = "Node  Sts   Inc   Joined               Name"
 LETTERS = {"member": "M", "leaving": "M", "joining": "J", "disallowed": "d", "dead": "X"}
-COLOURS = {"M": render.GREEN, "J": render.YELLOW, "d": render.YELLOW, "X": render.RED}
+COLOURS = {"M": GREEN, "J": YELLOW, "d": YELLOW, "X": RED}
 FIELDS: dict[str, Callable[[Member], object]] = {
     "id": lambda node: node["id"],
     "name": lambda node: one_line(node["name"] or next(iter(node["addresses"]), "-")),
@@ -69,7 +69,7 @@ def lines(nodes: Sequence[Member], addresses: bool) -> Iterator[str]:
     for node in nodes:
         letter = str(FIELDS["type"](node))
         joined = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(node["joined"])) if node["joined"] else ""
-        state = render.coloured(letter, COLOURS[letter])
+        state = coloured(letter, COLOURS[letter])
         yield f"{node['id']:4}   {state}  {node['incarnation']:5}   {joined:19}  {FIELDS['name'](node)}"
         if addresses and node["addresses"]:
             yield f"       Addresses: {one_line(' '.join(node['addresses']))}"

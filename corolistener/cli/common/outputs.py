@@ -1,27 +1,20 @@
 """The `--json` output of each command, as types like the answers. scripts/json-page makes the manual page from them."""
 
 from corolistener.answers.changes import Armed, Recovery, SettingsUser
+from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.history import Event, Incident, Incidents, Report
-from corolistener.answers.losses import AnyLosses, Tolerance
-from corolistener.answers.members import Info, Member, Versions
+from corolistener.answers.losses import AnyLosses
+from corolistener.answers.members import Member, Versions
 from corolistener.answers.programs import Program
 from corolistener.answers.status import Database, FileVersion, RolledBack, Status
 from corolistener.answers.typed import Annotated, NotRequired, TypedDict
-from corolistener.answers.vms import Balance, Carrier, Plan, Refusal, Vm, VmCounts, VmList
+from corolistener.answers.vms import Balance, Carrier, Plan, Refusal, Vm, VmList
 
 
 class Listing(Status):
     """The status with its source."""
 
     source: Annotated[str, "The source of the data: daemon or corosync."]
-
-
-class FullStatus(Status):
-    """The status with the answers to `info` and `vms`, if the daemon knows these verbs."""
-
-    info: NotRequired[Annotated[Info, "Membership and votes."]]
-    vms: NotRequired[Annotated[VmCounts, "VM statistics for the cluster."]]
-    tolerance: NotRequired[Annotated[Tolerance, "How many nodes can be lost. Missing without a quorum or without VMs."]]
 
 
 class StackChoice(TypedDict):
@@ -49,6 +42,7 @@ class Finding(TypedDict):
     text: Annotated[str, "The result as human-readable text."]
     path: Annotated[str, "The file that the result refers to, or an empty string."]
     line: Annotated[int, "The line in this file, or 0."]
+    code: Annotated[str, "The code of a problem, as in `status`. Empty for a finding about this machine."]
 
 
 class ConfigVersion(FileVersion):
@@ -204,7 +198,7 @@ OBJECTS: dict[str, type] = {
 OBJECT, ARRAY, LINES = "One object.", "An array of objects.", "One object on each line."
 OUTPUTS: dict[str, tuple[type, str]] = {
     "-l": (Listing, f"{OBJECT} If the data comes from corosync, values that corosync does not provide are null."),
-    "status": (FullStatus, OBJECT),
+    "status": (Diagnosed, OBJECT),
     "nodes": (Member, ARRAY),
     "services": (Program, ARRAY),
     "version": (Versions, OBJECT),

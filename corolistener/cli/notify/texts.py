@@ -1,15 +1,19 @@
 """Writes the text of a notification. If the daemon or the stores do not answer, a short text is sent instead of none."""
 
+import contextlib
 import socket
+import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from corolistener.answers.diagnosis import Problem
 from corolistener.cli.common import session
 from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.diagnosis.problems import diagnosed, sentence
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import started
@@ -41,11 +45,14 @@ def message(job: Job, config: str | None) -> Message:
     """Return the notification for a job. Takes at most DETAILS_S and NAME_S."""
     node = one_line(socket.gethostname())
     brief, details, command = _kind(job, node)
+    problems, end = started(lambda: _problems(config)), time.monotonic() + DETAILS_S
     try:
         subject, *lines = started(lambda: list(details(config, job.subjects))).result(DETAILS_S)
     except Exception as error:  # noqa: BLE001 - no error in the details may cost the notification
         why = str(error) if isinstance(error, CorolistenerError) else type(error).__name__
         subject, lines = brief, [brief, "", f"The details are not available: {why}"]
+    with contextlib.suppress(Exception):
+        lines += problems.result(max(0.0, end - time.monotonic()))
     cluster = _cluster(config)
     body = cut("\n".join(map(one_line, lines)), BODY_MOST)
     footer = f"\n\nSent by {node}. `corolistener {command}` shows the current state.\n"
@@ -91,7 +98,7 @@ def _test(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
 
 def _incidents(config: str | None, ids: Sequence[str]) -> Iterator[str]:
     headings, reports = incident.described(Stores(session.load(config)), ids, INCIDENTS_MOST)
-    yield headings[-1].replace("no end is recorded", "not over") + f"; and {len(headings) - 1} more" * (len(headings) > 1)
+    yield headings[-1] + f"; and {len(headings) - 1} more" * (len(headings) > 1)
     if len(headings) > 1:
         yield from (*headings, "")
     for lines in reports:
@@ -103,15 +110,23 @@ def _quorum(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
         status = daemon.status()
     names, me = vm_text.names_of(status["nodes"]), status["node"]["id"]
     here = [names[each["id"]] for each in status["nodes"] if each["member"] or each["id"] == me]
-    away = [name for name in names.values() if name not in here]
     yield f"no quorum on {vm_text.enumerated(here, 5)}"
     stopped = "the service does" if render.disarmed(status) else "the service and the managed VMs do"
     yield f"No quorum or no lease on {vm_text.enumerated(here)}: {stopped} not run there."
-    if status["panic"]:
-        yield render.panic(status["panic"])
-    if away:
-        yield f"Not reachable from there: {vm_text.enumerated(away)}. If they have a quorum, they go on."
-    yield from filter(None, (status["alone"], status["foreign"]))
+    if len(here) < len(names):
+        yield "If the other nodes have a quorum, they go on."
+
+
+def _problems(config: str | None) -> list[str]:
+    with session.reader(config) as daemon:
+        return listed(diagnosed(daemon.request)["problems"])
+
+
+def listed(found: list[Problem]) -> list[str]:
+    """Return the lines with which every notification ends."""
+    return (
+        ["", "The problems now:", *(f"{each['level']}: {sentence(each)} [{each['code']}]" for each in found)] if found else []
+    )
 
 
 def _vms(config: str | None, waiting: Sequence[str]) -> Iterator[str]:
@@ -129,4 +144,4 @@ def _replication(config: str | None, nodes: Sequence[str]) -> Iterator[str]:
     with session.reader(config) as daemon:
         status = daemon.status()
     yield "; ".join(status["database"]["warnings"]) if status["database"] else ""
-    yield from database_text.lines(status)
+    yield from database_text.lines(status, warnings=False)

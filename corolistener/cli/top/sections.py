@@ -1,38 +1,31 @@
-"""What `top` says about a snapshot. The sentences are those of `status`, `vm list` and `incident list`."""
+"""What `top` says about a snapshot. The sentences are those of the diagnosis, `vm list` and `incident list`."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import cast
 
-from corolistener.answers.status import Debt, Node, Status
+from corolistener.answers.diagnosis import Diagnosed
+from corolistener.answers.status import Debt, Status
 from corolistener.answers.vms import Carrier, Vm
 from corolistener.cli import status as status_verb
-from corolistener.cli.common.outputs import FullStatus
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
+from corolistener.diagnosis.problems import level_of, sentence, well_duties
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import Snapshot
-from corolistener.text import database_text, health_text, history_text, incident_text, render, vm_text
+from corolistener.text import database_text, event_text, health_text, history_text, incident_text, node_text, render, vm_text
 
 Names = dict[int, str]
 INCIDENTS, EVENTS, BAR = 3, 15, 10
-LEVELS = {
-    **dict.fromkeys(("corosync", "owed", "disallowed"), "error"),
-    **dict.fromkeys(("settings", "network", "mode", "doing", "rollback", "differs", "upgrade", "no vote", "pinned"), "warning"),
-    **dict.fromkeys(("disk", "arbiter"), ""),
-}
-"""The labels of the lines of `status` that `top` shows too, with their levels."""
-ORDER = ("error", "warning", "")
+ORDER = ("error", "warning", "note", "")
 DISK = {"moves": "ok", "runs-vms": "beats", "released": "beats", "no-path": "NO PATH", "unreadable": "DAMAGED", "unknown": "?"}
 SEVERITIES = {"INFO": "", "WARNING": "warning"}
-ROUTINE = ("ledger-open", "settings", "view", "watchdog")
-"""These events accompany every change, and would push the others off the screen."""
 
 
 def of(snapshot: Snapshot) -> list[Section]:
     """Return the sections of the screen, from the top."""
-    if (status := snapshot.status) is None:
+    if snapshot.status is None:
         return [Section([Row(text=f"NO DATA: {snapshot.error}", level="alarm")])]
+    status = snapshot.diagnosed(snapshot.status)
     names = vm_text.names_of([*snapshot.carriers.values(), *status["nodes"]])
     columns = Row(
         ("node", "role", "state", "links", "disk" * any("disk" in each for each in status["nodes"]), "VMs", "memory", "")
@@ -41,7 +34,7 @@ def of(snapshot: Snapshot) -> list[Section]:
     return [
         Section(list(_heading(snapshot, status, names))),
         Section(nodes, _title(columns, nodes), "`corolistener node list`", optional=(6, 4, 3, 7, 5), share=3),
-        Section(_worst_first(list(_facts(snapshot, status, names))), share=4),
+        Section(list(_facts(status)), more="`corolistener status`", share=4),
         _vms(snapshot, status, names),
         Section(
             list(_incidents(snapshot, names)), Row(("incident", "began", "took"), "", "title"), "`corolistener incident list`"
@@ -76,7 +69,7 @@ def _summary(snapshot: Snapshot, status: Status, names: Names) -> str:
     parts[0] += f" with {info['votes']} of {info['expected']} votes" if info else ""
     parts.append("NO master" if status["master"] is None else f"master {vm_text.called(names, status['master'])}")
     if duties := status["health"]["duties"]:
-        down = [health_text.TOPICS.get(each["duty"], each["duty"]) for each in duties if not health_text.works(each)]
+        down = [health_text.topic(each) for each in duties if not health_text.works(each)]
         parts[-1] += f", {vm_text.enumerated(down)} DOWN" if down else ", serving"
     if not snapshot.listed:
         parts.append("the VMs are not read yet")
@@ -89,7 +82,7 @@ def _summary(snapshot: Snapshot, status: Status, names: Names) -> str:
 # -- nodes
 
 
-def _nodes(snapshot: Snapshot, status: Status) -> list[Row]:
+def _nodes(snapshot: Snapshot, status: Diagnosed) -> list[Row]:
     """Return a row for each node. Nodes with a problem come first, then the master, so that a short screen shows them."""
     names, nodes = vm_text.names_of(status["nodes"]), sorted(status["nodes"], key=lambda each: each["role"] != "M")
     ring = Counter(node for each in status["health"]["links"] for node in (each["node"], each["other"]))
@@ -97,28 +90,18 @@ def _nodes(snapshot: Snapshot, status: Status) -> list[Row]:
     rows = []
     for node in nodes:
         carrier, down = snapshot.carriers.get(node["id"]), links[node["id"]]
-        state, level = _state(node, carrier, status)
+        level = level_of(status["problems"], node["id"])
+        state = node_text.state(node, status, level)
         role = {"M": "master", "S": "slave"}.get(node["role"], "-")
         link = f"{down} DOWN" if down else "ok" if node["member"] else "-"
         disk = DISK.get(node["disk"], node["disk"]) if "disk" in node else ""
-        level = level or "warning" * bool(down or disk not in ("", "ok"))
-        rows.append(Row((names[node["id"]], role, state, link, disk, *_load(carrier)), level=level))
+        rows.append(
+            Row(
+                (names[node["id"]], role, state.upper() if level == "error" else state, link, disk, *_load(carrier)),
+                level=level,
+            )
+        )
     return _worst_first(rows)
-
-
-def _state(node: Node, carrier: Carrier | None, status: Status) -> tuple[str, str]:
-    """Return the state of a node in a word or two, and its level."""
-    maintenance = carrier["maintenance"] if carrier is not None else None
-    if not node["member"]:
-        if node["status"] == "joined" or not status["quorate"]:
-            return "NO DAEMON" if node["status"] == "joined" else "UNREACHABLE", "error"
-        return ("away, maintenance", "warning") if maintenance and not maintenance["leaving"] else ("LOST", "error")
-    if "disallowed" in node["why"]:
-        return "DISALLOWED", "error"
-    if carrier is not None and maintenance is not None:
-        draining = maintenance["drained"] and carrier["vms"]
-        return "leaving" if maintenance["leaving"] else "draining" if draining else "maintenance", "warning"
-    return "member", ""
 
 
 def _load(carrier: Carrier | None) -> tuple[str, str, str]:
@@ -136,37 +119,13 @@ def _load(carrier: Carrier | None) -> tuple[str, str, str]:
 # -- the cluster
 
 
-def _facts(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
-    """Yield the problems of the cluster, the service with its replicas, and what a further loss would cost."""
-    homeless = Counter(vm["node"] for vm in snapshot.vms.values() if vm["why"] == "no-room")
-    for node, count in sorted(homeless.items()):
-        yield Row(["capacity"], f"{vm_text.called(names, node)} lost: {vm_text.unfitting(count)}", "error")
-    for line in health_text.lines(status["health"], status["master"], names):
-        yield Row([line.topic], line.text, "" if line.level in ("ok", "note") else line.level)
-    yield from (*_of_nodes(snapshot, status, names), *(Row(["risk"], text, "warning") for text in snapshot.risks))
-    yield from _of_status(snapshot, status)
-    for text in database_text.lines(status):
-        yield Row(["replicas"], text, "warning" * text.startswith("warning"))
-
-
-def _of_status(snapshot: Snapshot, status: Status) -> Iterator[Row]:
-    full = cast(FullStatus, {**status, "info": snapshot.info, "tolerance": snapshot.tolerance})
-    full["vms"] = {"states": {}, "owed": {}, "misplaced": 0, "nodes": []}
-    short = snapshot.tolerance is not None and snapshot.tolerance["any"] < max(1, snapshot.tolerance["tolerate"])
-    levels = {**LEVELS, "tolerates": "warning" * short}
-    if status["quorate"] and not status["ledger"]["open"]:
-        levels["ledger"] = "error"
-    return (Row([label], text, levels[label]) for label, text in status_verb.facts(full) if label in levels)
-
-
-def _of_nodes(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
-    """Yield why members cannot be master, or take no VMs. The table of nodes shows the other reasons."""
-    for node in status["nodes"]:
-        for code in (each for each in node["why"] if each in ("cannot-serve", "config-differs")):
-            yield Row([names[node["id"]]], render.obstacle(node, code), "warning")
-    for each in snapshot.carriers.values():
-        if each["why"] in ("hypervisor-silent", "disk-lost"):
-            yield Row([names[each["id"]]], f"takes no VMs: {render.word(render.CLOSED, each['why'])}", "error")
+def _facts(status: Diagnosed) -> Iterator[Row]:
+    """Yield the problems, the duties and replicas, and what the cluster tolerates."""
+    yield from (Row([each["code"]], sentence(each), each["level"]) for each in status["problems"])
+    yield from (Row([topic], text) for topic, text in well_duties(status))
+    yield from (Row(["replicas"], text) for text in database_text.lines(status, warnings=False))
+    if "tolerance" in status:
+        yield Row(["tolerates"], status_verb.tolerated(status["tolerance"]))
 
 
 # -- VMs
@@ -204,15 +163,14 @@ def _countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
 
 def _incidents(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     for each in reversed(snapshot.incidents[-INCIDENTS:]):
-        took = "no end" if each["ms"] is None else render.duration(each["ms"])
-        yield Row((each["id"], history_text.when(each["began"]), took), incident_text.what(each, names))
+        yield Row((each["id"], history_text.when(each["began"]), incident_text.took(each)), incident_text.what(each, names))
 
 
 def _events(snapshot: Snapshot, names: Names) -> Iterator[Row]:
     if snapshot.no_history:
         yield Row(("-", "-"), snapshot.no_history, "warning")
     today = history_text.when(datetime.now(UTC))[:11]
-    for each in reversed([it for it in snapshot.events if it["code"] not in ROUTINE][-EVENTS:]):
+    for each in reversed(list(filter(event_text.told, snapshot.events))[-EVENTS:]):
         cells = history_text.when(each["time"]).removeprefix(today), vm_text.called(names, each["node"])
         severity = "" if each["severity"] == "INFO" else f"{each['severity']} "
-        yield Row(cells, severity + incident_text.logged(each, names), SEVERITIES.get(each["severity"], "error"))
+        yield Row(cells, severity + event_text.sentence(each, names), SEVERITIES.get(each["severity"], "error"))

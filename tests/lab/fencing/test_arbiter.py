@@ -222,7 +222,7 @@ def test_the_loss_of_the_disk_stops_neither_two_nodes_nor_a_winner():
         disk.set(Manner.FAILS, n1)
         disk.set(Manner.HANGS, n2)
         wait_for(lambda: state(n1) == state(n2) == "not-ready", "both say that no half could win")
-        assert "arbiter: not every half can win a split" in n1.cli("check", check=False).stdout
+        assert "arbiter is not ready: not every half can win a split" in n1.cli("check", check=False).stdout
         stays(lambda: [made.witness.running_on(name) for name in BOTH] == [["n1"], ["n2"]], "the VMs stay", seconds)
         disk.set(Manner.WORKS, n1, n2)
         ready(n1, n2)

@@ -106,8 +106,8 @@ def test_a_node_that_only_has_an_agent_for_itself_and_is_renamed(made: Vms) -> N
         assert done.returncode == 1
         assert "no other member" in done.stdout + done.stderr
     configure(made, n2, [3], agent("n3"))
-    assert "not every master can fence node 3" in n3.cli("fence", "--test", "n3").stderr
-    assert "not every master can fence n3: add its [[fencing.agent]] on node 1" in n1.cli("check", check=False).stdout
+    assert "not every master can fence n3" in n3.cli("fence", "--test", "n3").stderr
+    assert "not every master can fence n3: no agent for it is on n1" in n1.cli("check", check=False).stdout
     refused = n1.cli("node", "edit", "3", "--name", "third", check=False)
     assert refused.returncode == 1
     assert "depend on its name 'n3' in the settings of node 2, 3" in refused.stderr

@@ -38,7 +38,7 @@ def test_a_dead_name_server(make_cluster: MakeCluster) -> None:
     name_server_dies(cluster)
 
     found = n1.cli("check", check=False).stdout
-    assert f"this is node 1, {n1.name}, priority 100" in found
+    assert f"id 1, {n1.name}, priority 100" in found
     assert "error" not in found
     assert "is the newest there is" in n2.cli("config", "pull").stdout
 

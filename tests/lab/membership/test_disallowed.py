@@ -91,7 +91,7 @@ def test_all_five_nodes_have_one_verdict(five: Cluster) -> None:
     warning, refusal = left.stderr.splitlines()
     assert (left.returncode, "ends the quorum" in warning, "while a node is disallowed (2, 3)" in refusal) == (1, True, True)
     for node in (n2, n5):
-        assert "disallowed:   n2: it has outdated VMs and is not removed automatically" in node.cli("status").stdout
+        assert "it has outdated VMs and is not removed automatically" in node.cli("status").stdout
 
     n5.cli("kill", "n2")
     wait_for(lambda: column(n1, "type") == "MXdMM", "the operator has removed one")

@@ -98,7 +98,8 @@ def test_a_fourth_node(make_cluster: MakeCluster) -> None:
 
     new.write_settings(fencing={**FENCING["fencing"], "grace_ms": 1500})
     new.send("daemon", 1)
-    said = f"fencing.grace_ms is 1500 on node {nodeid}, and 1000 here"
+    name = status(new)["node"]["name"]
+    said = f"fencing.grace_ms is 1500 on {name}, and 1000 here"
     wait_for(lambda: said in n4.cli("check").stdout, "`check` names the node and the key")
     assert new.cli("config", "pull", "--from", n8.address, "--settings").stdout.startswith(f"wrote {SETTINGS}")
     new.send("daemon", 1)

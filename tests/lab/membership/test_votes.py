@@ -117,7 +117,7 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
     n4.start_corosync()
     settled(cluster, n1)
     assert counted(n4) == [3, 3, 2], "a corosync that starts has the change"
-    assert "no vote:      n4: `corolistener votes 1 --node 4`" in n1.cli("status").stdout
+    assert "`corolistener votes 1 --node n4` gives it one" in n1.cli("status").stdout
     with connect_admin(str(n4.path("/run/corolistener")), LIMIT_S) as admin:
         admin.set_expected(4)
     wait_for(lambda: counted(n1) == [4, 4, 3], "the vote is back")

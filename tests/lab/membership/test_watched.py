@@ -56,7 +56,7 @@ def test_a_pause_outlives_the_daemon(make_cluster: MakeCluster) -> None:
     refused(n2, "service", "stop", status=2)
     kill_service(n1)
     wait_for(lambda: duty(n3, "service").get("state") == "failed", "a slave shows that the service is down")
-    assert re.search(r"(?m)^warning +watching: paused by root", n3.cli("check", check=False).stdout)
+    assert re.search(r"(?m)^warning +watching: the watching is paused by root", n3.cli("check", check=False).stdout)
     n1.kill_daemon()
     n1.start_daemon()
     wait_for(lambda: status(n1).get("acting"), "the new daemon is master")

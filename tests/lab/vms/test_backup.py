@@ -58,7 +58,7 @@ def test_a_restored_state_directory_makes_no_vm_forgotten() -> None:
             wait_for(lambda node=node: noted(node, "ledger-went-back", node=1), f"{node.name} knows that n1 went back")  # type: ignore[misc]
         wait_for(lambda: noted(n1, "ledger-waits") or noted(n3, "ledger-waits"), "and the ledger waits for others")
         stays(lambda: closed(n1) and closed(n3), "one sound disk of three is no majority", 6)
-        assert "this node is no witness: it is a copy" in n1.cli("status").stdout
+        assert "this node is no witness of the ledger: it is a copy" in n1.cli("status").stdout
 
         made.power.switch_on(n2)
         made.cared_for("web")

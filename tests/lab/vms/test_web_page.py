@@ -52,7 +52,7 @@ def test_an_open_page_follows_a_takeover(tmp_path: Path) -> None:
         assert browser.text(".timeline ul").split() in (["n1", "manager", "web", "db"], ["n1", "manager", "db", "web"])
         look("incident")
         browser.open(f"{address}vm?name=web")
-        browser.shows("because n1 was lost", "generation", "vm-placed")
+        browser.shows("because n1 was lost", "generation", "is placed on")
         look("vm")
         browser.open(f"{address}node?id=2")
         browser.shows("it is master", "mail")
@@ -64,7 +64,7 @@ def test_an_open_page_follows_a_takeover(tmp_path: Path) -> None:
         look("back")
         world.power.manner[3] = Manner.FAILS
         n3.power_off()
-        browser.shows("n3 is lost", "are down or in doubt", "its fence agent failed", "waiting for proof")
+        browser.shows("n3 is lost", "are down", "its fence agent failed", "waiting for proof")
         look("no-proof")
         n1.cut()
         browser.shows("This node has no quorum", within="#banners")

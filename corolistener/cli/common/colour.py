@@ -1,0 +1,12 @@
+"""Colours single words, without the library that draws screens and bars."""
+
+import os
+import sys
+
+RED, GREEN, YELLOW = 31, 32, 33
+
+
+def coloured(text: str, colour: int) -> str:
+    """Return the text with colour codes, if stdout is a colour terminal and NO_COLOR is not set."""
+    wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+    return f"\033[{colour}m{text}\033[0m" if wanted else text

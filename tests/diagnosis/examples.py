@@ -1,0 +1,114 @@
+"""The answers of a healthy cluster, and for each rule a change that gives it its problem."""
+
+import copy
+import functools
+import json
+
+from corolistener.answers.members import Info
+from corolistener.core.status.vms import Selection
+from corolistener.diagnosis.problems import counts
+from corolistener.sim.runs.script import Teller
+from corolistener.wire.control.older import filled
+
+NAMES = {1: "alpha", 2: "beta", 3: "gamma"}
+DUTY = {"duty": "service", "state": "failed", "why": "it has died", "failures": 1}
+AFFECTED = {"node": 3, "why": "it is broken", "count": 1, "vms": ["web"]}
+ARBITER = {"why": "the disk hangs", "holders": [], "without": []}
+PANIC = {"reason": "a drill", "evidence": "", "at": "2026-01-01T00:00:00Z"}
+DEBT = {"node": 3, "vms": 1, "proof": None, "agent_waits_ms": 1000, "proof_ms": 2000, "agent_said": "no route"}
+AWAY = {"nodes.2.member": False, "nodes.2.status": "left"}
+
+
+@functools.cache
+def _healthy():
+    teller = Teller()
+    teller.play(["nodes 3", "vms boots=never agents", "boot", "settle", "vm create web on n3", "settle", "advance 10s"])
+    daemon = teller.w.daemons[1]
+    core = daemon.pump.core
+    tolerance = {"any": 1, "tolerate": 1, "load_percent": 10, "pinned": [], "short": []}
+    answers = core.status(daemon.now()) | {"vms": counts(core.vms(Selection(most=0))), "failover": core.failover()}
+    answers |= {"info": filled(Info, {}), "tolerance": tolerance}
+    for node in (*answers["nodes"], *answers["vms"]["nodes"], answers["node"]):
+        node["name"] = NAMES[node["id"]]
+    return json.loads(json.dumps([answers, core.vms(Selection())["vms"][0]]))
+
+
+def vms(kind, **keys):
+    return {"vms.notable": lambda vm: [{"kind": kind, "count": 1, "vms": [vm | keys]}]}
+
+
+EXAMPLES = {
+    "daemon-broken": {"mode": "broken"},
+    "panic": {"panic": PANIC},
+    "disarmed": {"panic": PANIC | {"disarmed_by": "root"}},
+    "no-quorum": {"quorate": False},
+    "cannot-go-on-alone": {"alone": "the quorum device does not vote"},
+    "corosync-foreign": {"foreign": "it runs as another node"},
+    "link-missing": {"missing_links": [{"node": 1, "other": 2, "heard_by": 3}]},
+    "corosync-stopped": {"corosync_stopped": True},
+    "arbiter-refused": {"arbiter": ARBITER | {"state": "refused"}},
+    "no-master": {"master": None},
+    "ledger-closed": {"ledger.waits": "too few copies are intact"},
+    "xapi-fencing": {"xapi": "fencing"},
+    "xapi-disarmed": {"xapi": "disarmed"},
+    "no-lease": {"lease.valid": False},
+    "arming-incomplete": {"nodes.2.disarmed": "missing"},
+    "arbiter-not-ready": {"arbiter": ARBITER | {"state": "not-ready"}},
+    "service-waits": {"waits_for": [3]},
+    "ledger-opening": {"ledger.open": False},
+    "ledger-doubted": {"ledger.doubt": "it was restored"},
+    "daemon-changing": {"mode": "leaving"},
+    "state-disk-failed": {"health.state_disks": [{"node": 3, "why": "it is full"}]},
+    "storage-failed": {"health.storages": [AFFECTED | {"storage": "/srv/vms", "reached_by": [1]}]},
+    "device-failed": {
+        "health.devices": [{"node": 3, "vm": "web", "device": "disk vda of web", "why": "EIO", "restarts": True}]
+    },
+    "vms-cut-off": {"health.uplinks": [AFFECTED | {"device": "vmbr1"}]},
+    "heartbeat-disk-lost": {"nodes.0.disk_error": "no such file"},
+    "duty-failed": {"health.duties": [DUTY]},
+    "duty-doubtful": {"health.duties": [DUTY | {"state": "ok", "why": None}]},
+    "watching-paused": {"health.paused_by": "root"},
+    "replication-broken": {
+        "database": {"system": "1", "primary": 1, "synchronous": 0, "replicas": [], "warnings": ["commits hang"]},
+    },
+    "storage-slow": {"health.slow": [{"node": 3, "storage": "/srv/vms"}]},
+    "uplink-down": {"health.uplinks": [AFFECTED | {"device": "vmbr1", "count": 0, "vms": []}]},
+    "ring-link-down": {"health.links": [{"node": 1, "other": 3, "link": 1}]},
+    "heartbeat-missing": {"nodes.2.disk": "still"},
+    "proof-missing": AWAY | {"owed": [DEBT | {"witness": "web answers", "witness_ms": 3000}]},
+    "cannot-be-master": {"nodes.2.why": ["cannot-serve"], "nodes.2.unable": "it has no device"},
+    "node-absent": AWAY | {"proven": [{"node": 3, "proof": "agent"}]},
+    "node-disallowed": {"nodes.2.why": ["disallowed"]},
+    "node-takes-no-vms": {"vms.nodes.2.why": "hypervisor-silent"},
+    "node-without-vote": {"info.voteless": [3]},
+    "maintenance": {"vms.nodes.2.maintenance": {"drained": True, "by": "root", "leaving": False}},
+    "hook-silent": {"hook": "silent"},
+    "settings-unusable": {"unusable": "line 3: no such table"},
+    "settings-differ": {"differences": [{"node": 3, "setting": "vms.tolerate", "here": "1", "there": "2"}]},
+    "versions-differ": {"held_back_by": [3]},
+    "config-differs": {"nodes.2.why": ["config-differs"]},
+    "config-rolled-back": {"rolled_back": {"version": 4, "to": 3, "lost": [3], "ms_ago": 1000, "done": True}},
+    "cloud-ip-appeared": {"address.appeared": [{"device": "eth1", "times": 2, "ms_ago": 1000}]},
+    "undecodable-messages": {"bad_messages": 3},
+    "vms-down": vms("frozen", frozen="runs twice"),
+    "vms-held-up": vms("starting", advice="it waits for a lock"),
+    "vms-suspended": vms("suspended", pause="io-error"),
+    "vms-in-doubt": vms("in-doubt"),
+    "vms-troubled": vms("troubled", others=[{"node": 2, "uuid": "1234"}]),
+    "vms-unprotected": vms("bound", bound="bridge vmbr1"),
+    "vms-misplaced": {"vms.misplaced": 2},
+    "failover-blocked": {"failover.losses": [{"lose": [3], "gaps": [{"why": "no-proof", "nodes": [3]}]}]},
+    "no-room-for-failover": {"tolerance.short": [{"node": 3, "vms": 1}]},
+    "reserve-too-small": {"tolerance.any": 0},
+    "vms-starting": vms("starting"),
+    "vms-pinned": {"tolerance.pinned": ["web"]},
+}
+
+
+def answers(code=None):
+    """Return the answers of the healthy cluster, or of the cluster with this problem."""
+    found, vm = copy.deepcopy(_healthy())
+    for path, value in EXAMPLES.get(code, {}).items():
+        *outer, last = (int(each) if each.isdigit() else each for each in path.split("."))
+        functools.reduce(lambda part, key: part[key], outer, found)[last] = value(vm) if callable(value) else value
+    return found

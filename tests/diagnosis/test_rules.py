@@ -1,0 +1,121 @@
+"""Every key of the status is judged or known as information, and every problem appears in every view and in the manual."""
+
+import asyncio
+import html
+import re
+import time
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from corolistener.answers.status import Status
+from corolistener.answers.typed import keys_of
+from corolistener.cli import status
+from corolistener.cli.checks import daemon
+from corolistener.cli.checks.findings import Found
+from corolistener.cli.notify import texts
+from corolistener.cli.top import sections
+from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.rule import RULES
+from corolistener.monitor.metrics import Metrics
+from corolistener.monitor.pages import Pages
+from corolistener.monitor.snapshot import Snapshot
+from corolistener.settings.schema import Settings
+
+from .examples import EXAMPLES, answers
+
+INFORMATION = {
+    "": "version protocol uptime_ms cluster role phase acting ring epoch config file service locks",
+    "node": "name address",
+    "lease": "ms_left duration_ms",
+    "nodes": "ip role priority replication config_version eligible fences watchdog_ms disk_beat_ms",
+    "address": "ip prefix device state",
+    "health.devices": "restarts",
+    "database": "system primary synchronous replicas overrulable",
+    "ledger": "version stored committed stable placements owner without",
+    "arbiter": "holders without",
+}
+"""The keys that no rule reads, by their objects. A new key needs a rule, or a place here."""
+
+
+class Watched(dict):
+    """An object of an answer that records which keys are read."""
+
+    def __init__(self, values, path, read):
+        super().__init__({key: _watched(value, f"{path}{key}.", read) for key, value in values.items()})
+        self.path, self.read = path, read
+
+    def __getitem__(self, key):
+        self.read.add(self.path + key)
+        return super().__getitem__(key)
+
+    def get(self, key, default=None):
+        self.read.add(self.path + key)
+        return super().get(key, default)
+
+
+def _watched(value, path, read):
+    if isinstance(value, list):
+        return [_watched(each, path, read) for each in value]
+    return Watched(value, path, read) if isinstance(value, dict) else value
+
+
+def unread(kind, read, path=""):
+    for name, key in keys_of(kind).items():
+        if path + name not in read:
+            yield path + name
+        elif key.nested is not None:
+            yield from unread(key.nested, read, f"{path}{name}.")
+
+
+def test_every_key_of_the_status_is_judged_or_is_information():
+    read = set()
+    for code in EXAMPLES:
+        problems(Watched(answers(code), "", read))
+    assert set(unread(Status, read)) == {
+        f"{part}.{key}".lstrip(".") for part, keys in INFORMATION.items() for key in keys.split()
+    }
+
+
+def test_a_healthy_cluster_has_no_problem():
+    assert problems(answers()) == []
+
+
+@pytest.fixture(scope="module")
+def watcher():
+    made = SimpleNamespace(snapshot=Snapshot())
+    made.pages = Pages(made, None, "")
+    return made
+
+
+@pytest.mark.parametrize("code", RULES)
+def test_each_problem_appears_alike_in_every_view(code, watcher):
+    given = answers(code)
+    diagnosed = given | {"problems": problems(given)}
+    (problem,) = (each for each in diagnosed["problems"] if each["code"] == code)
+    parts = {"info": given["info"], "summary": given["vms"], "tolerance": given["tolerance"], "failover": given["failover"]}
+    watcher.snapshot = Snapshot(given, taken=time.monotonic() + 3600, error="", **parts)
+    page = html.unescape(re.sub("<[^>]*>", "", asyncio.run(watcher.pages.render("/", {}))))
+    views = {
+        "status": "\n".join(status.lines(diagnosed)),
+        "top": "\n".join(f"{row.level} {row.cells} {row.text}" for it in sections.of(watcher.snapshot) for row in it.rows),
+        "check": "\n".join(map(str, daemon.look(Found(Settings(""), None, None, None, diagnosed)))),
+        "notification": "\n".join(texts.listed(diagnosed["problems"])),
+    }
+    for name, text in views.items():
+        (line,) = (each for each in text.splitlines() if problem["text"] in each and code in each)
+        assert (line.startswith(problem["level"]), problem["remedy"] in text) == (True, True), name
+    for part in (*problem["text"].split(": ", 1), problem["remedy"]):
+        assert part.replace("`", "") in page
+    assert ("All is well" in page) == (problem["level"] == "note")
+    series = f'corolistener_problems{{cluster="{given["cluster"]}",code="{code}",level="{problem["level"]}"}} 1.0'
+    assert series in Metrics(watcher).scrape()[0].decode()
+    assert not re.search(r"\bnodes? [0-9]|(?<!any) [1-3]`", f"{problem['text']} {problem['remedy']}"), "nodes have names"
+
+
+def test_each_code_has_its_remedy_in_the_manual():
+    page = (Path(__file__).parents[2] / "docs/troubleshooting.md").read_text()
+    table = page.partition("\n## Problems\n")[2].partition("\n## ")[0]
+    rows = re.findall(r"^\| `([a-z-]+)` \| (\w+) \| .+ \| .+ \|$", table, re.MULTILINE)
+    assert sorted(rows) == sorted((code, rule.level) for code, rule in RULES.items())
