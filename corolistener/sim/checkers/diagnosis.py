@@ -15,7 +15,7 @@ EVERY_MS = 5000
 NOTICED_MS, SLOW_MS = 30_000, RECOVERY_MS + 30_000
 """The deadlines: for a cause that the machines show, and for any other. An action may hang until its timeout."""
 SERVICE = "the service"
-CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "ledger-closed"}
+CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "ledger-closed", "daemon-broken"}
 """A node that shows one of these cannot know more."""
 OF_VMS = {"vms-down", "vms-held-up", "vms-suspended", "vms-in-doubt"}
 OF_SERVICE = {"no-master", "service-waits", "duty-failed", "duty-doubtful", "cannot-be-master", "proof-missing"}
@@ -52,7 +52,7 @@ class DiagnosisChecker(Rule):
         self.since = {each: self.since.get(each, now) for each in self._down()}
         working = [(daemon, daemon.pump.core.ring) for daemon in world.daemons.values() if daemon.responsive]
         self.rings = {each: self.rings.get(each, now) for each in working}
-        return next(filter(None, map(self._unexplained, able)), None)
+        return next(filter(None, (self._unexplained(daemon.machine.id) for daemon, _ in working)), None)
 
     def _unexplained(self, node: NodeId) -> str | None:
         daemon, now = self.world.daemons[node], self.world.heap.now
