@@ -116,13 +116,6 @@ def _arbiter_not_ready(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, "if that lasts, see `corolistener disk status` on each node")
 
 
-@rule("service-waits", WARNING)
-def _service_waits(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["waits_for"]:
-        text = f"the service waits: it may still run on {names.listed(answers['waits_for'])}"
-        yield Fault(text, "if that lasts, start the daemon there, or see `corolistener why master`")
-
-
 @rule("ledger-opening", NOTE)
 def _ledger_opening(answers: Answers, names: Names) -> Iterator[Fault]:
     ledger = answers["ledger"]

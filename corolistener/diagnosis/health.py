@@ -68,11 +68,21 @@ def _duty_failed(answers: Answers, names: Names) -> Iterator[Fault]:
             yield _of_duty(duty, answers, names, "remove the cause, then run `corolistener service clear`")
 
 
+@rule("duty-waits", ERROR)
+def _duty_waits(answers: Answers, names: Names) -> Iterator[Fault]:
+    """Only the master knows for which nodes it waits, and an earlier release reports no duties."""
+    waiting = [health_text.topic(each) for each in answers["health"]["duties"] if each["state"] == "waiting"]
+    former = names.listed(answers["waits_for"])
+    for topic in waiting or (["service"] if former else []):
+        text = f"the {topic} waits: it may still run on {former or 'the former master'}"
+        yield Fault(text, "if that lasts, see `corolistener why master`", subject=topic)
+
+
 @rule("duty-doubtful", WARNING)
 def _duty_doubtful(answers: Answers, names: Names) -> Iterator[Fault]:
     for duty in answers["health"]["duties"]:
         well = duty["state"] in ("ok", "starting") and not (duty["failures"] or duty["why"])
-        if not well and not _down(duty, answers):
+        if not well and duty["state"] != "waiting" and not _down(duty, answers):
             yield _of_duty(duty, answers, names, "see `corolistener why master`")
 
 

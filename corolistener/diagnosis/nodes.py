@@ -3,15 +3,19 @@
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
+from corolistener.answers.status import Debt
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import node_text, render, vm_text, why_text
 
 
+def _unproven(answers: Answers) -> list[Debt]:
+    """Return the lost nodes whose VMs wait for a proof. Without a quorum, it may be this node that is lost."""
+    return [debt for debt in answers["owed"] if debt["proof"] is None] if answers["quorate"] else []
+
+
 @rule("proof-missing", ERROR)
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
-    for debt in answers["owed"] if answers["quorate"] else ():
-        if debt["proof"] is not None:
-            continue
+    for debt in _unproven(answers):
         node, details = debt["node"], [f"{vm_text.count(debt['vms'])} waiting"]
         if debt["agent_waits_ms"]:
             grace = render.duration(debt["agent_waits_ms"])
@@ -39,10 +43,12 @@ def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("node-absent", WARNING)
 def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
     proofs = {each["node"]: each["proof"] for each in answers["proven"]}
+    unproven = {debt["node"] for debt in _unproven(answers)}
     for node in answers["nodes"]:
-        if node["member"] or (node["id"] == answers["node"]["id"] and node["status"] == "joined"):
+        starting = node["id"] == answers["node"]["id"] and node["status"] == "joined"
+        if node["member"] or starting or node["id"] in unproven:
             continue
-        details = [f"it {why_text.missing(node)}"]
+        details = [f"it {why_text.missing(node).replace(': ', ', so ')}"]
         if answers["quorate"] and node["id"] in proofs:
             details = [f"it runs nothing ({render.word(render.PROOF, proofs[node['id']])})"]
         text = f"{names(node['id'])} is {node_text.state(node, answers)}: {'; '.join([*details, *why_text.on_disk(node)])}"

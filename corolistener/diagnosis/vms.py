@@ -24,18 +24,20 @@ def _groups(answers: Answers, *kinds: str) -> list[Notable]:
 
 
 def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
-    """Describe a group by its first VM. `otherwise`: the reason if that VM has no reason of its own."""
+    """Describe a group by the VMs that it names. `otherwise`: the reason of a VM that has none of its own."""
     vms, count = group["vms"], group["count"]
-    reasons = "; ".join(vm_text.reasons(vms[0], names.by_id)) if vms else render.OWED.get(group["kind"], "")
-    reasons = reasons or otherwise
+    reasons = {vm["name"]: "; ".join(vm_text.reasons(vm, names.by_id)) or otherwise for vm in vms}
+    if len(set(reasons.values())) > 1:
+        why = "; ".join(f"{name}: {reason}" for name, reason in reasons.items() if reason)
+    else:
+        why = next(iter(reasons.values()), render.OWED.get(group["kind"], ""))
     if vms and count == 1:
-        name = vms[0]["name"]
-        text = f"{name} on {names(vms[0]['node'])} is {state}"
-        return Fault(": ".join(filter(None, (text, reasons))), f"see `{commands.about_vm('show', name)}`", subject=name)
-    first = vms and vm_text.enumerated([vm["name"] for vm in vms] + [f"{count - len(vms)} more"] * (count > len(vms)))
-    example = f"{vms[0]['name']}: {reasons}" if vms and reasons else reasons
-    text = f"{vm_text.count(count)} {'is' if count == 1 else 'are'} {state}"
-    return Fault(f"{text}: {'; '.join(filter(None, (first or '', example)))}", LIST, subject=vm_text.count(count))
+        subject = vms[0]["name"]
+        text, remedy = f"{subject} on {names(vms[0]['node'])} is {state}", f"see `{commands.about_vm('show', subject)}`"
+    else:
+        subject, some = vm_text.count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
+        text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST
+    return Fault(f"{text}: {why}" if why else text, remedy, subject=subject)
 
 
 def _held_up(group: Notable) -> bool:

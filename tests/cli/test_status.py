@@ -89,7 +89,7 @@ def test_a_master_that_waits_says_for_whom() -> None:
     facts = changed(acting=False, phase="waiting-for-former-master", waits_for=[4, 9])
     assert facts["role"] == "master, not acting yet"
     assert facts["doing"] == "waiting until the former master has stopped the service"
-    assert facts["service-waits"] == "the service waits: it may still run on node 4 and n9"
+    assert facts["duty-waits"] == "the service waits: it may still run on node 4 and n9"
     assert changed(role="slave", master=9)["role"] == "slave, the master is n9"
 
 

@@ -71,7 +71,7 @@ def test_a_report_follows_the_loss_of_a_node_and_of_the_quorum(typed: Type, root
         after = typed("top", "--once").out
         assert all(
             each in words(after)
-            for each in ("n3 - off", "2 VMs are down: a and b; a: no node can take it", "n2 slave in maintenance")
+            for each in ("n3 - off", "2 VMs are down (a, b): no node can take it", "n2 slave in maintenance")
         )
         assert after.isascii()
         assert [line for line in after.splitlines() if len(line) > 78 or line != line.rstrip() or "\x1b" in line] == []

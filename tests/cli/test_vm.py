@@ -142,7 +142,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
     scene.play("advance 10s")
     rows = {line.split()[0]: line for line in typed("vm", "list").out.splitlines()}
     assert "down" in rows["odd"]
-    assert rows["odd"].endswith("owed: its node cannot keep it running; n1: internal error, given up")
+    assert rows["odd"].endswith("its node cannot keep it running; n1: internal error, given up")
     assert "frozen: it was started by hand on node 2; suspended on n2 as well, started by hand" in rows["db"]
     told = typed("status").out
     assert "VMs:          1 down, 2 running\n" in told
@@ -151,7 +151,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
 
 def test_status_names_who_is_in_maintenance(typed: Type, scene: Scene) -> None:
     scene.play("order n1 maintenance n3", "advance 2s")
-    assert "maintenance:  n3: given no VMs, by operator; 1 VM there\n" in typed("status").out
+    assert "n3 is in maintenance: given no VMs, by operator; 1 VM there" in typed("status").out
     assert json.loads(typed("status", "--json").out)["vms"]["states"] == {"running": 2}
 
 
@@ -493,7 +493,7 @@ def test_fence_waits_for_the_proof(typed: Type, scene: Scene) -> None:
     done = typed("fence", "n3", "--timeout", "1")
     said = "its fence agent failed: n1: exit 1: connection refused"
     assert (done.status, f"node 3 is not proven to be off yet; {said}" in done.out) == (3, True)
-    assert f"owed: waiting for proof that its lost node runs no VMs; {said}" in typed("vm", "list").out
+    assert f"waiting for proof that its lost node runs no VMs; {said}" in typed("vm", "list").out
     assert said in typed("status").out
     scene.play("agent n3 works")
     done = typed("fence", "n3")

@@ -54,7 +54,7 @@ EXAMPLES = {
     "no-lease": {"lease.valid": False},
     "arming-incomplete": {"nodes.2.disarmed": "missing"},
     "arbiter-not-ready": {"arbiter": ARBITER | {"state": "not-ready"}},
-    "service-waits": {"waits_for": [3]},
+    "duty-waits": {"waits_for": [3]},
     "ledger-opening": {"ledger.open": False},
     "ledger-doubted": {"ledger.doubt": "it was restored"},
     "daemon-changing": {"mode": "leaving"},

@@ -8,7 +8,7 @@ from corolistener.sim.runs.script import Teller
 
 LOST = ("nodes 3", "vms watchdog=off boots=never", "boot", "settle", "vm create a on n3", "settle")
 OUTAGES = {
-    "node-absent": (*LOST, "kill n3", "advance 50s"),
+    "proof-missing": (*LOST, "kill n3", "advance 50s"),
     "vms-down": (*LOST, "kill n3", "advance 50s"),
     "storage-failed": (*LOST, *(f"fault storage-fails n{n}" for n in (1, 2, 3)), "vm crash a on n3", "advance 60s"),
 }

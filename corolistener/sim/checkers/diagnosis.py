@@ -18,10 +18,10 @@ SERVICE = "the service"
 CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "ledger-closed", "daemon-broken"}
 """A node that shows one of these cannot know more."""
 OF_VMS = {"vms-down", "vms-held-up", "vms-suspended", "vms-in-doubt"}
-OF_SERVICE = {"no-master", "service-waits", "duty-failed", "duty-doubtful", "cannot-be-master", "proof-missing"}
+OF_SERVICE = {"no-master", "duty-waits", "duty-failed", "duty-doubtful", "cannot-be-master", "proof-missing"}
 CAUSES = {
-    "its node is off": {"node-absent"},
-    "its storage has failed": {"storage-failed", "node-absent", "node-takes-no-vms"},
+    "its node is off": {"node-absent", "proof-missing"},
+    "its storage has failed": {"storage-failed", "node-absent", "proof-missing", "node-takes-no-vms"},
 }
 """For each cause that the machines show, the codes of which one must be shown for the VM's node."""
 
