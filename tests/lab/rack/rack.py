@@ -140,7 +140,8 @@ class Rack:
             f"--vms qemu:///system {self.storage.init}"
         )
         words, token = invitation(said)
-        on_all(others, lambda node: node.sh(f"echo {token.strip()} | {shlex.join(words)}"))
+        for node in others:  # a join waits only a minute for the one before, and here that may take longer
+            node.sh(f"echo {token.strip()} | {shlex.join(words)}")
         first.sh("virsh define /root/web.xml; virsh start web")
         on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()
