@@ -146,7 +146,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
     assert "frozen: it was started by hand on node 2; suspended on n2 as well, started by hand" in rows["db"]
     told = typed("status").out
     assert "VMs:          1 down, 2 running\n" in told
-    assert "owed:         1 VM: its node cannot keep it running\n" in told
+    assert "error:        odd on n1 is down: its node cannot keep it running" in told
 
 
 def test_status_names_who_is_in_maintenance(typed: Type, scene: Scene) -> None:

@@ -17,7 +17,7 @@ NOTICED_MS, SLOW_MS = 30_000, RECOVERY_MS + 30_000
 SERVICE = "the service"
 CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "ledger-closed", "daemon-broken"}
 """A node that shows one of these cannot know more."""
-OF_VMS = {"vms-down", "vms-held-up", "vms-suspended", "vms-in-doubt"}
+OF_VMS = {"vms-down", "vms-held-up", "vms-suspended", "vms-in-doubt", "vms-troubled"}
 OF_SERVICE = {"no-master", "duty-waits", "duty-failed", "duty-doubtful", "cannot-be-master", "proof-missing"}
 CAUSES = {
     "its node is off": {"node-absent", "proof-missing"},
