@@ -12,8 +12,8 @@ from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 
 DONE = {
-    "pause": "the watching is paused: service and database are not repaired until `corolistener service resume`",
-    "resume": "service and database are watched",
+    "pause": "the watching is paused: {} not repaired until `corolistener service resume`",
+    "resume": "{} watched",
     "clear": "all members have forgotten the failures of their duties",
 }
 
@@ -38,6 +38,7 @@ def run(args: argparse.Namespace) -> int:
     def look(daemon: Client) -> Seen:
         status = daemon.status()
         done = bool(status["health"]["paused_by"]) == paused and status["ledger"]["committed"]
-        return Seen(DONE[args.doing], 0) if done else Seen(f"{args.doing} is pending")
+        what = "the service is" if status["database"] is None else "service and database are"
+        return Seen(DONE[args.doing].format(what), 0) if done else Seen(f"{args.doing} is pending")
 
     return waiting.wait(args, look, "`corolistener status` shows details")

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Protocol, assert_never
 
-from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
+from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, called
 from corolistener.core.model.edits import (
     AddNode,
     AddNodes,
@@ -52,8 +52,8 @@ STEP_MOST = 1000
 """Maximum increase of config_version in one push. Versions never decrease, so a large jump would waste version numbers
 permanently."""
 FIRST_ID = 2
-"""The lowest id that is assigned automatically to a new node. Id 1 is skipped, because most new machines already run corosync
-as node 1, with the default corosync.conf of their distribution."""
+"""The lowest id that is assigned automatically to a new node. Id 1 is for the node that runs `init`. In a cluster that has no
+node 1, a newcomer must not get ahead of the others: the lowest id wins a tie, and new machines run a sample file as node 1."""
 HOST_NAME = re.compile(r"(?=.{1,253}$)[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?(\.[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?)*")
 
 
@@ -149,7 +149,7 @@ def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:
 
 def _differs(store: Store, me: NodeId, found: Cluster, wanted: ConfigId) -> str:
     mend = f"`{commands.push(str(store.path))}` on that node applies the edit, `config pull --from NODE --force` discards it"
-    return f"{store.path} of node {me} is {found.id}, not {wanted}: somebody changed it; {mend}"
+    return f"{store.path} of {called(found.nodes, me)} is {found.id}, not {wanted}: somebody changed it; {mend}"
 
 
 def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) -> Draft:
@@ -175,7 +175,8 @@ def _check(old: bytes, new: bytes, label: str, members: Iterable[NodeId], me: No
     listed, lists = {node.nodeid for node in read_facts(document).nodes}, document.sections("nodelist")
     for member in sorted(members):
         if member not in listed:
-            why = f"node {member} is running and not in this nodelist: put it back, or stop its corosync first"
+            name = called(cluster_of(old, label).nodes, member)
+            why = f"{name} is running and not in this nodelist: put it back, or stop its corosync first"
             raise ConfigError(label, lists[-1].line if lists else 0, why)
     # `new` equals `old` if an operator has edited the file in place and already raised its version. In that case, validate
     # `new` alone.
@@ -223,7 +224,9 @@ def _edited(
             return with_node_edited(text, change.id, _changes(change, path), path)
         case RemoveNode():
             if change.id in members:
-                raise ConfigError(path, 0, f"node {change.id} is running: stop its corosync first, then remove it")
+                raise ConfigError(
+                    path, 0, f"{called(base.nodes, change.id)} is running: stop its corosync first, then remove it"
+                )
             return with_node_removed(text, change.id, path)
         case SetPriorities():
             return with_priorities(text, dict(change.priorities), path)
@@ -256,7 +259,7 @@ def _spec(change: AddNode, taken: set[int], path: str) -> NodeSpec:
     addresses = tuple(address.strip() for address in change.address.split(","))
     for address in addresses:
         if not _address_or_name(address):
-            raise ConfigError(path, 0, f"cannot add node {nodeid}: {address!r} is neither an address nor a host name")
+            raise ConfigError(path, 0, f"cannot add the node: {address!r} is neither an address nor a host name")
     name = change.name or (addresses[0] if len(addresses) > 1 else "")  # with several links, corosync needs a name
     return NodeSpec(nodeid, addresses, name, change.priority or None, change.replication)
 
@@ -279,7 +282,7 @@ def _changes(change: EditNode, path: str) -> dict[str, str | None]:
     if change.replication is not None:
         changes["replication"] = "on" if change.replication else "off"
     if not changes:
-        raise ConfigError(path, 0, f"node {change.id}: name, priority or replication must be given to change it")
+        raise ConfigError(path, 0, "name, priority or replication must be given to change a node")
     return changes
 
 

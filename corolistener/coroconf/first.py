@@ -12,13 +12,14 @@ PRIORITY = 100
 """The priority of the first node. Nodes that join later get priority 0, so the first node stays master."""
 
 
-def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str], path: str) -> bytes:
+def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str], path: str, nodeid: int = 0) -> bytes:
     """Return `example`, edited for a new cluster with this machine as its only node.
 
     - `cluster`: the name of the cluster.
-    - `name`: the name of the node. The node keeps the id of the example's first node.
+    - `name`: the name of the node.
     - `addresses`: the node's ring addresses, one for each link. Every link gets the timers of the example's link 0.
     - `path`: the file name to show in error messages.
+    - `nodeid`: the id of the node. With 0, it keeps the id of the example's first node.
 
     Raises ConfigError if a value cannot be written.
     """
@@ -27,6 +28,7 @@ def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str]
         example = with_node_removed(example, node.nodeid, path)
     rings = {f"ring{link}_addr": address for link, address in enumerate(addresses)}
     document = parse(with_node_edited(example, me.nodeid, {**rings, "name": name, "prio": str(PRIORITY)}, path), path)
+    document = set_value(document, document.sections("nodelist.node")[0], "nodeid", str(nodeid or me.nodeid))
     # With two_node, the first node keeps quorum while the second node joins. Adding a third node switches two_node off.
     for section, key, value in (("totem", "cluster_name", cluster), ("quorum", "two_node", "1")):
         document = set_value(document, document.sections(section)[0], key, value)
@@ -38,7 +40,10 @@ def first_file(example: bytes, cluster: str, name: str, addresses: Sequence[str]
 
 
 def pool_file(example: bytes, addresses: Sequence[str], path: str) -> bytes:
-    """Return `example`, edited for a pool of xapi with these hosts, in any order. Raises ConfigError."""
+    """Return `example`, edited for a pool of xapi with these hosts, in any order. Raises ConfigError.
+
+    Each host writes this file by itself, so the ids must be the same in every release.
+    """
     first, *others = sorted(addresses)
     text = first_file(example, "xapi", "host1", [first], path)
     me = read_facts(parse(text, path)).nodes[0].nodeid

@@ -52,7 +52,8 @@ def _config_differs(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("config-rolled-back", WARNING)
 def _config_rolled_back(answers: Answers, names: Names) -> Iterator[Fault]:
     if told := answers["rolled_back"]:
-        text = f"corosync.conf was rolled back: version {told['version']} is {render.rolled_back(told)}"
+        how = render.rolled_back(told, {node: names(node) for node in told["lost"]})
+        text = f"corosync.conf was rolled back: version {told['version']} is {how}"
         yield Fault(text, "correct the change before you repeat it; this is shown for a day")
 
 

@@ -1,6 +1,6 @@
 """Translates the daemon's status and reason codes into human-readable text."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
 
@@ -268,17 +268,18 @@ def version(config: FileVersion) -> str:
 class Progress:
     """Prints each progress report of a corosync.conf transaction as one line."""
 
-    def __init__(self) -> None:
-        self._stored = 0
+    def __init__(self, names: Mapping[int, str]) -> None:
+        self._names, self._stored = names, 0
 
     def __call__(self, progress: dict[str, Any]) -> None:
         print(self.line(progress), flush=True)
 
     def line(self, progress: dict[str, Any]) -> str:
         """Format one progress report of the daemon as a line (see PROGRESS in wire/control)."""
+        node = self._names.get(progress.get("node", 0), f"node {progress.get('node')}")
         match progress.get("code"):
             case "votes":
-                return f"setting the votes of node {progress.get('node')} to {progress.get('votes')}"
+                return f"setting the votes of {node} to {progress.get('votes')}"
             case "leaving":
                 return "stopping corolistener and corosync; with VMs, this may take minutes"
             case "offered":
@@ -286,9 +287,9 @@ class Progress:
                 return f"version {progress.get('version')} is offered to the members"
             case "stored":
                 self._stored += 1
-                return f"stored by node {progress.get('node')} ({self._stored} of {progress.get('members')})"
+                return f"stored by {node} ({self._stored} of {progress.get('members')})"
             case "not-stored":
-                return f"node {progress.get('node')} cannot store it: {progress.get('why') or 'no reason given'}"
+                return f"{node} cannot store it: {progress.get('why') or 'no reason given'}"
             case other:
                 fields = ", ".join(f"{name} {value}" for name, value in progress.items() if name != "code")
                 return f"{other}: {fields}" if fields else str(other)
@@ -309,7 +310,8 @@ def tie(nodes: int, device: bool) -> str:
     """Return what a cluster needs for failover after it has grown or shrunk to this number of nodes; '' if nothing special."""
     if device:
         return "an odd number of nodes needs no quorum device: `corolistener config qdevice --remove`" if nodes % 2 else ""
-    return "two nodes fail over only with fence agents or a quorum device: see `corolistener check`" if nodes == 2 else ""
+    mend = "`corolistener fence agent add`, or see `corolistener check`"
+    return f"two nodes fail over only with fence agents or a quorum device: {mend}" if nodes == 2 else ""
 
 
 def probation(answer: Changed) -> str:
@@ -322,10 +324,10 @@ def probation(answer: Changed) -> str:
     return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change is rolled back"
 
 
-def rolled_back(told: RolledBack) -> str:
+def rolled_back(told: RolledBack, names: Mapping[int, str]) -> str:
     """Return a text that describes the state and the reason of a rollback. `told` is the daemon's record of the rollback."""
-    nodes = ", ".join(map(str, told["lost"]))
-    lost = "the quorum was" if not nodes else f"node {nodes} was" if len(told["lost"]) == 1 else f"nodes {nodes} were"
+    nodes = ", ".join(names.get(node) or f"node {node}" for node in told["lost"])
+    lost = "the quorum was" if not nodes else f"{nodes} was" if len(told["lost"]) == 1 else f"{nodes} were"
     done = (
         f"undone, back to version {told['to']}"
         if told["done"]

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from corolistener.answers.status import Node
 from corolistener.answers.vms import Candidate, Plan, Vm
 from corolistener.core.placement.obstacles import Obstacle, explained
+from corolistener.core.protocol import commands
 from corolistener.history.overview import NodeFacts
 from corolistener.text import render, vm_text
 
@@ -45,11 +46,12 @@ def carries(node: NodeFacts) -> str:
     return "gets VMs" if carrier["takes"] else f"gets no VMs: {render.word(render.CLOSED, carrier['why'])}"
 
 
-def confirm(name: str, node: int) -> str:
-    return f"if you are certain that {name} is off, `corolistener fence --confirm {node}` confirms that"
+def confirm(node: int, names: dict[int, str]) -> str:
+    name, word = vm_text.called(names, node), commands.node_word(node, names)
+    return f"if you are certain that {name} is off, `corolistener fence --confirm {word}` confirms that"
 
 
-def proof(node: NodeFacts, name: str) -> Iterator[str]:
+def proof(node: NodeFacts, names: dict[int, str]) -> Iterator[str]:
     if node["proof"]:
         yield f"it runs nothing: {render.word(render.PROOF, node['proof'])}"
     elif owed := node["owed"]:
@@ -57,8 +59,8 @@ def proof(node: NodeFacts, name: str) -> Iterator[str]:
         yield f"it has {vm_text.count(owed['vms'])}, and there is no proof yet that it is down{agent}"
         if owed["witness"]:
             yield f"its fence agent waits: {owed['witness']}"
-            yield f"`corolistener fence {node['id']}` fences it at once"
-        yield confirm(name, node["id"])
+            yield f"`corolistener fence {commands.node_word(node['id'], names)}` fences it at once"
+        yield confirm(node["id"], names)
 
 
 def rule(code: str, joined: str) -> str:

@@ -50,5 +50,5 @@ def contents(root: Path) -> dict[str, tuple[bytes, int]]:
 
 def status(me: int, *others: int, **more: Any) -> dict[str, Any]:
     """Return the status of a daemon that is a member together with `others`; node 2 is master."""
-    nodes = [{**STATUS["nodes"][0], "id": node} for node in (me, *others)]
+    nodes = [{**STATUS["nodes"][0], "id": node, "name": f"n{node}"} for node in (me, *others)]
     return {**STATUS, "node": {"id": me, "name": socket.gethostname(), "address": ""}, "nodes": nodes, "master": 2, **more}

@@ -28,7 +28,7 @@ def test_several_nodes_are_added_together_or_not_at_all(typed: Type, scene: Scen
     assert got.status == 0
     assert "warning: 4 votes are present and quorum needs 4: one more lost vote ends the quorum" in got.err
     assert "version 2 is in force, stored by 4 of 4 members\n" in got.out
-    assert "\nnodes 5, 6 and 7 are in the nodelist." in got.out
+    assert f"\n{new[0]}, {new[1]} and {new[2]} are in the nodelist." in got.out
 
 
 def test_a_change_that_leaves_votes_to_spare_is_no_reason_for_a_warning(typed: Type, scene: Scene) -> None:
@@ -76,7 +76,7 @@ def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Pat
     assert "rollback:" not in typed("status").out
     scene.play("kill n4", "advance 5s")
     [line] = [line for line in typed("status").out.splitlines() if line.startswith("rollback:")]
-    assert "version 2 is undone, back to version 1: node 4 was lost soon after the change, " in line
+    assert "version 2 is undone, back to version 1: n4 was lost soon after the change, " in line
     told = json.loads(typed("status", "--json").out)["rolled_back"]
     assert (told["version"], told["to"], told["lost"], told["done"]) == (2, 1, [4], True)
 
@@ -84,7 +84,7 @@ def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Pat
     (root / "corosync.conf").write_bytes(disk.text)
     (root / "corosync.conf.2").write_bytes(disk.old[2])
     rows = typed("config", "log").out.splitlines()
-    assert ["undone, back to version 1: node 4 was lost" in row for row in rows] == [True, False]
+    assert ["undone, back to version 1: n4 was lost" in row for row in rows] == [True, False]
     assert [row["rolled_back"] is None for row in json.loads(typed("config", "log", "--json").out)] == [False, True]
 
     tomorrow = Instant(scene.node.daemon.now() + 24 * 3_600_000)
@@ -100,7 +100,7 @@ def test_a_change_that_cost_the_quorum(typed: Type, scene: Scene, root: Path) ->
 def test_a_change_that_could_not_be_undone(typed: Type, scene: Scene, root: Path) -> None:
     _pushed(typed, scene, root)
     scene.play("disk n1 full", "kill n4", "advance 5s")
-    assert "version 2 is not undone yet (the log shows why the rollback is pending): node 4 was lost" in typed("status").out
+    assert "version 2 is not undone yet (the log shows why the rollback is pending): n4 was lost" in typed("status").out
     scene.play("disk n1 works", "advance 5s")
     typed("node", "edit", "n2", "--priority", "8")
     assert "rollback:" not in typed("status").out  # the later change did not undo the first one

@@ -162,9 +162,9 @@ def test_push_tells_each_step_and_the_outcome(typed: Type, daemon: Told, root: P
     assert got.status == 0
     assert got.out.splitlines() == [
         "version 7 is offered to the members",
-        "stored by node 7 (1 of 3)",
-        "node 9 cannot store it: No space left on device",
-        "stored by node 13 (2 of 3)",
+        "stored by n7 (1 of 3)",
+        "n9 cannot store it: No space left on device",
+        "stored by n13 (2 of 3)",
         "version 7 is in force, stored by 2 of 3 members",
     ]
     [(verb, args)] = daemon.asked
@@ -298,7 +298,7 @@ def test_node_add_says_what_to_do_on_the_new_machine(typed: Type, daemon: Told) 
         ("node-add", {"address": "10.0.0.9", "name": "d", "priority": 5, "replication": "off"}),
         ("join-token", {}),
     ]
-    assert "node 16 is in the nodelist" in got.out
+    assert "\nd is in the nodelist" in got.out
     assert "  corolistener join 10.0.0.1\n" in got.out
     assert [line for line in got.out.splitlines() if "abcd" in line] == [got.out.splitlines()[-1]]
     assert got.out.endswith("this token, which works once, within an hour: abcd\n")
@@ -318,7 +318,7 @@ def test_several_nodes_are_added_at_once_and_each_gets_its_own_token(typed: Type
     assert daemon.asked[0] == ("node-add", {"addresses": ["10.0.0.9", "10.0.0.10"], "priority": 5})
     assert got.out.splitlines() == [
         "version 8 is in force, stored by 3 of 3 members",
-        "nodes 3 and 5 are in the nodelist. On each new machine, as root:",
+        "10.0.0.9 and 10.0.0.10 are in the nodelist. On each new machine, as root:",
         "  corolistener join 10.0.0.1",
         "It asks for a token, which works once, within an hour:",
         "  on 10.0.0.9: abcd",

@@ -33,7 +33,7 @@ def test_every_listing_says_who_why_and_since_when(typed: Type, scene: Scene, ro
         done = typed(*words.split())
         first = (done.err or done.out).splitlines()[0].removeprefix("corolistener: ")
         assert first.startswith("DISARMED by "), words
-        assert " at node 1 since 20" in first
+        assert " at n1 since 20" in first
         assert first.endswith(": {0} %s, ledger 1; no VM is protected until `corolistener arm`")
     for words in ("plan --lose 3", "plan --any 1", "check"):
         done = typed(*words.split())

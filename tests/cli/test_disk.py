@@ -81,7 +81,7 @@ def test_status_and_dump(typed, disk, member):
     disk.put(LAYOUT.record(1)[0], b"\x1b[2J")
     _, _, first, second = typed("disk", "status").out.splitlines()
     assert first.split()[:4] == ["0", "2", "a", "still"]
-    assert first.endswith("no quorum, no VM runs, has given up its VMs, node 4 asks it to give up its VMs")
+    assert first.endswith("no quorum, no VM runs, has given up its VMs, 10.0.0.2 asks it to give up its VMs")
     assert second.split()[:4] == ["1", "4", "10.0.0.2", "unreadable"]
     dumped = typed("disk", "dump").out
     assert ("BAD" in dumped, "\x1b" in dumped, "1800000000 {" in dumped) == (True, False, True)
@@ -110,7 +110,7 @@ def test_check_names_what_is_wrong(typed, root, disk, member):
 def test_init_refuses_before_it_changes_anything_and_formats_last(typed, root, disk, daemon: Told, monkeypatch):
     prepare(root, monkeypatch)
     monkeypatch.setattr(steps, "shared_text", lambda args, values: given.update(values))
-    daemon.reply, daemon.answer, given = status(2), token, {}
+    daemon.reply, daemon.answer, given = status(1, master=1), token, {}
     subprocess.run(["mkswap", disk.path], check=True, capture_output=True)
     words, before = ("init", "--address", own_address(), "--disk", disk.path), (contents(root), disk.file.read_bytes())
     for more, code, said in (

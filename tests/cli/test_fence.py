@@ -49,21 +49,21 @@ def settle(root: Path, *agents: tuple[str, int, object]) -> None:
 @pytest.mark.parametrize(("say", "words"), [(0, "on"), (2, "off")])
 def test_what_an_agent_says(typed: Type, root: Path, agent: str, say: int, words: str) -> None:
     settle(root, (agent, say, 4))
-    assert typed("fence", "--test", "4") == (0, f"{agent}: node 4 is {words}\n", "")
+    assert typed("fence", "--test", "4") == (0, f"{agent}: 2 is {words}\n", "")
 
 
 def test_one_that_cannot_say_makes_it_fail(typed: Type, root: Path, agent: str) -> None:
     settle(root, (agent, 1, '"a"'), (agent, 0, 2))
     got = typed("fence", "--test", "a")
-    assert got == (1, f"{agent} status: exit 1: *** wrong for 2\n{agent}: node 2 is on\n", "")
+    assert got == (1, f"{agent} status: exit 1: *** wrong for 2\n{agent}: a is on\n", "")
 
 
 @pytest.mark.parametrize(
     ("node", "line"),
     [
         ("9", "there is no node '9'"),
-        ("2", "2 nodes have the id or name '2'"),
-        ("a", "no fence agent is configured for node 2"),
+        ("2", "2 nodes have the id or name '2': specify a or 4"),
+        ("a", "no fence agent is configured for a: `corolistener fence agent add a PROGRAM`"),
     ],
 )
 def test_whom_no_agent_can_be_asked_for(typed: Type, root: Path, agent: str, node: str, line: str) -> None:

@@ -66,7 +66,7 @@ def test_the_file_is_changed_when_the_daemons_of_all_nodes_run(typed: Type, root
     (root / "pve.conf").touch()
     got = typed("import")
     assert got.status == 0
-    assert "corolistener runs on all 2 nodes; master is node 2" in got.out
+    assert "corolistener runs on all 2 nodes; master is n2" in got.out
     assert f"copy {root}/corosync.conf to {root}/pve.conf" in got.err
     facts = read_facts(parse(pushed[0]))
     assert (facts.last_man_standing, [node.prio for node in facts.nodes]) == (False, [100, 99])
@@ -83,7 +83,7 @@ def test_the_others_are_told_how_to_follow(typed: Type, root: Path, daemon: Told
     got = typed("import", "--timeout", "0")
     assert got.status == 3
     assert "  corolistener join 10.0.0.1\n" in got.out
-    assert "corolistener does not run yet on node 2" in got.out
+    assert "corolistener does not run yet on n2" in got.out
     assert "run `corolistener import` again to continue" in got.err
 
 

@@ -37,7 +37,7 @@ async def token(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
 
 
 def test_a_new_cluster_and_the_same_again(typed: Type, root: Path, daemon: Told) -> None:
-    daemon.reply, daemon.answer = status(2), token
+    daemon.reply, daemon.answer = status(1, master=1), token
     got = typed("init", "--name", "VMmanager", "--address", own_address())
     assert (got.status, got.err) == (0, "")
     assert got.out.endswith(
@@ -47,7 +47,7 @@ def test_a_new_cluster_and_the_same_again(typed: Type, root: Path, daemon: Told)
     document = parse((root / "corosync.conf").read_bytes())
     facts = read_facts(document)
     assert (facts.cluster_name, facts.expected_votes, facts.two_node) == ("VMmanager", 1, True)
-    assert [(node.nodeid, node.addresses, node.prio) for node in facts.nodes] == [(2, (own_address(),), 100)]
+    assert [(node.nodeid, node.addresses, node.prio) for node in facts.nodes] == [(1, (own_address(),), 100)]
     assert [each.text for each in problems(document) if each.severity.name != "INFO"] == []
     assert (root / "corosync.conf.0").read_bytes() == DISTRIBUTIONS
     key = root / "authkey"

@@ -75,7 +75,7 @@ def test_a_fresh_machine_joins(typed: Type, root: Path, member: Member, daemon: 
     daemon.reply = status(3, 2)
     got = typed("join", MEMBER)
     assert (got.status, got.err) == (0, "")
-    assert "of cluster VMmanager with equal settings: nodes 3, 2; master is node 2\n`corolistener check` finds" in got.out
+    assert "of cluster VMmanager with equal settings: n3, n2; master is n2\n`corolistener check` finds" in got.out
     assert (root / "corosync.conf").read_bytes() == member.text
     assert (root / "authkey").read_bytes() == AUTHKEY.secret
     assert (root / "corolistener.toml").read_bytes() == member.settings
@@ -108,8 +108,8 @@ def test_everything_is_undone_if_a_later_step_fails(typed: Type, root: Path, mem
     assert f"wrote {root}/authkey" in got.out
     assert "libvirt is not installed here" in got.err
     assert "this machine is as it was before" in got.err
-    assert ("node 3 is removed from the nodelist again" in got.out) == (not keeps)
-    assert (f"({MEMBER}: {keeps}): run `join` again, or `corolistener node remove 3` on a member" in got.err) == bool(keeps)
+    assert ("this machine is removed from the nodelist again" in got.out) == (not keeps)
+    assert (f"({MEMBER}: {keeps}): run `join` again, or `corolistener node remove three` on a member" in got.err) == bool(keeps)
     assert member.dismissed == ([] if keeps else [(3, True)])
     assert contents(root) == before
 
@@ -145,7 +145,7 @@ def test_the_wait_ends_only_when_everything_is_right() -> None:
         (status(3, 2, quorate=False), "has no quorum yet"),
         (status(3), "has no quorum yet"),
         (status(3, 2, master=None), "no master yet"),
-        (status(3, 2, differences=[differs]), "fencing.grace_ms is 2 on node 2, and 1 here"),
+        (status(3, 2, differences=[differs]), "fencing.grace_ms is 2 on n2, and 1 here"),
     ):
         found = steps.judged(seen, "VMmanager", 3, others=True)
         assert found.status is None

@@ -39,7 +39,7 @@ def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path,
     got = typed("leave", "--remove", "--forget", "--dry-run")
     assert (got.status, got.err) == (0, "")
     assert "leave own here, because corolistener does not manage them" in got.out
-    assert "remove node 3 from the nodelist of all others" in got.out
+    assert "remove this node from the nodelist of all others" in got.out
     assert f"rename {root}/corosync.conf, {root}/corolistener.toml" in got.out
     assert contents(root) == before
 
@@ -49,7 +49,7 @@ def test_a_node_that_the_others_need_stays(typed: Type, daemon: Told) -> None:
         ({"quorate": False}, "without this node, the others have no quorum"),
         (
             {"owed": [{"vm": "web"}], "frozen": [{"vm": "db"}]},
-            "no other node can take web and db: `corolistener plan --lose 3`",
+            "no other node can take web and db: `corolistener plan --lose n3`",
         ),
     ):
         answers(daemon, **planned)
@@ -57,9 +57,9 @@ def test_a_node_that_the_others_need_stays(typed: Type, daemon: Told) -> None:
         assert got.status == 1
         assert why in got.err
     daemon.reply = status(3, 2, quorate=False)
-    assert "type `corolistener node remove 3` on a quorate node" in typed("leave").err
+    assert "type `corolistener node remove n3` on a quorate node" in typed("leave").err
     daemon.reply = status(3)
-    assert "node 3 is the only node" in typed("leave").err
+    assert "this is the only node" in typed("leave").err
     daemon.reply = status(3, 2, panic={"reason": "fire", "node": 2, "at": "2026-01-01T00:00:00+00:00"})
     assert "no VM would be moved off" in typed("leave").err
 

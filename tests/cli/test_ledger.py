@@ -41,9 +41,9 @@ def panicking(daemon: Told) -> Told:
 
 def test_a_lost_node_is_confirmed_by_id_or_name(typed: Type, daemon: Told) -> None:
     daemon.answer = answering({"in_force": True})
-    assert typed("fence", "--confirm", "13") == (0, "node 13 is confirmed to run no VMs\n", "")
-    assert typed("fence", "--confirm=n9").out == "node 9 is confirmed to run no VMs\n"
-    assert daemon.asked == [("fence-confirm", {"node": 13}), ("fence-confirm", {"node": 9})]
+    assert typed("fence", "--confirm", "13") == (0, "n13 (172.31.224.80) has no VMs\nn13 is confirmed to run no VMs\n", "")
+    assert typed("fence", "--confirm=n9").out.endswith("\nn9 is confirmed to run no VMs\n")
+    assert daemon.asked[1::2] == [("fence-confirm", {"node": 13}), ("fence-confirm", {"node": 9})]
     assert "there is no node 'n4'" in typed("fence", "--confirm", "n4").err
 
 
@@ -62,8 +62,8 @@ def test_what_is_not_in_force_yet_is_said_so(
         daemon.answer = answering({"in_force": in_force})
         done = typed(*words)
         assert (done.status, done.err) == (0, "")
-        assert (text in done.out, done.out.count("\n")) == (True, 1)
-    assert daemon.asked == [asked, asked]
+        assert text in done.out.splitlines()[-1]
+    assert [each for each in daemon.asked if each[0] != "vms"] == [asked, asked]
 
 
 @pytest.mark.parametrize(
@@ -77,12 +77,12 @@ def test_what_is_missing_is_not_guessed(typed: Type, daemon: Told, words: tuple[
 
 
 def test_a_refusal_is_one_line(typed: Type, daemon: Told) -> None:
-    async def refusing(*_: object) -> dict[str, Any]:
-        raise RequestRefused("refused", "node 9 is here: only a node that is gone can be confirmed")
+    async def refusing(verb: str, *_: object) -> dict[str, Any]:
+        raise RequestRefused("refused", "not now" if verb == "vms" else "n9 is here")
 
     daemon.answer = refusing
     done = typed("fence", "--confirm", "9")
-    assert done == (1, "", "corolistener: node 9 is here: only a node that is gone can be confirmed\n")
+    assert done == (1, "n9 (172.31.224.74) may have VMs: not now\n", "corolistener: n9 is here\n")
 
 
 @pytest.mark.parametrize("reason", ["", "  ", "two\nlines", "x" * 501, None, 7])

@@ -75,7 +75,7 @@ def test_only_a_difference_is_requested(typed: Type, root: Path, daemon: Told, w
         ("edit 2 priority=high", 1, "expected a whole number"),
         ("edit 2 prio=1", 1, "unknown key"),
         ("edit 9 priority=1", 1, "not in the nodelist"),
-        ("add 2 ip=10.0.0.7", 1, "has the address 10.0.0.1"),
+        ("add 2 ip=10.0.0.7", 1, "a has the id 2 and the address 10.0.0.1"),
     ],
 )
 def test_a_change_that_is_not_made_gets_one_line(typed: Type, words: str, status: int, why: str) -> None:
@@ -114,7 +114,7 @@ def test_a_record_that_stays_wrong_fails_the_call(typed: Type, root: Path, monke
     assert placed(typed, root, monkeypatch, a=1).status == 75
     (root / "mgrctl.vms").write_text("id=1 name=a hostnode=11\nid=2 name=b hostnode=11\n")
     done = placed(typed, root, monkeypatch, a=3, b=2)
-    assert (done.status, "1 of 2 VMs: a is on node 3: the manager lists no node" in done.err) == (75, True)
+    assert (done.status, "1 of 2 VMs: a is on n3: the manager lists no node" in done.err) == (75, True)
     assert "name=b hostnode=12" in (root / "mgrctl.vms").read_text()
     (root / "mgrctl.deaf").touch()
     assert "`vm.edit` did not change hostnode" in placed(typed, root, monkeypatch, b=1).err

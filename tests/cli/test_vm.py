@@ -143,7 +143,7 @@ def test_what_is_not_as_it_should_be_is_said(typed: Type, scene: Scene) -> None:
     rows = {line.split()[0]: line for line in typed("vm", "list").out.splitlines()}
     assert "down" in rows["odd"]
     assert rows["odd"].endswith("its node cannot keep it running; n1: internal error, given up")
-    assert "frozen: it was started by hand on node 2; suspended on n2 as well, started by hand" in rows["db"]
+    assert "frozen: it was started by hand on n2; suspended on n2 as well, started by hand" in rows["db"]
     told = typed("status").out
     assert "VMs:          1 down, 2 running\n" in told
     assert "error:        odd on n1 is down: its node cannot keep it running" in told
@@ -253,7 +253,7 @@ def test_migrate_and_relocate(typed: Type, scene: Scene, root: Path) -> None:
     )
     assert "is being stopped, and will be started on n1" in done.out
     assert vm(scene, root, "web")["generation"] == 2
-    assert typed("vm", "migrate", "web", "--to", "n1") == (1, "", "corolistener: web is on node 1 already\n")
+    assert typed("vm", "migrate", "web", "--to", "n1") == (1, "", "corolistener: web is on n1 already\n")
 
 
 def test_a_migration_that_fails_says_why(typed: Type, scene: Scene, root: Path) -> None:
@@ -279,7 +279,7 @@ def test_stop_start_and_start_elsewhere(typed: Type, scene: Scene, root: Path) -
     done = typed("vm", "start", "db", "--on", "n2")
     assert (done.status, done.out.splitlines()[0], done.out.splitlines()[-1]) == (0, "db will start on n2", "db runs on n2")
     assert vm(scene, root, "db")["node"] == 2
-    assert typed("vm", "start", "db", "--on", "3").err.startswith("corolistener: db is on node 2: ")
+    assert typed("vm", "start", "db", "--on", "3").err.startswith("corolistener: db is on n2: ")
 
 
 def test_a_start_that_comes_to_nothing(typed: Type, scene: Scene) -> None:
@@ -384,9 +384,9 @@ def test_drain_and_maintenance(typed: Type, scene: Scene, root: Path) -> None:
         "n3 is in maintenance, and no VM runs there",
     ]
     assert vm(scene, root, "db")["node"] == 2
-    assert "does not fit on node 3: node 3 takes no VMs now" in typed("vm", "migrate", "db", "--to", "n3").err
+    assert "does not fit on n3: n3 takes no VMs now" in typed("vm", "migrate", "db", "--to", "n3").err
     assert typed("maintenance", "n3", "off") == (0, "n3 is given VMs again\n", "")
-    assert typed("maintenance", "3", "off").err == "corolistener: node 3 is not in maintenance\n"
+    assert typed("maintenance", "3", "off").err == "corolistener: n3 is not in maintenance\n"
     assert typed("maintenance", "3", "on").out.endswith("n3 is in maintenance: it is given no VMs\n")
 
 
@@ -474,7 +474,7 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
     assert "cannot start: on n2 without bridge vmbr9\n" in shown
     assert "not relocatable" not in shown
     done = typed("vm", "migrate", "big", "--to", "n2")
-    assert done.err == "corolistener: big does not fit on node 2: missing there: bridge vmbr9\n"
+    assert done.err == "corolistener: big does not fit on n2: missing there: bridge vmbr9\n"
     scene.play("lacks n3 bridge:vmbr9", "advance 2s")
     assert "not relocatable: no other node has bridge vmbr9" in typed("vm", "list").out
     assert "big  n1    missing there: bridge vmbr9 (2 nodes)" in typed("plan", "--lose", "n1").out
@@ -488,16 +488,16 @@ def test_what_a_vm_needs_is_known_before_its_node_is_lost(typed: Type, scene: Sc
 
 
 def test_fence_waits_for_the_proof(typed: Type, scene: Scene) -> None:
-    assert typed("fence", "n3").err == "corolistener: node 3 is here: only a node that is lost is fenced\n"
+    assert typed("fence", "n3").err == "corolistener: n3 is here: only a node that is lost is fenced\n"
     scene.play("agent n3 fails", "kill n3", "advance 5s")
     done = typed("fence", "n3", "--timeout", "1")
     said = "its fence agent failed: n1: exit 1: connection refused"
-    assert (done.status, f"node 3 is not proven to be off yet; {said}" in done.out) == (3, True)
+    assert (done.status, f"n3 is not proven to be off yet; {said}" in done.out) == (3, True)
     assert f"waiting for proof that its lost node runs no VMs; {said}" in typed("vm", "list").out
     assert said in typed("status").out
     scene.play("agent n3 works")
     done = typed("fence", "n3")
-    assert (done.status, done.out.splitlines()[-1]) == (0, "node 3 runs nothing: its fence agent switched it off")
+    assert (done.status, done.out.splitlines()[-1]) == (0, "n3 runs nothing: its fence agent switched it off")
 
 
 # -- without a quorum, in a panic, and for hooks
@@ -528,7 +528,7 @@ def test_hooks_ask_whether_a_start_here_is_lawful(scene: Scene, root: Path) -> N
     with connect(str(root / "run")) as daemon:
         assert daemon.request("may-start", {"vm": "web"}) == {"may": True, "why": ""}
         assert daemon.request("may-start", {"vm": "nobodys"}) == {"may": True, "why": ""}
-        assert daemon.request("may-start", {"vm": "db"}) == {"may": False, "why": "db belongs on node 3"}
+        assert daemon.request("may-start", {"vm": "db"}) == {"may": False, "why": "db belongs on n3"}
         for verb in ("vm-stop", "fence", "maintenance"):
             with pytest.raises(RequestRefused) as refused:
                 daemon.request(verb, {"vm": "web", "node": 3})

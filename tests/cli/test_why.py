@@ -71,7 +71,7 @@ def test_a_node_is_used_or_not(typed: Type, scene: Scene) -> None:
 
 def test_there_is_an_answer_without_a_proof_and_without_a_quorum(typed: Type, scene: Scene) -> None:
     scene.play("agent n3 fails", "kill n3", "advance 15s")
-    confirm = "if you are certain that n3 is off, `corolistener fence --confirm 3` confirms that"
+    confirm = "if you are certain that n3 is off, `corolistener fence --confirm n3` confirms that"
     assert confirm in said(typed, "vm", "db")
     assert confirm in said(typed, "node", "n3")
     scene.play("fence --confirm n3 at n1", "advance 15s")

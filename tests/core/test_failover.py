@@ -145,9 +145,9 @@ def test_the_devices_vote_must_be_on_the_survivor() -> None:
 @pytest.mark.parametrize(
     ("nodes", "commands", "said"),
     [
-        ("2 two_node", ("kill n1",), "fence --confirm 1"),
-        ("2 two_node", ("kill n1 n2", "power n2"), "recover --without 1"),
-        ("2 device=1", ("kill n1 n2", "power n2"), "recover --without 1"),
+        ("2 two_node", ("kill n1",), "fence --confirm n1"),
+        ("2 two_node", ("kill n1 n2", "power n2"), "recover --without n1"),
+        ("2 device=1", ("kill n1 n2", "power n2"), "recover --without n1"),
         ("2 device=1", ("fault device-lost n1", "kill n1"), "the quorum device does not vote"),
         ("2 two_node", (), ""),
         ("3", ("kill n1 n3",), ""),

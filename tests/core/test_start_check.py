@@ -34,9 +34,9 @@ def until(teller: Teller, so: object, most_ms: int = 60_000) -> None:
 def test_it_may_be_started_where_it_belongs_and_nowhere_else() -> None:
     teller = cluster("vm create a on n1", "settle")
     assert refusal(teller, 1) == ""
-    assert refusal(teller, 2) == "a belongs on node 1"
+    assert refusal(teller, 2) == "a belongs on n1"
     teller.play(["vm stop a", "advance 5s"])
-    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on node 1"]
+    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on n1"]
 
 
 def test_what_nobody_placed_is_not_ours_to_judge_even_without_a_quorum() -> None:
@@ -57,9 +57,9 @@ def test_while_it_migrates_it_may_only_begin_where_it_goes() -> None:
     teller = cluster("vm create a on n1", "settle", "order n3 move a n2")
     until(teller, lambda: core(teller, 2).state.replica.ledger.moving)
     until(teller, lambda: refusal(teller, 2) == "")
-    assert [refusal(teller, 1), refusal(teller, 3)] == ["a is on its way from node 1 to node 2"] * 2
+    assert [refusal(teller, 1), refusal(teller, 3)] == ["a is on its way from n1 to n2"] * 2
     teller.play(["settle"])
-    assert [refusal(teller, 1), refusal(teller, 2)] == ["a belongs on node 2", ""]
+    assert [refusal(teller, 1), refusal(teller, 2)] == ["a belongs on n2", ""]
 
 
 def test_one_that_is_stopped_first_begins_nowhere_until_it_has_stopped() -> None:
@@ -72,7 +72,7 @@ def test_one_that_is_stopped_first_begins_nowhere_until_it_has_stopped() -> None
 
 def test_frozen() -> None:
     teller = cluster("vm create a on n1", "settle", "vm start a on n2", "advance 2s")
-    assert refusal(teller, 1) == "a is frozen: it was started by hand on node 2"
+    assert refusal(teller, 1) == "a is frozen: it was started by hand on n2"
 
 
 def test_a_row_that_may_be_forgotten_again_is_none_to_rely_on() -> None:
@@ -100,7 +100,7 @@ def test_a_node_that_has_given_it_up_leaves_it_to_the_others() -> None:
 def test_a_vm_is_its_uuid_whatever_it_is_called() -> None:
     teller = cluster("vm create a on n1", "settle")
     assert refusal(teller, 1, "renamed", "uuid-of-a") == ""
-    assert refusal(teller, 2, "renamed", "uuid-of-a") == "a belongs on node 1"
+    assert refusal(teller, 2, "renamed", "uuid-of-a") == "a belongs on n1"
     taken = "another VM of this name is managed by the cluster, with UUID uuid-of-a"
     assert [refusal(teller, node, A, "uuid-of-another") for node in (1, 2)] == [taken] * 2
 

@@ -139,7 +139,7 @@ def test_a_node_that_the_newest_ledger_does_not_know_is_new_and_a_witness() -> N
     del s.replica.ledger.known[N2]
     assert witnesses.obstacle(s, replication.enough, replication.told) == ""
     s.group.peers[N2] = replace(s.group.peers[N2], doubt="restored")
-    assert "2 do not count" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "n2 do not count" in witnesses.obstacle(s, replication.enough, replication.told)
 
 
 @pytest.mark.parametrize(
@@ -176,10 +176,10 @@ def test_a_first_term_that_reached_few_disks_needs_no_majority_where_every_node_
     s.replica.ledger.known = {NodeId(node): Known(NodeId(node), "boot", 5000, 2000) for node in range(1, 6)}
     assert witnesses.obstacle(s, replication.enough, replication.told) == ""
     s.group.peers[N3] = replace(s.group.peers[N3], owned=True)
-    assert "(1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "(n1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
     s.group.peers[N3] = replace(s.group.peers[N3], owned=False)
     del s.group.peers[NodeId(5)]
-    assert "(1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
+    assert "(n1) are no majority" in witnesses.obstacle(s, replication.enough, replication.told)
 
 
 @pytest.mark.parametrize(

@@ -34,8 +34,8 @@ def test_another_corosync() -> None:
 @pytest.mark.parametrize("name", ["n2", "n2.example.org", "10.9.0.2"])
 def test_a_host_name_that_is_another_node_s(name: str) -> None:
     """corosync on the joining machine would identify itself as node 2."""
-    assert "is the name of node 2" in misplaced(newcomer(name), FACTS, None)
-    assert "is the name of node 2" in misplaced(newcomer(name), FACTS, NodeId(3))
+    assert "is the name of the node at 10.9.0.2,10.9.1.2" in misplaced(newcomer(name), FACTS, None)
+    assert "is the name of the node at 10.9.0.2,10.9.1.2" in misplaced(newcomer(name), FACTS, NodeId(3))
     assert misplaced(newcomer(name), FACTS, NodeId(2)) == ""
 
 

@@ -119,7 +119,7 @@ def test_given_up_frozen_and_moving() -> None:
     a, b = told(teller, "a", at=3), told(teller, "b", at=3)
     assert (a["state"], a["owed"], a["why"]) == ("none", True, "given-up")
     assert [(each["node"], each["why"], each["given_up"]) for each in a["troubles"]] == [(1, "internal error", True)]
-    assert (b["frozen"], b["owed"]) == ("was started by hand on node 3", False)
+    assert (b["frozen"], b["owed"]) == ("was started by hand on n3", False)
     assert [(each["node"], each["state"], each["rogue"]) for each in b["instances"]] == [
         (2, "running", False),
         (3, "suspended", True),
@@ -187,7 +187,7 @@ def test_a_plan_says_when_no_quorum_would_be_left_and_what_is_frozen() -> None:
     teller = cluster("vm create a on n3", "settle", "vm start a on n2", "advance 2s")
     plan = planned(teller, lose=[2, 3])
     assert (plan["quorate"], plan["placements"]) == (False, [])
-    assert plan["frozen"] == [{"vm": "a", "from": 3, "why": "was started by hand on node 2"}]
+    assert plan["frozen"] == [{"vm": "a", "from": 3, "why": "was started by hand on n2"}]
 
 
 @pytest.mark.parametrize(

@@ -178,7 +178,7 @@ def test_when_all_levels_fail_all_say_why(stage: Stage) -> None:
     one, two, three = raised.value.why.split("; ", 2)
     assert (one, two) == (f"{first.program} off: exit 1: no", f"{second.program} off: exit 9")
     assert three.startswith(f"{missing.program} does not exist")
-    assert three.endswith("install it, or name another in [[fencing.agent]]")
+    assert three.endswith("install it, or name another in `corolistener fence agent add`")
 
 
 def test_one_that_hangs_dies_with_all_its_group_at_its_deadline_and_the_next_is_tried(
@@ -276,7 +276,7 @@ def test_an_agent_that_is_contradicted_is_not_believed(
     agent = stage.agent("", then="on")
     with pytest.raises(EffectError) as raised:
         perform(stage.effect(agent))
-    assert raised.value.why == f"{agent.program} says that node 2 is off, but {words}"
+    assert raised.value.why == f"{agent.program} says that two is off, but {words}"
     assert stage.told == [("fence-agent-failed", {"node": "2", "why": raised.value.why})]
     assert stage.calls() == ["agent off"], "it is not switched on either"
 
@@ -370,7 +370,7 @@ def test_whom_it_can_fence(stage: Stage) -> None:
     ("agent", "node", "why"),
     [
         (Agent("/x", (1, 2)), ME, "a node cannot fence itself"),
-        (Agent("/x", (2,)), THREE, "no fence agent is configured for node 3"),
+        (Agent("/x", (2,)), THREE, "no fence agent is configured for three"),
         (
             Agent("/x", (4,), (("plug", "{name}"),)),
             NodeId(4),

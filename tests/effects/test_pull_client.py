@@ -62,7 +62,7 @@ def test_nothing_newer_changes_nothing(asking: Asking) -> None:
     ("other", "warning"),
     [
         (text(4), "the file here has version 5, the newest elsewhere 4"),
-        (text(5, more="# x\n"), "the file of node 2 has version 5 as well, but other content: the local file is kept"),
+        (text(5, more="# x\n"), "the file from 127.0.0.2 has version 5 as well, but other content: the local file is kept"),
     ],
 )
 def test_what_is_not_newer_is_only_warned_of(asking: Asking, other: bytes, warning: str) -> None:
@@ -92,7 +92,7 @@ def test_of_two_contents_that_of_most_nodes_is_taken(asking: Asking) -> None:
             await asking.node(node, text(6))
         result = await asking.pull()
         assert result.chosen == config_id(text(6))
-        assert result.warnings == ("version 6 has 2 variants in the cluster: using the file of node 3",)
+        assert result.warnings == ("version 6 has 2 variants in the cluster: using the file from 127.0.0.3",)
 
     asking.run(scene)
 

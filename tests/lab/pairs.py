@@ -111,7 +111,7 @@ def only_waits(made: Vms, node: Node, *names: str, seconds: float = 20) -> None:
         every=0.3,
     )
     assert sum(call.by == node.nodeid for call in made.power.calls) == calls
-    command = f"corolistener recover --without {made.cluster.others(node)[0].nodeid}"
+    command = f"corolistener recover --without {made.cluster.others(node)[0].name}"
     for words in (("status",), ("why", "master"), ("vm", "show", names[0])):
         said = node.cli(*words).stdout
         assert command in said, said

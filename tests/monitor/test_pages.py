@@ -31,7 +31,7 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             web.shows("/vm?name=db", "it would start on", "can take it as soon as")
             cluster.play("agent n1 fails", "kill n1", "advance 10s")
             web.shows("/", "is lost", "2 VMs are down", "no proof yet", "ongoing")
-            web.shows("/vm?name=web", "waiting for proof", "corolistener fence --confirm 1")
+            web.shows("/vm?name=web", "waiting for proof", "corolistener fence --confirm n1")
             assert "big" not in web.shows("/vms?state=troubled", "web", "db").text
             assert "web" not in web.shows("/vms?name=BI", "big").text
             cluster.play("fence --confirm n1 at n2", "advance 30s")

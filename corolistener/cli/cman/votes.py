@@ -30,7 +30,7 @@ def run(args: argparse.Namespace) -> int:
 
 def change(config: str | None, verb: str, args: dict[str, Any]) -> int:
     """Request a change of votes, print its steps and its result, and return 0."""
-    answer: Changed = session.request(config, verb, args, render.Progress())
+    answer: Changed = session.request(config, verb, args, progress=True)
     print(f"{render.done(answer)}; expected votes: {answer['expected']}", flush=True)
     if told := render.probation(answer):
         print(f"the last step: {told}", flush=True)

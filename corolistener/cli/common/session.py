@@ -4,6 +4,7 @@ on stderr."""
 import contextlib
 import os
 import re
+import sys
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -63,17 +64,16 @@ def admin(config: str | None, silence_s: float = CHANGE_SILENCE_S) -> Client:
     return _session(config, lambda directory: connect_admin(directory, silence_s))
 
 
-def request(
-    config: str | None, verb: str, args: dict[str, Any], on_progress: Callable[[dict[str, Any]], None] | None = None
-) -> Any:
+def request(config: str | None, verb: str, args: dict[str, Any], progress: bool = False) -> Any:
     """Send one request on the admin socket and return the answer. Raises ConfigError, ClientError, RequestRefused.
 
-    Assign the answer to a variable of its type (corolistener.answers), so that mypy checks the keys.
+    Assign the answer to a variable of its type (corolistener.answers), so that mypy checks the keys. With `progress`, the
+    steps of a change of corosync.conf are printed.
     """
     with admin(config) as daemon:
         tell_panic(status := daemon.status())
         older.check(status, verb, args)
-        return daemon.request(verb, args, on_progress)
+        return daemon.request(verb, args, render.Progress(vm_text.names_of(status["nodes"])) if progress else None)
 
 
 def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
@@ -83,7 +83,7 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     """
     from corolistener.coroconf import rekey, restart
 
-    answer: Changed = request(config, verb, args, render.Progress())
+    answer: Changed = request(config, verb, args, progress=True)
     print(render.done(answer), flush=True)
     if told := render.probation(answer):
         print(told, flush=True)
@@ -170,6 +170,13 @@ def tell_state(status: Status, as_json: bool) -> None:
         (complain if as_json else print)(render.NO_QUORUM)
     for line in render.alone(status):
         (complain if as_json else print)(line)
+
+
+def vouch(question: str) -> None:
+    """Ask the operator at the terminal, and return if the answer is yes. Raises RequestRefused."""
+    print(f"{question} [y/N] ", end="", flush=True)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise RequestRefused("cancelled", "cancelled; nothing was changed")
 
 
 # -- nodes
@@ -274,7 +281,7 @@ def vm(config: str | None, name: str) -> Vm:
         known = vms(daemon)
     one = next((each for each in known["unmanaged"] if each["name"] == name), None)
     if one is not None:
-        node = next((each["name"] or str(each["id"]) for each in known["nodes"] if each["id"] == one["node"]), "")
+        node = next((each["name"] or f"node {each['id']}" for each in known["nodes"] if each["id"] == one["node"]), "")
         runs = f"; runs on {node}" if node else ""
         change = f"`{commands.about_vm('set --manage yes', name)}` changes that" + (f" on {node}" if node else "")
         raise RequestRefused("unmanaged", f"{name} is not managed{runs}: {one['why']}; {change}")

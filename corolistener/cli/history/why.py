@@ -126,7 +126,7 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     elif args.at is None:
         yield from _elsewhere(args.config, found, facts.nodes)
     if found["why"] == "no-proof" and not facts.alone:
-        yield why_text.confirm(vm_text.called(names, found["node"]), found["node"])
+        yield why_text.confirm(found["node"], names)
     yield from why_past.last_placement(args.config, args.at, found)
     needs, history = commands.about_vm("show", found["name"]), commands.history_of_vm(found["name"])
     yield f"`{needs}` shows what it needs; `{history}` shows its history"
@@ -159,7 +159,7 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     if missing := why_text.missing(node):
         yield f"{name} {missing}"
         yield from why_text.on_disk(node)
-        yield from _absence(facts, node, name)
+        yield from _absence(facts, node)
         return
     if asked == facts.cluster["master"]:
         yield f"{name} is master"
@@ -173,14 +173,14 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
-        yield f"{by}`corolistener maintenance {asked} off` ends it"
+        yield f"{by}`corolistener maintenance {commands.node_word(asked, vm_text.names_of(facts.nodes))} off` ends it"
     for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.last_reset(args.config, args.at, asked)
 
 
-def _absence(facts: Facts, node: NodeFacts, name: str) -> Iterator[str]:
+def _absence(facts: Facts, node: NodeFacts) -> Iterator[str]:
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
     elif not facts.alone:  # that line has the command that helps
-        yield from why_text.proof(node, name)
+        yield from why_text.proof(node, vm_text.names_of(facts.nodes))

@@ -14,6 +14,8 @@ from typing import Any
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import EX_USAGE, complain
 from corolistener.client import Client, ClientError, connect_admin
+from corolistener.core.model.config import called
+from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
 
 MGRCTL_S = 30
@@ -102,8 +104,9 @@ def _node_changed(args: argparse.Namespace) -> int:
             raise RequestRefused("no-such-node", f"node {args.id} is not in the nodelist: `add {args.id} ip=ADDRESS` adds it")
         return _request(args, "node-add", {"address": address, **wanted})
     if address not in (None, entry.address):
-        why = f"node {args.id} of the nodelist has the address {entry.address}, not {address}"
-        raise RequestRefused("bad-request", f"{why}: `corolistener node edit {args.id} --address {address}` changes it")
+        why = f"{called(cluster.nodes, args.id)} has the id {args.id} and the address {entry.address}, not {address}"
+        word = commands.node_word(args.id, {each.id: each.name for each in cluster.nodes})
+        raise RequestRefused("bad-request", f"{why}: `corolistener node edit {word} --address {address}` changes it")
     replication = {True: "on", False: "off", None: ""}[entry.replication]
     present = {"name": entry.name, "priority": entry.priority, "replication": replication}
     return _request(args, "node-edit", {key: value for key, value in wanted.items() if value != present[key]} or None)
@@ -129,7 +132,7 @@ def _wanted(args: argparse.Namespace, mgrctl: str) -> dict[str, Any]:
 
 def _request(args: argparse.Namespace, verb: str, values: dict[str, Any] | None) -> int:
     if values is None:
-        print(f"node {args.id}: nothing to change")
+        print("nothing to change")
     else:
         session.change(args.config, verb, {"id": args.id, **values})
     return 0
@@ -205,9 +208,8 @@ def _placed(args: argparse.Namespace) -> int:
     if wrong and (wrong := misplaced()):
         name = wrong[0]["name"]
         why = refusals.get(name, "`vm.edit` did not change hostnode")
-        complain(
-            f"the manager has the wrong node for {len(wrong)} of {len(places)} VMs: {name} is on node {places[name]}: {why}"
-        )
+        where = next(each["name"] or each["address"] for each in members if each["id"] == places[name])
+        complain(f"the manager has the wrong node for {len(wrong)} of {len(places)} VMs: {name} is on {where}: {why}")
     return os.EX_TEMPFAIL if wrong else 0
 
 

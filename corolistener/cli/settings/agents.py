@@ -9,6 +9,7 @@ from corolistener.cli.common.outputs import ListedAgent
 from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.cli.settings import changing
 from corolistener.cli.settings.changing import Version
+from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.settings import editing, schema, showing
@@ -56,7 +57,7 @@ def _add(args: argparse.Namespace) -> int:
         return base.text if agent in present else editing.with_agents(base.text, [*present, agent])
 
     changing.change(args.config, edited, [showing.AGENTS])
-    print(f"`corolistener fence --test {nodes[0]}` tests the agent")
+    print(f"`corolistener fence --test {commands.node_word(nodes[0], session.node_names(args.config))}` tests the agent")
     return 0
 
 

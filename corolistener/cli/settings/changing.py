@@ -86,7 +86,8 @@ def submit(config: str | None, text: str, base: Version | None, keys: Collection
     old = old_nodes.read(Path(session.load(config).cluster.corosync_conf), None)
     for node in state["nodes"]:
         if node["id"] in old and not node["member"]:
-            complain(f"node {node['id']} may run an earlier release: it ignores the shared settings until it is upgraded")
+            name = node["name"] or f"node {node['id']}"
+            complain(f"{name} may run an earlier release: it ignores the shared settings until it is upgraded")
 
 
 def own_path(config: str | None) -> str:

@@ -146,6 +146,7 @@ def _complain_of(error: ConfigError) -> None:
 
 
 def _log(args: argparse.Namespace) -> int:
+    from corolistener.confchange.apply import cluster_of
     from corolistener.host.corosync_conf import Versions
 
     here = Versions(session.load(args.config).cluster.corosync_conf)
@@ -168,7 +169,8 @@ def _log(args: argparse.Namespace) -> int:
         when = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(version.modified))
         mark = "  in use" if version.current else ""
         if told := undone.get(version.id.version):
-            mark += f"  {render.rolled_back(told)}"
+            nodes = cluster_of(version.path.read_bytes()).nodes
+            mark += f"  {render.rolled_back(told, {each.id: each.name for each in nodes})}"
         print(f"{version.id.version:>8}  {when}  {version.id.sha256[:8]}  {version.path}{mark}")
     return 0
 
@@ -246,7 +248,7 @@ def _given_way(wanted: "Pull", found: "PullResult") -> "PullResult":
     versions = Versions(wanted.conf)
     if (lost := give_way(wanted, versions)) is None:
         return found
-    warning = f"nodes {', '.join(map(str, lost.nodes))} have other ring settings: the local file was moved to {lost.kept}"
+    warning = f"most nodes have other ring settings: the local file was moved to {lost.kept}"
     return replace(found, result=Pulled.INSTALLED, chosen=versions.present().id, warnings=(warning,))
 
 
@@ -261,7 +263,7 @@ def _report_pull(found: "PullResult") -> None:
     for path in found.keys:
         print(f"wrote {path}")
     for path in found.settings:
-        print(f"wrote {path}, copied from node {found.answers[0].node}: adapt the values that differ on this machine")
+        print(f"wrote {path}, copied from {found.answers[0].address}: adapt the values that differ on this machine")
     print(render.pulled(found.result.value, found.local, found.chosen))
 
 

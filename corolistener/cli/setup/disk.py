@@ -22,7 +22,7 @@ from corolistener.host import storage_probe
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.rawworker import CELL
 from corolistener.settings.schema import Settings
-from corolistener.text import render
+from corolistener.text import render, vm_text
 from corolistener.wire.control.arguments import one_line
 
 BEATS = 3
@@ -185,11 +185,13 @@ def _status(args: argparse.Namespace, settings: Settings) -> int:
         )
         print(json.dumps(shown, indent=2))
     else:
+        names = {slot["id"]: slot["name"] for slot in nodes if slot["name"]}
+        rows = [_row(slot, names) for slot in nodes]
         print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
-        print("\n".join(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *map(_row, nodes)])))
+        print("\n".join(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *rows])))
         if any(cell.claim is not None for cell in cells):
-            held = f"held by node {','.join(map(str, winners))}, without node {','.join(map(str, without))}"
-            print(f"arbiter: {held if winners else 'no half has the vote'}")
+            won, lost = (", ".join(vm_text.called(names, node) for node in half) for half in (winners, without))
+            print(one_line(f"arbiter: held by {won}, without {lost}") if winners else "arbiter: no half has the vote")
     if problem:
         complain(f"{path}: {problem}")
     return int(bool(problem))
@@ -222,14 +224,14 @@ def _slot(slot: survey.Slot, moved: bool) -> outputs.DiskSlot:
     )
 
 
-def _row(slot: outputs.DiskSlot) -> tuple[str, ...]:
+def _row(slot: outputs.DiskSlot, names: dict[int, str]) -> tuple[str, ...]:
     record, written, says = slot["record"], "-", []
     if record is not None:
         written = "-" if record["time"] is None else time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(record["time"]))
         running = {None: "VMs unknown", 0: "no VM runs", 1: "1 VM runs"}.get(record["running"], f"{record['running']} VMs run")
         says = ["quorate" if record["quorate"] else "no quorum", running, *["has given up its VMs"] * record["given_up"]]
     if slot["asked_by"] is not None:
-        says.append(f"node {slot['asked_by']} asks it to give up its VMs")
+        says.append(f"{vm_text.called(names, slot['asked_by'])} asks it to give up its VMs")
     if slot["damaged"]:
         says.append(f"damaged copies: {slot['damaged']}")
     return str(slot["slot"]), str(slot["id"]), slot["name"], slot["heartbeat"], written, ", ".join(says)

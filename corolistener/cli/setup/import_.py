@@ -27,6 +27,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import addresses, rivals
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
+from corolistener.text import vm_text
 
 PROXMOX = Path("/etc/pve/corosync.conf")
 """Proxmox's copy of corosync.conf. Proxmox overwrites corosync.conf with this copy if the copy's version is equal or higher."""
@@ -79,7 +80,7 @@ def arrived(status: Status, others: bool) -> Seen:
     """
     members, me = [node["id"] for node in status["nodes"] if node["member"]], status["node"]["id"]
     if me not in members or (others and len(members) < 2):
-        return Seen(f"corolistener runs on node {me}, but has not found the other nodes yet")
+        return Seen("corolistener runs here, but has not found the other nodes yet")
     return Seen(f"corolistener runs on {len(members)} of {len(status['nodes'])} nodes", 0)
 
 
@@ -164,8 +165,11 @@ def _finish(args: argparse.Namespace, conf: Path, me: NodeId) -> int:
 
 
 def _everywhere(status: Status) -> Seen:
-    if absent := [str(node["id"]) for node in status["nodes"] if not node["member"]]:
-        return Seen(f"corolistener does not run yet on node{'s' if len(absent) > 1 else ''} {', '.join(absent)}")
+    names = vm_text.names_of(status["nodes"])
+    if absent := [names[node["id"]] for node in status["nodes"] if not node["member"]]:
+        return Seen(f"corolistener does not run yet on {', '.join(absent)}")
     if not status["quorate"] or status["master"] is None:
         return Seen("corolistener runs on all nodes, and there is no master yet")
-    return Seen(f"corolistener runs on all {len(status['nodes'])} nodes; master is node {status['master']}", 0)
+    return Seen(
+        f"corolistener runs on all {len(status['nodes'])} nodes; master is {vm_text.called(names, status['master'])}", 0
+    )

@@ -77,9 +77,8 @@ def run(args: argparse.Namespace) -> int:
         return _again(args, found, present)
     steps.corosync_version()
     wanted = _with_watchdog(_wanted(args), found)
-    text = first_file(
-        Path(shipped(TIMERS[wanted.timers])).read_bytes(), wanted.cluster, socket.gethostname(), wanted.addresses, str(conf)
-    )
+    example = Path(shipped(TIMERS[wanted.timers])).read_bytes()
+    text = first_file(example, wanted.cluster, socket.gethostname(), wanted.addresses, str(conf), nodeid=1)
     with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         if formatting is not None:
             wanted = wanted._replace(settings={**wanted.settings, ("disk", "device"): formatting.path})

@@ -1,6 +1,7 @@
 """Add this machine to the cluster that ADDRESS belongs to. Needs a token from `corolistener init` or `node add`."""
 
 import argparse
+import shlex
 import socket
 from dataclasses import replace
 from pathlib import Path
@@ -8,10 +9,23 @@ from pathlib import Path
 from corolistener.cli.checks.patience import remote_s
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.setup import config, import_, steps
-from corolistener.coroconf.facts import Facts
+from corolistener.core.protocol import commands
+from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.imported import startable
+from corolistener.coroconf.tree import parse
 from corolistener.effects.peer import old_nodes, settings_files
-from corolistener.effects.peer.pull import CLOSED, TOO_OLD, Newcomer, Pull, Pulled, PullResult, ask_removal, compare, pull
+from corolistener.effects.peer.pull import (
+    CLOSED,
+    TOO_OLD,
+    Answered,
+    Newcomer,
+    Pull,
+    Pulled,
+    PullResult,
+    ask_removal,
+    compare,
+    pull,
+)
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import systemd
@@ -58,14 +72,14 @@ def run(args: argparse.Namespace) -> int:
     ]
     if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1
-    wanted, place = _wanted(args, found, newcomer), list[NodeId | None]()
+    wanted, fetched = _wanted(args, found, newcomer), list[Answered]()
     try:
-        steps.carry_out(args, lambda: place.append(_fetch(wanted)), _replaced(wanted))
+        steps.carry_out(args, lambda: fetched.append(_fetch(wanted)), _replaced(wanted))
     except BaseException as error:
-        if place and place[0] is not None:
-            _undo(wanted, place[0])
+        if fetched and fetched[0].here is not None:
+            _undo(wanted, fetched[0].here, fetched[0].text)
         elif not isinstance(error, RequestRefused):  # the message of RequestRefused already tells the user what to do
-            complain(LISTED.format(socket.gethostname()))
+            complain(LISTED.format(shlex.quote(newcomer.name)))
         raise
     facts = steps.cluster_here(conf)
     assert facts is not None, "the pull has installed corosync.conf"
@@ -90,17 +104,18 @@ def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None
     )
 
 
-def _undo(wanted: Pull, place: NodeId) -> None:
+def _undo(wanted: Pull, place: NodeId, text: bytes) -> None:
     """Undo a failed join: ask the member at ADDRESS to remove this machine from the nodelist. `place` is its node id.
 
-    If the request fails, print the command that removes the node manually.
+    If the request fails, print the command that removes the node manually. `text` is the cluster's corosync.conf.
     """
     try:
         ask_removal(wanted, place)
-        print(f"node {place} is removed from the nodelist again")
+        print("this machine is removed from the nodelist again")
     except CorolistenerError as error:
-        mend = f"run `join` again, or `corolistener node remove {place}` on a member"
-        complain(f"node {place} is still in the nodelist ({error}): {mend}")
+        word = commands.node_word(place, {node.nodeid: node.name for node in read_facts(parse(text)).nodes})
+        mend = f"run `join` again, or `corolistener node remove {word}` on a member"
+        complain(f"this machine is still in the nodelist ({error}): {mend}")
 
 
 def _replaced(wanted: Pull) -> tuple[Path, ...]:
@@ -166,7 +181,7 @@ def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
     if node is None or asked.chosen is None or asked.answers[0].here is not None:
         return ""
     mend = f"`corolistener node add {','.join(node.addresses)} --id {me}` on a member, then `systemctl restart corosync` here"
-    return f"node {me} is no longer in the cluster's nodelist, perhaps because another node was lost while it joined: {mend}"
+    return f"this node is no longer in the cluster's nodelist, perhaps because another node was lost while it joined: {mend}"
 
 
 def _ring(text: str) -> tuple[str, ...]:
@@ -178,9 +193,8 @@ def _ring(text: str) -> tuple[str, ...]:
     return tuple(given)
 
 
-def _fetch(wanted: Pull) -> NodeId | None:
-    """Fetch the cluster's files, print the written paths, and return this node's id. Raises RequestRefused if no file
-    arrives."""
+def _fetch(wanted: Pull) -> Answered:
+    """Fetch the cluster's files, print the written paths, and return the answer. Raises RequestRefused without a file."""
     print(f"asking {wanted.source}", flush=True)
     found = pull(wanted)
     if found.result not in (Pulled.INSTALLED, Pulled.CURRENT):
@@ -190,7 +204,7 @@ def _fetch(wanted: Pull) -> NodeId | None:
     for path in (*found.keys, *found.settings):
         print(f"wrote {path}")
     print(render.pulled(found.result.value, found.local, found.chosen))
-    return found.answers[0].here
+    return found.answers[0]
 
 
 def _why(wanted: Pull, found: PullResult) -> str:
@@ -204,5 +218,5 @@ def _why(wanted: Pull, found: PullResult) -> str:
         return f"{wanted.source} runs an earlier release, with a weaker cipher: upgrade it, or give --old-protocol"
     mend = f"is corolistener running there, and is TCP port {wanted.port} open?"
     if why == CLOSED and wanted.newcomer is not None:
-        mend = LISTED.format(wanted.newcomer.name)
+        mend = LISTED.format(shlex.quote(wanted.newcomer.name))
     return f"{wanted.source}: {why}; {mend}"

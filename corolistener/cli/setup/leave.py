@@ -17,6 +17,7 @@ from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.setup import steps
 from corolistener.client import Client, ClientError
+from corolistener.core.protocol import commands
 from corolistener.corosync.errors import CsError
 from corolistener.effects.keys import certificates
 from corolistener.effects.peer import old_nodes, settings_files
@@ -69,9 +70,9 @@ def run(args: argparse.Namespace) -> int:
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
         if args.remove:
             _warn_of_margin(daemon.request("nodes", {}), me)
-    if not steps.confirmed(args, _plan(args, found, me, unmanaged)):
+    if not steps.confirmed(args, _plan(args, found, unmanaged)):
         return 0 if args.dry_run else 1
-    if failed := _leave(args, found, me):
+    if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
         return failed
     if args.remove and systemd.systemd():
         for unit in systemd.UNITS:
@@ -92,20 +93,21 @@ def objection(daemon: Client, status: Status) -> str:
 
     Raises ClientError, RequestRefused.
     """
-    me = status["node"]["id"]
+    me, names = status["node"]["id"], vm_text.names_of(status["nodes"])
+    word = commands.node_word(me, names)
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
     if len(status["nodes"]) == 1:
-        return f"node {me} is the only node: to shut the cluster down, stop corolistener and corosync"
+        return "this is the only node: to shut the cluster down, stop corolistener and corosync"
     if not status["quorate"]:
-        return f"this node has no quorum: start the others first, or type `corolistener node remove {me}` on a quorate node"
+        return f"this node has no quorum: start the others first, or type `corolistener node remove {word}` on a quorate node"
     planned = session.plan(daemon, lose=[me])
     if not planned["quorate"]:
-        others = [each["id"] for each in status["nodes"] if each["id"] != me]
+        others = [commands.node_word(node, names) for node in names if node != me]
         mend = f"first `corolistener votes 2 --node {others[0]}`" if len(others) == 1 else "start the offline nodes first"
         return f"without this node, the others have no quorum: {mend}"
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
-        return f"no other node can take {vm_text.enumerated(stay)}: `corolistener plan --lose {me}` says why"
+        return f"no other node can take {vm_text.enumerated(stay)}: `corolistener plan --lose {word}` says why"
     return ""
 
 
@@ -116,9 +118,9 @@ def _warn_of_margin(members: Members, me: NodeId) -> None:
     needed, nodes = votes // 2 + 1, [each["votes"] for each in rest if each["id"]]
     device = len(nodes) < len(rest)
     if told := render.tie(len(nodes), device):
-        print(f"once node {me} is removed, {told}")
+        print(f"once this node is removed, {told}")
     if votes > 1 and here <= needed and (device or nodes != [1, 1]):  # two such nodes get two_node
-        complain(f"{render.narrow(here, needed)} once node {me} is removed")
+        complain(f"{render.narrow(here, needed)} once this node is removed")
 
 
 def belongings(args: argparse.Namespace, found: Settings) -> list[Path]:
@@ -146,13 +148,13 @@ def put_aside(places: Sequence[Path]) -> None:
         print(f"kept {place} as {kept.name}")
 
 
-def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequence[str]) -> Sequence[str]:
+def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str]) -> Sequence[str]:
     lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
     lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
     lines += [f"leave {vm_text.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
     lines.append("stop corolistener and corosync")
     if args.remove:
-        lines.append(f"remove node {me} from the nodelist of all others")
+        lines.append("remove this node from the nodelist of all others")
         lines += ["disable corosync and corolistener"] if systemd.systemd() else []
     if args.forget:
         lines.append(f"rename {', '.join(map(str, belongings(args, found)))}")
@@ -160,14 +162,15 @@ def _plan(args: argparse.Namespace, found: Settings, me: NodeId, unmanaged: Sequ
     return lines
 
 
-def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
+def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[int, str]) -> int:
     """Leave the ring and return the exit status. With --remove, also remove this node from the nodelist.
 
     If that removal fails on a machine with systemd, corosync and corolistener are started again.
     """
     before = systemd.observe() if systemd.systemd() else None
-    later = f"afterwards, type `corolistener node remove {me}` on a member" if args.remove else "see `corolistener status`"
-    if not _shut_down(args):
+    name, word = vm_text.called(names, me), commands.node_word(me, names)
+    later = f"afterwards, type `corolistener node remove {word}` on a member" if args.remove else "see `corolistener status`"
+    if not _shut_down(args, names):
         complain(f"not done after {args.timeout:g} s; if the vote has passed, the shutdown continues: {later}")
         return waiting.EX_NOT_YET
     if not args.wait:
@@ -183,14 +186,14 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId) -> int:
         if before is not None:
             systemd.resume(before)
         again = "it is started again" if before is not None else "start corosync and corolistener again"
-        complain(f"node {me} is still in the nodelist; {again}; `corolistener votes 1` restores its vote")
+        complain(f"{name} is still in the nodelist; {again}; `corolistener votes 1` restores its vote")
         raise
-    print(f"node {me} is removed from the cluster")
+    print(f"{name} is removed from the cluster")
     print("This machine knows the key of the cluster: to lock it out, run `corolistener config keygen --rotate` on a member")
     return 0
 
 
-def _shut_down(args: argparse.Namespace) -> bool:
+def _shut_down(args: argparse.Namespace, names: dict[int, str]) -> bool:
     """Ask the daemon for an orderly shutdown.
 
     Return True on success, False on a timeout. Raises RequestRefused, ClientError.
@@ -199,7 +202,7 @@ def _shut_down(args: argparse.Namespace) -> bool:
     ends = time.monotonic() + args.timeout
     with session.admin(args.config, max(args.timeout, waiting.POLL_S)) as daemon:
         try:
-            answer: Left = daemon.request("leave", wanted, render.Progress())
+            answer: Left = daemon.request("leave", wanted, render.Progress(names))
         except ClientError:
             if time.monotonic() < ends:
                 raise

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.cli.setup import edits
+from corolistener.confchange.apply import cluster_of
+from corolistener.core.model.config import called
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.rewrite import with_addresses, with_node_removed, with_version
 from corolistener.coroconf.tree import parse
@@ -53,32 +55,33 @@ def give(config: str | None, node: int, addresses: Sequence[str]) -> None:
     """Change the node's addresses on all members, and print the next step. Raises RequestRefused, ConfigError, ClientError."""
     path, shown = session.load(config).cluster.corosync_conf, ",".join(addresses)
     move = Move(path, node, addresses, Versions(path).read())
+    name = called(cluster_of(move.before, path).nodes, node)
     if move.moved() == move.before:
-        print(f"node {node} already has the address {shown}")
+        print(f"{name} already has the address {shown}")
         return
-    _require_ready(config, move)
+    _require_ready(config, move, name)
     edits.everywhere(config, move.remove)
     try:
         answer = edits.everywhere(config, move.add)
     except BaseException:
         mend = f"`corolistener config revert {_version(move.before)}` lists it with its old address; then try again"
-        complain(f"node {node} was removed from the nodelist, and may not be back (`corolistener node list`): {mend}")
+        complain(f"{name} was removed from the nodelist, and may not be back (`corolistener node list`): {mend}")
         raise
-    print(f"node {node} has the address {shown}" + "".join(f"; {told}" for told in [render.probation(answer)] if told))
+    print(f"{name} has the address {shown}" + "".join(f"; {told}" for told in [render.probation(answer)] if told))
     if (entry := read_facts(parse(move.moved())).node(node)) is not None and entry.name in addresses:
-        complain(f"the name of node {node} is now {entry.name}: adapt each [[fencing.agent]] that uses its name")
-    print(f"On node {node}, as root: give the machine this address, then")
+        complain(f"{name} is now called {entry.name}: replace each agent that uses its name (`corolistener fence agent list`)")
+    print(f"On {name}, as root: give the machine this address, then")
     print("  corolistener config pull")
     print("  systemctl start corosync corolistener")
 
 
-def _require_ready(config: str | None, move: Move) -> None:
+def _require_ready(config: str | None, move: Move, name: str) -> None:
     """Raise RequestRefused if the node still runs, or if the local file has an edit that the daemon does not know."""
     with session.reader(config) as daemon:
         status = daemon.status()
     if any(each["id"] == move.node and each["status"] == "joined" for each in status["nodes"]):
-        why = f"node {move.node} is running, and corosync cannot change the address of a running node"
-        mend = f"first `corolistener leave` on node {move.node}, then this command on another node"
+        why = f"{name} is running, and corosync cannot change the address of a running node"
+        mend = f"first `corolistener leave` on {name}, then this command on another node"
         if len(status["nodes"]) == 1:
             mend = f"stop corolistener and corosync, edit {move.path}, and run `corolistener config keygen --tls` if it has VMs"
         raise RequestRefused("running", f"{why}: {mend}")

@@ -129,9 +129,8 @@ def _add(args: argparse.Namespace) -> int:
     waiting = _waiting(args.config, addresses)
     if new := [each for each in addresses if each not in waiting]:
         which = {"address": new[0]} if len(new) == 1 else {"addresses": new}
-        answer = session.change(args.config, "node-add", {**which, **given})
-        waiting |= dict(zip(new, answer.get("ids") or [answer.get("id", 0)], strict=True))
-    _tell_next(args, [(waiting[each], each) for each in addresses])
+        session.change(args.config, "node-add", {**which, **given})
+    _tell_next(args, addresses)
     return 0
 
 
@@ -148,34 +147,34 @@ def _mistake(addresses: list[str], given: dict[str, Any]) -> str:
     return ""
 
 
-def _waiting(config: str | None, addresses: list[str]) -> dict[str, Any]:
-    """Return {address: node id} for the given nodes that are already in the nodelist but not in the ring.
+def _waiting(config: str | None, addresses: list[str]) -> list[str]:
+    """Return the addresses of the given nodes that are already in the nodelist but not in the ring.
 
     Such nodes are not added again. They only need a new join token.
     """
     with session.reader(config) as daemon:
-        absent = {node["ip"]: node["id"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
-    return {each: absent[first] for each in addresses if (first := each.partition(",")[0]) in absent}
+        absent = {node["ip"] for node in daemon.status()["nodes"] if node["status"] != "joined"}
+    return [each for each in addresses if each.partition(",")[0] in absent]
 
 
-def _tell_next(args: argparse.Namespace, nodes: list[tuple[Any, str]]) -> None:
-    """Print the join command, and a separate join token for each node. `nodes` is a list of (id, address) pairs."""
-    what = f"node {nodes[0][0]} is" if len(nodes) == 1 else f"nodes {vm_text.enumerated([str(node) for node, _ in nodes])} are"
-    print(f"{what} in the nodelist. On {'the' if len(nodes) == 1 else 'each'} new machine, as root:")
+def _tell_next(args: argparse.Namespace, addresses: list[str]) -> None:
+    """Print the join command, and a separate join token for each node."""
+    what = f"{args.name or addresses[0]} is" if len(addresses) == 1 else f"{vm_text.enumerated(addresses)} are"
+    print(f"{what} in the nodelist. On {'the' if len(addresses) == 1 else 'each'} new machine, as root:")
     old = {"old_protocol": True} if args.old_protocol else {}
     try:
-        answers: list[JoinToken] = [session.request(args.config, "join-token", old) for _ in nodes]
+        answers: list[JoinToken] = [session.request(args.config, "join-token", old) for _ in addresses]
     except RequestRefused as error:
         complain(f"no token: {error}; copy the key to the new machine first")
         print("  corolistener config pull --from ADDRESS-OF-A-MEMBER")
         print("  systemctl enable --now corosync corolistener")
         return
     print(f"  {render.join_command(answers[0]['from'])}")
-    if len(nodes) == 1:
+    if len(addresses) == 1:
         print(f"It asks for this token, which works once, within an hour: {answers[0]['token']}")
         return
     print("It asks for a token, which works once, within an hour:")
-    for (_, address), answer in zip(nodes, answers, strict=True):
+    for address, answer in zip(addresses, answers, strict=True):
         print(f"  on {address}: {answer['token']}")
 
 

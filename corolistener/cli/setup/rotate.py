@@ -9,6 +9,7 @@ from pathlib import Path
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.cli.setup import edits, steps
+from corolistener.core.protocol import commands
 from corolistener.coroconf import rekey
 from corolistener.coroconf.facts import NodeFacts, read_facts
 from corolistener.coroconf.tree import Document, parse
@@ -17,6 +18,7 @@ from corolistener.effects.keys.rotation import AGAIN, KEYFILE, ring_key
 from corolistener.effects.peer.pull import Pull, compare
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import RequestRefused
+from corolistener.text import vm_text
 from corolistener.wire.pull import Rotation, Step
 
 MARGIN_S = 2.0
@@ -71,10 +73,11 @@ def _require_usual_place(document: Document) -> None:
 def _require_all(args: argparse.Namespace) -> None:
     """Raise RequestRefused unless all nodes are members. A node that missed the new key could never rejoin."""
     with session.reader(args.config) as daemon:
-        absent = [node["id"] for node in daemon.status()["nodes"] if not node["member"]]
-    if absent:
-        mend = f"`systemctl restart corosync` there, or `corolistener node remove {absent[0]}`"
-        raise RequestRefused("absent", f"node {absent[0]} is not a member, and a new key would lock it out: {mend}")
+        nodes = daemon.status()["nodes"]
+    if absent := [node["id"] for node in nodes if not node["member"]]:
+        names = vm_text.names_of(nodes)
+        mend = f"`systemctl restart corosync` there, or `corolistener node remove {commands.node_word(absent[0], names)}`"
+        raise RequestRefused("absent", f"{names[absent[0]]} is not a member, and a new key would lock it out: {mend}")
 
 
 def _tell(node: NodeFacts, wanted: Pull) -> None:
@@ -85,7 +88,7 @@ def _tell(node: NodeFacts, wanted: Pull) -> None:
         if found.answers:
             return
         reasons += [f"{where}: {why}" for where, why in found.failures]
-    raise RequestRefused("rotation", f"node {node.nodeid}: {'; '.join(reasons)}")
+    raise RequestRefused("rotation", f"{node.name or f'node {node.nodeid}'}: {'; '.join(reasons)}")
 
 
 def _point_ring(args: argparse.Namespace, keyfile: Path | None) -> None:

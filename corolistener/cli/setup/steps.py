@@ -33,7 +33,7 @@ from corolistener.host.undo import restorer
 from corolistener.settings import editing, shared
 from corolistener.settings import schema as settings_module
 from corolistener.settings.schema import PATH, Settings, shipped
-from corolistener.text import render
+from corolistener.text import render, vm_text
 
 PLACES = {
     "conf/corolistener.service": "systemd/system/corolistener.service",
@@ -361,21 +361,23 @@ def tell_join(args: argparse.Namespace) -> None:
 
 def judged(status: Status, cluster: str, me: int, others: bool) -> Seen:
     """Return this node's startup progress, derived from the daemon's status."""
-    if (status["cluster"], status["node"]["id"]) != (cluster, me):
+    if (status["cluster"], status["node"]["id"]) != (cluster, me) or status["foreign"]:
         return Seen(
             f"corosync and corolistener still run with an earlier corosync.conf{_by_hand('restart corosync')}", share=1 / STAGES
         )
     members = [node["id"] for node in status["nodes"] if node["member"]]
+    names = vm_text.names_of(status["nodes"])
+    name = vm_text.called(names, me)
     if not status["quorate"] or me not in members or (others and len(members) < 2):
-        return Seen(f"node {me} is running, but has no quorum yet", share=2 / STAGES)
+        return Seen(f"{name} is running, but has no quorum yet", share=2 / STAGES)
     if status["master"] is None or (status["master"] == me and not status["acting"]):
-        return Seen(f"node {me} is a member, and there is no master yet", share=3 / STAGES)
+        return Seen(f"{name} is a member, and there is no master yet", share=3 / STAGES)
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
-        each = different[0]
+        each, other = different[0], vm_text.called(names, different[0]["node"])
         return Seen(
-            f"this node is a member, but {each['setting']} is {each['there']} on node {each['node']}, and {each['here']} here",
+            f"this node is a member, but {each['setting']} is {each['there']} on {other}, and {each['here']} here",
             share=4 / STAGES,
         )
-    equal, noun = (" with equal settings", "nodes") if len(members) > 1 else ("", "node")
-    shown = f"{noun} {', '.join(map(str, members))}"
-    return Seen(f"node {me} is a member of cluster {cluster}{equal}: {shown}; master is node {status['master']}", 0)
+    equal = " with equal settings" if len(members) > 1 else ""
+    shown, master = ", ".join(names[node] for node in members), vm_text.called(names, status["master"])
+    return Seen(f"{name} is a member of cluster {cluster}{equal}: {shown}; master is {master}", 0)

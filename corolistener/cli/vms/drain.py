@@ -5,6 +5,7 @@ import argparse
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.vms import progress
+from corolistener.core.protocol import commands
 from corolistener.text import vm_text
 
 
@@ -35,5 +36,5 @@ def run(args: argparse.Namespace) -> int:
             return 1 if planned["owed"] or planned["frozen"] else 0
         total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
     wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit, "stay": args.stay}
-    hint = f"`corolistener vm list --node {node}` shows details"
+    hint = f"`corolistener vm list --node {commands.node_word(node, names)}` shows details"
     return waiting.request(args, "maintenance", wanted, progress.Draining(node, names, total), hint)

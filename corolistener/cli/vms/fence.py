@@ -2,18 +2,21 @@
 nodes at once, or an old write can damage its disk. `fence agent add|list|remove` manages the fence agents."""
 
 import argparse
+import sys
 
 from corolistener.answers.changes import Confirmed
 from corolistener.cli.common import session, waiting
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
+from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.text import render
+from corolistener.text import render, vm_text
+from corolistener.wire.control.arguments import one_line
 
 
 def arguments(parser: Parser) -> None:
-    """Add the arguments NODE, --confirm, --test."""
+    """Add the arguments NODE, --confirm, --test, --yes."""
     one = parser.add_mutually_exclusive_group(required=True)
     one.add_argument("node", metavar="NODE", nargs="?", help="id or name of the lost node to switch off with its fence agents")
     confirm = one.add_argument(
@@ -22,6 +25,7 @@ def arguments(parser: Parser) -> None:
     test = one.add_argument(
         "--test", metavar="NODE", help="query this node's power state through its fence agents; change nothing"
     )
+    exclude(parser, parser.add_argument("--yes", action="store_true", help="with --confirm: ask no question"), test)
     waiting.arguments(parser, confirm, test)
 
 
@@ -41,14 +45,32 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _confirm(args: argparse.Namespace, node: int) -> int:
+    """Show which machine is meant, ask on a terminal, and send the confirmation."""
+    with session.reader(args.config) as daemon:
+        nodes, load = daemon.status()["nodes"], _load(daemon, node)
+    name = vm_text.called(vm_text.names_of(nodes), node)
+    address = next((each["ip"] for each in nodes if each["id"] == node), "not in the nodelist")
+    print(one_line(f"{name} ({address}) {load}"), flush=True)
+    if not args.yes and sys.stdin.isatty() and sys.stdout.isatty():
+        print("If it still runs, its VMs and the service may run twice and destroy their data.")
+        session.vouch(f"Is the power off on {name}, or was it reset after it was lost?")
     answer: Confirmed = session.request(args.config, "fence-confirm", {"node": node})
     if answer["in_force"]:
-        print(f"node {node} is confirmed to run no VMs")
+        print(f"{name} is confirmed to run no VMs")
     else:
-        print(f"confirmation for node {node} accepted; it takes effect once a quorum with a master has stored it")
+        print(f"confirmation for {name} accepted; it takes effect once a quorum with a master has stored it")
         if answer["wait_ms"]:
             print(f"the node was seen recently, so the confirmation is delayed by {render.duration(answer['wait_ms'])}")
     return 0
+
+
+def _load(daemon: Client, node: int) -> str:
+    """Say which VMs the node should run. A refused question must not hold up the confirmation."""
+    try:
+        names = [vm["name"] for vm in session.vms(daemon, node=node)["vms"] if vm["on"]]
+    except RequestRefused as error:
+        return f"may have VMs: {error.why}"
+    return f"has these VMs: {vm_text.enumerated(names)}" if names else "has no VMs"
 
 
 def _test(config: str | None, node: str) -> int:
@@ -60,6 +82,7 @@ def _test(config: str | None, node: str) -> int:
 
     from corolistener.cli.checks import fencing
     from corolistener.cli.checks.findings import ERROR
+    from corolistener.core.model.config import called
     from corolistener.coroconf.facts import read_facts
     from corolistener.coroconf.tree import parse
     from corolistener.effects.fencing.agents import FenceAgents
@@ -73,7 +96,7 @@ def _test(config: str | None, node: str) -> int:
     names = {entry.id: entry.name for entry in cluster.nodes}
     asked = asyncio.run(FenceAgents(settings.agents, names, NodeId(0), linked, lambda code, fields: None).test(node_id))
     for each in asked:
-        print(f"{each.program}: node {node_id} is {each.words}" if each.ok else each.words)
+        print(f"{each.program}: {called(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)
     here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)
     off = any(each.ok and each.words == "off" for each in asked)
     findings = list(fencing.tested(fencing.listed(settings), node_id, here, off))
@@ -83,17 +106,18 @@ def _test(config: str | None, node: str) -> int:
 
 
 def _fence(args: argparse.Namespace, node: int) -> int:
+    name = vm_text.called(session.node_names(args.config), node)
     session.request(args.config, "fence", {"node": node})
-    print(f"the fence agents of node {node} are being tried", flush=True)
+    print(f"the fence agents of {name} are being tried", flush=True)
 
     def look(daemon: Client) -> Seen:
         status = daemon.status()
         proof = next((each["proof"] for each in status["proven"] if each["node"] == node), None)
         if proof is not None:
-            return Seen(f"node {node} runs nothing: {render.word(render.PROOF, proof)}", 0)
+            return Seen(f"{name} runs nothing: {render.word(render.PROOF, proof)}", 0)
         if any(each["id"] == node and each["member"] for each in status["nodes"]):
-            return Seen(f"node {node} is back", 1)
+            return Seen(f"{name} is back", 1)
         said = next((each.get("agent_said") for each in status["owed"] if each["node"] == node), None)
-        return Seen(f"node {node} is not proven to be off yet" + (f"; its fence agent failed: {said}" if said else ""))
+        return Seen(f"{name} is not proven to be off yet" + (f"; its fence agent failed: {said}" if said else ""))
 
     return waiting.wait(args, look, "`corolistener status` and the master's log show details")

@@ -116,6 +116,4 @@ def _confirm(args: argparse.Namespace, names: str) -> None:
         return
     if args.json or not (sys.stdin.isatty() and sys.stdout.isatty()):
         raise RequestRefused("unconfirmed", f"nothing was changed: make sure that power is off on {names}, then add --yes")
-    print(f"Is the power off on {names}, and does it stay off? [y/N] ", end="", flush=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise RequestRefused("cancelled", "cancelled; nothing was changed")
+    session.vouch(f"Is the power off on {names}, and does it stay off?")

@@ -64,6 +64,6 @@ def _write(conf: str, text: bytes) -> None:
             raise RequestRefused("no-key", f"{keys.AUTHKEY} is missing: run `corosync-keygen` on one host, and copy it to all")
         keys.keygen(keys.AUTHKEY)
     Versions(conf).install(config_id(text), text, me, force=True)
-    print(f"wrote {conf}: this host is node {me} of {len(nodes)}")
+    print(f"wrote {conf}: this host is {next(node.name for node in nodes if node.nodeid == me)}, one of {len(nodes)}")
     if systemd.systemd():
         systemd.restart()

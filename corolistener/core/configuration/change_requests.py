@@ -5,6 +5,7 @@ from dataclasses import replace
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
 from corolistener.core.fencing import proofs
+from corolistener.core.membership import presence
 from corolistener.core.membership.facts import MasterChanged, QuorumLost
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
 from corolistener.core.model.edits import (
@@ -117,8 +118,9 @@ def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) ->
     for node in (*proofs.awaiting_recovery(s), *serving):
         if node not in listed and ledger.proven(node) is None:
             names = ", ".join(row.vm.name for row in ledger.on(node) if row.on) or "the service"
-            mend = f"`corolistener fence {node}`, or switch it off and `corolistener fence --confirm {node}`"
-            return f"node {node} may still run {names}, and nothing proves that it does not: {mend}"
+            word = presence.argument(s, node)
+            mend = f"`corolistener fence {word}`, or switch it off and `corolistener fence --confirm {word}`"
+            return f"{presence.called(s, node)} may still run {names}, and nothing proves that it does not: {mend}"
     return ""
 
 
@@ -126,11 +128,11 @@ def _disconnects_agents(s: ConfigurationScope, cluster: Cluster) -> str:
     """Return why the file must not rename a node, or ''. Only the settings of the members are known."""
     names = {entry.id: entry.name for entry in cluster.nodes}
     for entry in s.in_force.nodes:
-        users = [str(node) for node, peer in sorted(s.group.peers.items()) if entry.id in peer.agents_by_name]
+        users = [node for node, peer in s.group.peers.items() if entry.id in peer.agents_by_name]
         if users and names.get(entry.id, entry.name) != entry.name:
-            why = f"the fence agents of node {entry.id} depend on its name {entry.name!r} in the settings of node"
-            mend = f"give it a [[fencing.agent]] with `nodes = [{entry.id}]` and without {{name}} there, and reload the daemons"
-            return f"{why} {', '.join(users)}: first {mend}"
+            why = f"the fence agents of {entry.name} depend on its name in the settings of {presence.listed(s, users)}"
+            mend = f"`corolistener fence agent add {presence.argument(s, entry.id)} PROGRAM`, without {{name}} in the options"
+            return f"{why}: first replace them with {mend}"
     return ""
 
 

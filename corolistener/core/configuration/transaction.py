@@ -10,7 +10,7 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from corolistener.core.configuration.local_file import LocalFile
-from corolistener.core.model.config import Cluster, ConfigId, Timing
+from corolistener.core.model.config import Cluster, ConfigId, NodeEntry, Timing, called
 from corolistener.core.model.edits import Change, SetArbiter
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.protocol.actions import Multicast, PrepareConfig, ReloadConfig
@@ -155,12 +155,12 @@ class Transaction:
             self.stage, self.ticket = Stage.RELOADING, out.ticket(Owner.TRANSACTION)
             out.do(ReloadConfig(self.ticket, self.cluster.id))
             return
-        self._withdraw(self._shortfall(stored, len(files)), now, timing, out)
+        self._withdraw(self._shortfall(stored, len(files), self.cluster.nodes), now, timing, out)
 
-    def _shortfall(self, stored: set[NodeId], members: int) -> str:
+    def _shortfall(self, stored: set[NodeId], members: int, nodes: Iterable[NodeEntry]) -> str:
         """Return an error text: how many members stored the offered file, and why the other members did not."""
-        whys = "; ".join(f"node {n}: {why}" for n, why in sorted(self.refusals.items()) if n not in stored) or "no answer"
-        return f"stored by {len(stored)} of {members} members ({whys})"
+        whys = [f"{called(nodes, node)}: {why}" for node, why in sorted(self.refusals.items()) if node not in stored]
+        return f"stored by {len(stored)} of {members} members ({'; '.join(whys) or 'no answer'})"
 
     def _installed(self, members: Iterable[NodeId], local_file: LocalFile, now: Instant, timing: Timing, out: Out) -> None:
         if self.cluster is not None and local_file.file == self.cluster.id:

@@ -8,7 +8,7 @@ and the winner needs the disk no longer. The winner erases its mark when the nod
 tests/models/arbiter.pml is the model of this module.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import replace
 
 from corolistener.core.disk import beats
@@ -125,7 +125,7 @@ def unready(s: DiskScope) -> str:
     """Return why some half could not win a split that came now, or ''."""
     claims = _claims(s)
     marked = NOBODY.union(*(claim.mark for claim in claims.values())) & every(s)
-    return _no_path(s) or unknown(s, claims) or (f"{_names(s, marked)} is not yet in sync" if marked else "")
+    return _no_path(s) or unknown(s, claims) or (f"{presence.listed(s, marked)} is not yet in sync" if marked else "")
 
 
 def unclaimed(s: DiskScope) -> bool:
@@ -156,7 +156,7 @@ def read_back(s: DiskScope) -> bool:
 def unknown(s: DiskScope, claims: dict[NodeId, Claim]) -> str:
     """Return whose claim is missing, or ''. That node may have won on another disk, or before this disk was formatted."""
     missing = every(s) - claims.keys()
-    return f"the disk does not say whether {_names(s, missing)} went on alone" if missing else ""
+    return f"the disk does not say whether {presence.listed(s, missing)} went on alone" if missing else ""
 
 
 def marked_against(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[NodeId]) -> str:
@@ -167,8 +167,9 @@ def marked_against(s: DiskScope, claims: dict[NodeId, Claim], side: frozenset[No
     if rank <= ours:
         return ""
     if mark == {rank[1]}:
-        return f"{_names(s, mark)} could not store the ledger, and the other nodes may have a newer one"
-    return f"{_names(s, [rank[1]])} has won the vote without {_names(s, mark & side)}, and may have a newer ledger"
+        return f"{presence.listed(s, mark)} could not store the ledger, and the other nodes may have a newer one"
+    winner = presence.called(s, rank[1])
+    return f"{winner} has won the vote without {presence.listed(s, mark & side)}, and may have a newer ledger"
 
 
 def _advance(s: DiskScope, claims: dict[NodeId, Claim], now: Instant) -> None:
@@ -257,7 +258,3 @@ def _cast(s: DiskScope) -> None:
     elif arbiter.registered and s.local_file.running >= cluster.id.version:  # until its reload, corosync needs the vote
         arbiter.told = None
         s.out.do(CastVote(s.out.ticket(), None))
-
-
-def _names(s: DiskScope, nodes: Iterable[NodeId]) -> str:
-    return ", ".join(presence.called(s, node) for node in sorted(nodes))

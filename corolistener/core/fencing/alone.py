@@ -105,9 +105,9 @@ def _outvoted(s: FencingScope) -> str:
 
 
 def _listening(s: FencingScope, absent: list[NodeId]) -> str:
-    names = ", ".join(presence.called(s, node) for node in absent)
+    names = presence.listed(s, absent)
     until = "until its public link works" if s.uplink.dead else f"for {recount.listening_ms(s) // 1000} s"
-    return f"this node has booted, and listens for {names} {until}; if it is off, `{_overrule(absent)}` ends that"
+    return f"this node has booted, and listens for {names} {until}; if it is off, `{_overrule(s, absent)}` ends that"
 
 
 def barred(s: FencingScope) -> str:
@@ -120,22 +120,22 @@ def barred(s: FencingScope) -> str:
 def _unknown(s: FencingScope, nodes: list[NodeId], absent: Sequence[NodeId] = ()) -> str:
     if not nodes:
         return ""
-    names = ", ".join(presence.called(s, node) for node in nodes)
-    return f"{names} may have gone on alone; start it, or if it is off and stays off, run `{_overrule(absent or nodes)}`"
+    names = presence.listed(s, nodes)
+    return f"{names} may have gone on alone; start it, or if it is off and stays off, run `{_overrule(s, absent or nodes)}`"
 
 
-def _overrule(nodes: Sequence[NodeId]) -> str:
-    return f"{OVERRULE} {','.join(map(str, nodes))}"
+def _overrule(s: FencingScope, nodes: Sequence[NodeId]) -> str:
+    return f"{OVERRULE} {presence.argument(s, *nodes)}"
 
 
 def _awaited(s: FencingScope, nodes: list[NodeId]) -> str:
     node = next((node for node in nodes if s.replica.ledger.proven(node) is None), nodes[0])
-    name = presence.called(s, node)
+    name, word = presence.called(s, node), presence.argument(s, node)
     if _newcomers(s):
-        return f"{name} has not joined yet; run `corolistener join` there, or `corolistener node remove {node}` here"
+        return f"{name} has not joined yet; run `corolistener join` there, or `corolistener node remove {word}` here"
     if s.uplink.dead:
-        return f"this node's public link is dead, so it spares {name}; repair the link, or run `corolistener fence {node}`"
-    return f"no proof yet that {name} runs nothing; if it is certainly off, run `corolistener fence --confirm {node}`"
+        return f"this node's public link is dead, so it spares {name}; repair the link, or run `corolistener fence {word}`"
+    return f"no proof yet that {name} runs nothing; if it is certainly off, run `corolistener fence --confirm {word}`"
 
 
 def _without_quorum(s: FencingScope) -> bool:

@@ -32,7 +32,7 @@ from collections.abc import Callable, Collection
 
 from corolistener.core.ledger import sync
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.membership import stale_replicas
+from corolistener.core.membership import presence, stale_replicas
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.log_codes import NoteCode
@@ -92,7 +92,8 @@ def obstacle(s: LedgerScope, enough: Enough, told: Enough) -> str:
     """
     found, aliens = versions(s), _strangers(s)
     if aliens and max(found.values()) == NOTHING:
-        return f"the ledgers of {_names(aliens)} are of several clusters: move the files of the wrong ones away, and restart"
+        why = f"the ledgers of {presence.listed(s, aliens)} are of several clusters"
+        return f"{why}: move the files of the wrong ones away, and restart"
     if s.replica.trusted:
         return ""
     doubtful = [node for node in s.group.present if s.group.peers[node].doubt]
@@ -108,8 +109,8 @@ def _too_few(s: LedgerScope, found: dict[NodeId, Version], doubtful: list[NodeId
     half = not fresh and told(s, witnesses) and not sync.may_be_stale(s)
     if enough(s, witnesses) or (half and enough(s, s.group.present)):
         return ""
-    others = f"; {_names(doubtful)} do not count" if doubtful else ""
-    return f"the nodes that remember the ledger ({_names(witnesses) or 'none'}) are no majority{others}"
+    others = f"; {presence.listed(s, doubtful)} do not count" if doubtful else ""
+    return f"the nodes that remember the ledger ({presence.listed(s, witnesses) or 'none'}) are no majority{others}"
 
 
 def _begun_only(s: LedgerScope) -> bool:
@@ -133,10 +134,6 @@ def _new(s: LedgerScope, node: NodeId) -> bool:
     """Return True if the member is new: it is missing from `Ledger.known`, which lists all nodes that have
     shared this ledger."""
     return not s.group.peers[node].doubt and node not in s.replica.ledger.known
-
-
-def _names(nodes: Collection[NodeId]) -> str:
-    return ", ".join(map(str, nodes))
 
 
 def ordered(s: LedgerScope, message: OpenLedger) -> None:

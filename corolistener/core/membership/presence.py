@@ -1,6 +1,10 @@
 """This module reports whether a node is present, according to the group."""
 
+from collections.abc import Iterable
+
 from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model import config
+from corolistener.core.protocol import commands
 from corolistener.ids import NodeId
 
 
@@ -20,5 +24,15 @@ def lacks_storage(s: MembershipScope) -> bool:
 
 def called(s: MembershipScope, node: NodeId) -> str:
     """Return a node's name for operators. The fallback is the word `node` followed by the id."""
-    entry = s.entry(node)
-    return entry.name if entry is not None and entry.name else f"node {node}"
+    return config.called(s.in_force.nodes, node)
+
+
+def listed(s: MembershipScope, nodes: Iterable[NodeId]) -> str:
+    """Return the names of these nodes, in the order of their ids."""
+    return ", ".join(called(s, node) for node in sorted(nodes))
+
+
+def argument(s: MembershipScope, *nodes: NodeId) -> str:
+    """Return the argument that selects these nodes in a suggested command."""
+    names: dict[int, str] = {entry.id: entry.name for entry in s.in_force.nodes}
+    return ",".join(commands.node_word(node, names) for node in nodes)

@@ -4,6 +4,7 @@ core/ledger/witnesses explains the rules."""
 from collections import Counter
 from collections.abc import Mapping
 
+from corolistener.core.model.config import called
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.messages import Hello
 from corolistener.ids import NodeId
@@ -26,7 +27,8 @@ def doubted(hellos: Mapping[NodeId, Hello]) -> dict[NodeId, str]:
                 continue
             for node in nodes:
                 if node in hellos and node not in found and _went_back(hellos[node], witness, version):
-                    found[node] = f"it has version {hellos[node].ledger}, and node {witness} remembers its version {version}"
+                    name = called(hello.nodes, witness)
+                    found[node] = f"it has version {hellos[node].ledger}, and {name} remembers its version {version}"
     return found
 
 

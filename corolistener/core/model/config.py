@@ -1,6 +1,6 @@
 """The facts that the core needs about the cluster and its own node. They are passed in: the core reads no files."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from enum import Enum
 
@@ -57,6 +57,11 @@ class NodeEntry:
     def replicated(self) -> bool:
         """True if the node should have a replica of the database. Only `replication: off` excludes a node."""
         return self.replication is not False
+
+
+def called(nodes: Iterable[NodeEntry], node: int) -> str:
+    """Return a node's name for operators. The fallback is the word `node` followed by the id."""
+    return next((entry.name for entry in nodes if entry.id == node), "") or f"node {node}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -144,7 +144,7 @@ def _doubt(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: 
         return f"waiting for {_names(awaited)}: committed rows may exist only there"
     if lineage.sync and not safe:
         return f"confirmed rows may exist only on {_names(holders)}; {_loss(best, lineage)}; {OVERRULE}"
-    return "" if safe and not complete else _staleness(best, lineage)
+    return "" if safe and not complete else _staleness(best, lineage, (*witnesses, *missing))
 
 
 def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:
@@ -155,11 +155,12 @@ def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:
     return lineage
 
 
-def _staleness(best: Server, lineage: Lineage) -> str:
+def _staleness(best: Server, lineage: Lineage, servers: Sequence[Server]) -> str:
+    primary = _names([next((each for each in servers if each.node == lineage.node), Server(node=lineage.node))])
     if lineage.history and not _has_last_promotion(best, lineage):
-        return f"no server that answers has followed the last primary, node {lineage.node}; {_loss(best, lineage)}; {OVERRULE}"
+        return f"no server that answers has followed the last primary, {primary}; {_loss(best, lineage)}; {OVERRULE}"
     if best.position < lineage.floor:
-        return f"no server that answers is within max_lag of node {lineage.node}; {_loss(best, lineage)}; {OVERRULE}"
+        return f"no server that answers is within max_lag of {primary}; {_loss(best, lineage)}; {OVERRULE}"
     return ""
 
 

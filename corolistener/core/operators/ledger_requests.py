@@ -86,9 +86,9 @@ def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
     if ByOperator.kind not in s.config.vms.proofs:
         return "a confirmation is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if presence.here(s, node) or node in s.group.ring_nodes:
-        return f"node {node} is here: only a node that is gone can be confirmed"
+        return f"{presence.called(s, node)} is here: only a node that is gone can be confirmed"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:
-        return f"node {node} never was part of this cluster's quorum"
+        return f"{presence.called(s, node)} never was part of this cluster's quorum"
     return alone.barred(s)
 
 

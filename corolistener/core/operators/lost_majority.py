@@ -1,6 +1,6 @@
 """Judges `recover --without`: whether the members may go on without the named nodes, and what follows (safety rule 30)."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection
 from dataclasses import dataclass
 
 from corolistener.core.fencing import proofs
@@ -73,10 +73,6 @@ def _every(s: OperatorsScope) -> set[NodeId]:
     return {node for whole in s.quorum.wholes for node in whole.nodes}
 
 
-def _names(s: OperatorsScope, nodes: Iterable[NodeId]) -> str:
-    return ", ".join(presence.called(s, node) for node in sorted(nodes))
-
-
 def _unready(s: OperatorsScope) -> str:
     if not s.group.joined:
         return "corosync is not connected: start it on this node"
@@ -92,7 +88,7 @@ def _misnamed(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[No
         if node == s.me:
             return f"{name} is this node: name the nodes that are gone"
         if node not in _every(s):
-            return f"there is no node {node}; there are {_names(s, _every(s))}"
+            return f"there is no node {node}; there are {presence.listed(s, _every(s))}"
         if presence.here(s, node):
             return f"{name} is a member: name only the nodes that are gone"
         if sign := _sign_of_life(s, node, alive, now):
@@ -120,17 +116,16 @@ def _unnamed(s: OperatorsScope, nodes: Collection[NodeId]) -> str:
     """Return why the absent nodes that are not named forbid the recovery. They could go on with a named node's votes."""
     absent = _every(s) - set(s.group.present)
     if silent := absent.intersection(s.group.ring_nodes):
-        return f"corosync runs on {_names(s, silent)}, but no daemon answers there: start it first"
+        return f"corosync runs on {presence.listed(s, silent)}, but no daemon answers there: start it first"
     if missing := absent.difference(nodes):
-        return (
-            f"also absent: {_names(s, missing)}; start these nodes, or name all: --without {','.join(map(str, sorted(absent)))}"
-        )
+        every = presence.argument(s, *sorted(absent))
+        return f"also absent: {presence.listed(s, missing)}; start these nodes, or name all: --without {every}"
     return ""
 
 
 def _unable(s: OperatorsScope, newest: Version) -> str:
     if older := [node for node, peer in s.group.peers.items() if peer.protocol < ALONE_SINCE]:
-        return f"the daemon on {_names(s, older)} is too old for a recovery: upgrade it first"
+        return f"the daemon on {presence.listed(s, older)} is too old for a recovery: upgrade it first"
     if ByOperator.kind not in s.config.vms.proofs:
         return "an operator's word is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
     if newest == Version():

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from corolistener.core.membership import presence
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import EMPTY, Maintenance, Rows
 from corolistener.core.operators.overcommit import Admission
@@ -40,5 +41,5 @@ def _readmitted(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows
     if node in s.replica.ledger.maintenance:
         s.out.note(NoteCode.READMITTED, node=node, by=by)
     elif not staying:
-        raise Refusal("not-in-maintenance", f"node {node} is not in maintenance")
+        raise Refusal("not-in-maintenance", f"{presence.called(s, node)} is not in maintenance")
     return Rows(placed=staying, recalled=(node,))

@@ -1,5 +1,6 @@
 """The master's answers to requests that move running VMs: `vm migrate`, `vm relocate` and `balance`."""
 
+from corolistener.core.membership import presence
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
@@ -27,7 +28,8 @@ def moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Adm
     if to:
         vms = [inputs.leaving(s, row) if live else row.vm, *(inputs.leaving(s, each) for each in others)]
         if why := inputs.all_fit(s, vms, to):
-            raise Refusal("no-room", f"{name}{' with its group' * bool(others)} does not fit on node {to}: {why}")
+            what = f"{name} with its group" if others else name
+            raise Refusal("no-room", f"{what} does not fit on {presence.called(s, to)}: {why}")
         admission.move(row, to, others)
     else:
         planned = migration.elsewhere(s, row, live, others)

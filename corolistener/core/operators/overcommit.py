@@ -6,6 +6,7 @@ A request that brings a VM back or empties a failing node is never checked: the 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from corolistener.core.membership import presence
 from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.operators.pending import Objection, Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -40,7 +41,7 @@ class Admission:
         """Check the start of a maintenance, unless the node shuts down or a storage of its VMs has failed."""
         if not request.leaving and not storage.stranded(self._s, request.node):
             closed = Maintenance(request.node, request.drain, "", "")
-            self._check(Rows(maintenance=(closed,)), f"node {request.node} is not put into maintenance")
+            self._check(Rows(maintenance=(closed,)), f"{presence.called(self._s, request.node)} is not put into maintenance")
 
     def _check(self, change: Rows, refused: str) -> None:
         request, found = self._message.body, self._judge(change)

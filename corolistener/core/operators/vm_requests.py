@@ -249,7 +249,7 @@ def _about_vm(s: OperatorsScope, request: VmRequest, by: str, admission: Admissi
         case ForgetRequest():
             return _forgotten(s, row, by), row.node
         case PolicyRequest():
-            raise Refusal("node-lost", f"{request.name} is on node {row.node}, which is not here")
+            raise Refusal("node-lost", f"{request.name} is on {presence.called(s, row.node)}, which is not here")
     s.planning.retry_now(request.name)  # runs after the checks, because a refused request must not end the VM's back-off
     return Rows(placed=(row, *others)), row.to or row.node
 
@@ -266,7 +266,8 @@ def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
     ):
         raise Refusal("frozen", f"{request.name} is frozen: it {row.frozen}")
     if row.to:
-        raise Refusal("moves", f"{request.name} is on its way from node {row.node} to node {row.to}")
+        source, target = presence.called(s, row.node), presence.called(s, row.to)
+        raise Refusal("moves", f"{request.name} is on its way from {source} to {target}")
     if row.node not in s.group.present and presence.here(s, row.node):
         why = f"{request.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
         raise Refusal("busy", f"{why}; ask again in a moment")
@@ -303,9 +304,9 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if instance is not None and instance.unmanaged:
         raise _unmanaged(s, name, row.node, instance)
     if instance is not None or not member_reports.released(s, row, node=row.node):
-        raise Refusal("runs", f"{name} is on node {row.node}: `corolistener vm migrate` or `relocate` moves it")
+        raise Refusal("runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate` or `relocate` moves it")
     if why := inputs.fits(s, row.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on node {node}: {why}")
+        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
     return replace(anew, node=node)
 
 
@@ -364,7 +365,8 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
         mend = commands.about_vm("start --on NODE", name)
         raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
     if row.node not in s.group.present:
-        raise Refusal("node-lost", f"{name} is on node {row.node}, which is not here: it is started elsewhere after a proof")
+        why = f"{name} is on {presence.called(s, row.node)}, which is not here"
+        raise Refusal("node-lost", f"{why}: it is started elsewhere after a proof")
     instance = member_reports.report_of(s, name, row.node)
     if instance is not None and instance.unmanaged:
         raise _unmanaged(s, name, row.node, instance)
@@ -372,7 +374,7 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
         mend = commands.about_vm("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
     if to == row.node:
-        raise Refusal("there-already", f"{name} is on node {to} already")
+        raise Refusal("there-already", f"{name} is on {presence.called(s, to)} already")
     return move_requests.moved(s, row, to, live, admission)
 
 
@@ -392,11 +394,12 @@ def _cancelled(s: OperatorsScope, name: VmName, by: str) -> Placed:
 def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
     if node in s.group.peers or node in s.group.ring_nodes:
         hint = "; `corolistener vm relocate` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
-        raise Refusal("member", f"node {node} is here: only a node that is lost is fenced{hint}")
+        raise Refusal("member", f"{presence.called(s, node)} is here: only a node that is lost is fenced{hint}")
     if node not in s.config.vms.agents:
-        raise Refusal("no-agent", f"no fence agent is configured for node {node}")
+        mend = f"`corolistener fence agent add {presence.argument(s, node)} PROGRAM` adds one"
+        raise Refusal("no-agent", f"no fence agent is configured for {presence.called(s, node)}: {mend}")
     if node not in s.replica.ledger.known:
-        raise Refusal("unknown-node", f"node {node} never was part of this cluster's quorum")
+        raise Refusal("unknown-node", f"{presence.called(s, node)} never was part of this cluster's quorum")
     s.fencing.request(node)
     if (attempt := s.fencing.attempts.get(node)) is not None:
         attempt.retry_at = Instant(0)

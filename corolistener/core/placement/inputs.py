@@ -140,7 +140,7 @@ def all_fit(s: LedgerScope, vms: Collection[Vm], node: NodeId, there: bool = Fal
     """As `fits`, for VMs that go to the node at the same time."""
     able = [each for each in takers(s, maintained=there) if each.node == node]
     if not able:
-        return f"node {node} takes no VMs now"
+        return f"{presence.called(s, node)} takes no VMs now"
     owed = planner.plan(able, occupied(s, {vm.name for vm in vms}), vms).owed
     return shown(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
 

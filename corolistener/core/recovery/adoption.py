@@ -104,7 +104,7 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
         _renamed(draft, row, node, report)
     elif report.let_go and row.node == node and not row.to:
         draft.forget(row, report.unmanaged)
-    elif (changed := _reported(row, node, report, _begins(draft, node, report))) != row:
+    elif (changed := _reported(draft.s, row, node, report, _begins(draft, node, report))) != row:
         _freezes(draft, row, changed)
 
 
@@ -163,7 +163,7 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
         nodes.append(node)
-        twice = "runs on nodes " + ", ".join(str(each) for each in nodes) if len(nodes) > 1 else ""
+        twice = f"runs on {presence.listed(s, nodes)}" if len(nodes) > 1 else ""
         s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
         draft.place(replace(row, frozen=twice) if row is not None else adopted.marked(s, Placed(report.vm, node, 1)))
 
@@ -176,7 +176,7 @@ def _name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) ->
     elif other.node == node and other.vm.name in s.group.peers[node].inventory.ended:
         return  # the node will report again after the ledger has recorded the old VM's stop
     elif not other.frozen:
-        why = f"has the name of another VM, {report.vm.uuid}, which runs on node {node}"
+        why = f"has the name of another VM, {report.vm.uuid}, which runs on {presence.called(s, node)}"
         _freezes(draft, other, replace(other, frozen=why))
 
 
@@ -194,13 +194,13 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
         vm = replace(report.vm, later=needs.updated(row.vm.later, report.vm.later))
         draft.place(replace(row, vm=vm, on=row.on or report.state is VmState.RUNNING))
     elif node not in row.holders and report.state is VmState.RUNNING:
-        _freezes(draft, row, replace(row, frozen=f"runs as {name} on node {node}"))
+        _freezes(draft, row, replace(row, frozen=f"runs as {name} on {presence.called(s, node)}"))
 
 
-def _reported(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
+def _reported(s: RecoveryScope, row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
     """Return the placement, updated from a member's report about its instance."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
-        return replace(row, on=True, frozen=f"was started by hand on node {node}")
+        return replace(row, on=True, frozen=f"was started by hand on {presence.called(s, node)}")
     if node not in row.holders:
         return row
     row = adopted.unmarked(row) if report.generation else row

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from corolistener.core.ledger import member_reports
+from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
@@ -69,7 +70,7 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
 
 def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], now: Instant) -> Placed:
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
-    why = moves.cancelled(row) or here.stuck or f"node {row.to} is lost"
+    why = moves.cancelled(row) or here.stuck or f"{presence.called(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if moves.is_final(why):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)

@@ -5,6 +5,8 @@ from dataclasses import replace
 
 from corolistener.answers.vms import Capacity, Carrier
 from corolistener.core.disk import paths
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import Maintenance
 from corolistener.core.placement import inputs
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
@@ -44,7 +46,7 @@ def _carrier(s: StatusScope, node: NodeId, name: str, takes: bool, used_kib: int
         **_capacity(s, node, used_kib),
         "vms": vms,
         "blocked": [vm for vm, _ in peer.inventory.blocked] if peer is not None else [],
-        "maintenance": None if row is None else {"drained": row.drained, "by": row.by, "leaving": bool(row.incarnation)},
+        "maintenance": None if row is None else {"drained": row.drained, "by": _by(s, row), "leaving": bool(row.incarnation)},
     }
 
 
@@ -79,3 +81,8 @@ def _closed(s: StatusScope, node: NodeId) -> str:
     if peer.health.state_disk:
         return "state-disk"
     return "settings" if peer.capacity is None else "hypervisor-silent"
+
+
+def _by(s: StatusScope, row: Maintenance) -> str:
+    """Return who asked for a maintenance. A node's own request is stored with its id, by which every release recognises it."""
+    return row.by.replace(f"node {row.node}", presence.called(s, row.node)) if row.incarnation else row.by

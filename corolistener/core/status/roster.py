@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.fencing import eviction
-from corolistener.core.model import arming
+from corolistener.core.model import arming, config
 from corolistener.core.model.config import ConfigId, EvictionPolicy, NodeEntry, OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.view import Arrival
@@ -73,6 +73,10 @@ class Roster:
     @property
     def votes(self) -> dict[NodeId, int]:
         return {node: seat.entry.votes for node, seat in self.seats.items()}
+
+    def called(self, node: NodeId) -> str:
+        """Return a node's name for operators."""
+        return config.called((seat.entry for seat in self.seats.values()), node)
 
     def having(self, presence: Presence) -> list[NodeId]:
         """Return the nodes in this state."""

@@ -19,7 +19,7 @@ Votes = dict[NodeId, int]
 def check_changeable(roster: Roster) -> None:
     """Raise RequestRefused if votes must not be changed now."""
     if nodes := roster.having(Presence.DISALLOWED):
-        why = f"votes cannot change while a node is disallowed ({', '.join(map(str, nodes))})"
+        why = f"votes cannot change while a node is disallowed ({', '.join(map(roster.called, nodes))})"
         raise RequestRefused("disallowed", f"{why}: `corolistener status` says what to do")
     if not roster.quorate:
         why = "only a part with quorum may change votes, because the other nodes may be running the VMs"
@@ -98,13 +98,13 @@ def for_removal(roster: Roster) -> Votes:
 
 def check_kill(roster: Roster, node: NodeId, forced: bool) -> None:
     """Raise RequestRefused if this node must not stop corosync on `node`."""
-    seat = roster.seats.get(node)
+    seat, name = roster.seats.get(node), roster.called(node)
     if seat is None or seat.presence is Presence.DEAD:
-        raise RequestRefused("no-such-node", f"node {node} is not in the ring: see `corolistener nodes`")
+        raise RequestRefused("no-such-node", f"{name} is not in the ring: see `corolistener nodes`")
     if node == roster.me:
-        raise RequestRefused("refused", f"node {node} is this node: use `corolistener leave --force`")
+        raise RequestRefused("refused", f"{name} is this node: use `corolistener leave --force`")
     if len(roster.seats) == 2 and node < roster.me:
         why = "in a two-node cluster only the lower id may remove the other, so that they cannot remove each other"
-        raise RequestRefused("refused", f"{why}: type `corolistener leave --force` on node {node}")
+        raise RequestRefused("refused", f"{why}: type `corolistener leave --force` on {name}")
     if roster.quorate and not forced and roster.present - seat.entry.votes < roster.needed:
-        raise RequestRefused("unsafe", f"without node {node} there is no quorum, and all VMs pause: --force does it anyway")
+        raise RequestRefused("unsafe", f"without {name} there is no quorum, and all VMs pause: --force does it anyway")

@@ -1,5 +1,6 @@
 """VMs that this node cannot keep running or cannot move: counting failures, giving up, and trying again."""
 
+from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
@@ -134,7 +135,7 @@ def _unreachable(s: VmsScope, row: Placed) -> str:
     peer = s.group.peers.get(row.to)
     able = peer is not None and not peer.disallowed and row.to in s.group.present and row.to not in s.replica.ledger.maintenance
     if not able:
-        return f"node {row.to} takes no VMs now"
+        return f"{presence.called(s, row.to)} takes no VMs now"
     if begin.address(s, row) is None:
-        return f"node {row.to} has no address in {s.config.vms.migration.network} ([vms] migrate_network)"
+        return f"{presence.called(s, row.to)} has no address in {s.config.vms.migration.network} ([vms] migrate_network)"
     return ""

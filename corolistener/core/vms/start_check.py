@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from corolistener.core.ledger import member_reports, replication
-from corolistener.core.membership import admission
+from corolistener.core.membership import admission, presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.vms import activation, watchdog
 from corolistener.core.vms.instance import Instance, Operation
@@ -56,10 +56,10 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
         return f"this node has stopped retrying {name} after repeated failures, and another node may be starting it"
     if row.to:
         arriving = row.to == s.me and row.live
-        return "" if arriving else f"{name} is on its way from node {row.node} to node {row.to}"
+        return "" if arriving else f"{name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
     if row.node == s.me and watchdog.holds_back(s):
         return "the watchdog of this node is not armed yet"
-    return "" if row.node == s.me else f"{name} belongs on node {row.node}"
+    return "" if row.node == s.me else f"{name} belongs on {presence.called(s, row.node)}"
 
 
 def _writes(s: VmsScope, row: Placed) -> str:

@@ -77,7 +77,7 @@ class Newcomers:
         If `added` is True, only a node that `admit` has added can be removed. This protects nodes that an operator added.
         """
         if added and node not in self._added:
-            raise RequestRefused("kept", f"node {node} was in the nodelist before, and stays there")
+            raise RequestRefused("kept", f"{self._node.core.roster().called(node)} was in the nodelist before, and stays there")
         await until(self._node.stepped, lambda: not self._in_ring(node), LEFT_S)
         async with self._turn:
             if (await detached(self._facts)).node(node) is not None:
@@ -116,7 +116,8 @@ class Newcomers:
         own = frozenset(address for text in (*newcomer.ring, *newcomer.own) if (address := address_of(text)) is not None)
         place = await detached(partial(node_here, facts.nodes, own))
         if place is not None and self._in_ring(place):
-            why = f"node {place} has an address of this machine, and is running: give this machine an address of its own"
+            name = self._node.core.roster().called(place)
+            why = f"{name} has an address of this machine, and is running: give this machine an address of its own"
             raise RequestRefused("address-in-use", why)
         if why := misplaced(newcomer, facts, place):
             raise RequestRefused("unfit", why)
@@ -165,7 +166,8 @@ def misplaced(newcomer: Newcomer, facts: Facts, place: NodeId | None) -> str:
     for node in facts.nodes:
         if node.nodeid != place and names & {node.name, *node.addresses}:
             mend = "change it with `hostnamectl set-hostname NAME`"
-            return f"its host name {newcomer.name} is the name of node {node.nodeid}, so corosync would confuse the two: {mend}"
+            why = f"its host name {newcomer.name} is the name of the node at {','.join(node.addresses)}"
+            return f"{why}, so corosync would confuse the two: {mend}"
     links = len(facts.nodes[0].addresses) if facts.nodes else 1
     if place is None and len(newcomer.ring) != links:
         return f"each node of this cluster has {links} ring addresses, one for each link: join with --address A,B"

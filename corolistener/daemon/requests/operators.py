@@ -441,7 +441,7 @@ class Operators:
         return fields
 
     def _by(self, request: Request) -> str:
-        return f"{_name(request.session.peer.uid)} at node {self.node.config.me}"
+        return f"{_name(request.session.peer.uid)} at {self.node.core.roster().called(self.node.config.me)}"
 
     async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""

@@ -11,6 +11,7 @@ from corolistener.host import files
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.settings import shared
+from corolistener.wire.control.arguments import one_line
 from corolistener.wire.control.frames import CLIENT
 
 
@@ -38,7 +39,7 @@ class SettingsRequests:
                 "conflict", f"version {current.version} of the shared settings has replaced the edited version"
             )
         try:
-            offered = shared.stamped(text, current.version + 1, f"node {self._node.config.me}")
+            offered = shared.stamped(text, current.version + 1, one_line(self._node.core.roster().called(self._node.config.me)))
             await detached(partial(effect.stage, offered))
         except ConfigError as error:
             raise RequestRefused("refused", f"{error}; nothing was changed") from None

@@ -11,6 +11,7 @@ from typing import Any
 
 from corolistener.answers.members import Left, Veto
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.status import vote_plans
 from corolistener.corosync.errors import Busy, CsError
@@ -171,7 +172,9 @@ class Shutdown:
     def _own_veto(self, drain: bool) -> list[Veto]:
         names = self._node.core.vms_in_the_way(drain)
         shown = ", ".join(names[:NAMES_MOST]) + (", ..." if names[NAMES_MOST:] else "")
-        reason = f"managed VMs are here ({shown}): run `corolistener drain {self._node.config.me}` first"
+        roster = self._node.core.roster()
+        me = commands.node_word(roster.me, {node: seat.entry.name for node, seat in roster.seats.items()})
+        reason = f"managed VMs are here ({shown}): run `corolistener drain {me}` first"
         return [Veto(name="corolistener", pid=os.getpid(), reason=reason)] if names else []
 
     def _cancel(self, why: str) -> str:

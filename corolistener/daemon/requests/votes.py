@@ -146,14 +146,17 @@ class VoteRequests:
     async def _kill(self, request: Request) -> None:
         """Terminate corosync on `node`. Optional: `reason`, and `forced`: proceed even if quorum would be lost."""
         node, reason = node_in(request.args, "node"), kill_reason_in(request.args, MOST_REASON)
-        vote_plans.check_kill(self._node.core.roster(), node, yes_in(request.args, "forced", False))
+        roster = self._node.core.roster()
+        vote_plans.check_kill(roster, node, yes_in(request.args, "forced", False))
         ring = self._node.core.ring
         await _corosync(partial(membership.kill, node, reason))
         self._node.log.say("node-removed", node=node, why=reason)
         # Wait for the new ring. Otherwise the next request would still count the votes of the evicted node.
         timeout_s = WAIT_S + (self._node.timers.token + self._node.timers.consensus) / 1000
         if not await until(self._node.stepped, lambda: self._node.core.ring != ring, timeout_s):
-            raise RequestRefused("timed-out", f"node {node} is still in the ring: stop corosync there, or switch it off")
+            raise RequestRefused(
+                "timed-out", f"{roster.called(node)} is still in the ring: stop corosync there, or switch it off"
+            )
 
 
 async def _corosync(call: Callable[[], None]) -> None:

@@ -20,6 +20,7 @@ import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import CancelFence, Fence
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.powerless import is_powerless
@@ -175,8 +176,7 @@ class FenceAgents:
             return Outcome(Result.DONE)
         if node == self._me:
             raise EffectError("Fence", "a node cannot fence itself")
-        if not (found := self._levels(node)):
-            raise EffectError("Fence", f"no fence agent is configured for node {node}")
+        found = self._required(node)
         async with self._turns.setdefault(node, asyncio.Lock()):
             await self._stay_down(node)
             failures = []
@@ -212,8 +212,7 @@ class FenceAgents:
 
     async def test(self, node: NodeId) -> list[Asked]:
         """Query the node's power state with each agent, without changing it. Raises EffectError if the node has no agent."""
-        if not (found := self._levels(node)):
-            raise EffectError("Fence", f"no fence agent is configured for node {node}")
+        found = self._required(node)
         asked = []
         for level in found:
             try:
@@ -268,11 +267,22 @@ class FenceAgents:
         except TimeoutError:
             raise EffectError("Fence", f"{agent.program} {wanted}: has not ended after {agent.timeout_s:g} s") from None
         except OSError as error:
-            raise EffectError("Fence", f"{agent.program} {remedy(error, '[[fencing.agent]]')}") from error
+            raise EffectError("Fence", f"{agent.program} {remedy(error, '`corolistener fence agent add`')}") from error
         if program.code == ON or (wanted == "status" and program.code == OFF):
             return program.code
         last = _blotted(program.last_line(), options)[-SHOWN:]
         raise EffectError("Fence", f"{agent.program} {wanted}: {how(program.code)}" + (f": {last}" if last else ""))
+
+    def _called(self, node: NodeId) -> str:
+        return self._names.get(node) or f"node {node}"
+
+    def _required(self, node: NodeId) -> list[Level]:
+        """Return the levels of the node's agents. Raises EffectError if it has no agent."""
+        if found := self._levels(node):
+            return found
+        word = commands.node_word(node, dict(self._names.items()))
+        mend = f"`corolistener fence agent add {word} PROGRAM` adds one"
+        raise EffectError("Fence", f"no fence agent is configured for {self._called(node)}: {mend}")
 
     def _filled(self, agent: Agent, node: NodeId, facts: Facts) -> tuple[tuple[str, str], ...]:
         """Return the agent's options with {node} and {name} filled in. Raises EffectError if a required name is missing."""
@@ -302,7 +312,7 @@ class FenceAgents:
             pass
         except EffectError as error:
             why = error.why
-        raise EffectError("Fence", f"{agent.program} says that node {node} is off, but {why}")
+        raise EffectError("Fence", f"{agent.program} says that {self._called(node)} is off, but {why}")
 
     def _raise(self, level: Level, node: NodeId) -> None:
         """Begin powering on a fenced node. The node still counts as fenced, even if the power-on fails."""

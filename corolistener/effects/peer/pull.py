@@ -457,13 +457,13 @@ def _newest(answers: Iterable[Answered]) -> tuple[Answered, list[str]]:
     best = min(newest, key=lambda answer: (-counts[answer.id], answer.node))
     if len(counts) == 1:
         return best, []
-    return best, [f"version {version} has {len(counts)} variants in the cluster: using the file of node {best.node}"]
+    return best, [f"version {version} has {len(counts)} variants in the cluster: using the file from {best.address}"]
 
 
 def _doubts(local: Local, best: Answered) -> list[str]:
     if best.id.version < local.id.version:
         return [f"the file here has version {local.id.version}, the newest elsewhere {best.id.version}"]
-    return [f"the file of node {best.node} has version {best.id.version} as well, but other content: the local file is kept"]
+    return [f"the file from {best.address} has version {best.id.version} as well, but other content: the local file is kept"]
 
 
 def _here(best: Answered) -> NodeId:

@@ -145,7 +145,7 @@ def test_from_a_fresh_installation_to_a_loss_that_the_operator_accepts(installed
     wait_for(lambda: (status(n3).get("database") or {}).get("overrulable"), "the promotion waits", LIMIT_S)
     shown = n3.cli("database", "promote", check=False)
     assert (shown.returncode, "--force" in shown.stderr) == (1, True)
-    assert re.search("within max_lag of node 2; .* lacks at least", shown.stdout)
+    assert re.search("within max_lag of n2; .* lacks at least", shown.stdout)
     assert not any(debian.primary(node) or node.service_running() for node in (n1, n3))
     assert "is the primary" in n3.cli("database", "promote", "--force", timeout=LIMIT_S).stdout
     n2.power_on(start=True)

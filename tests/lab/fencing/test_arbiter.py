@@ -89,7 +89,7 @@ def test_a_split_has_one_winner_that_suspends_nothing():
         goes_on(made, n1)
         assert (made.proofs(n2), noted(n1, "lease-ended")) == ({"disk"}, [])
         assert "held by n1, without n2" in n2.cli("status", check=False).stdout
-        assert "held by node 1, without node 2" in n2.cli("disk", "status").stdout
+        assert "held by n1, without n2" in n2.cli("disk", "status").stdout
         assert (n1.quorate(), n2.quorate()) == (True, False)
         n2.heal()
         ready(n1, n2)
@@ -128,7 +128,7 @@ def test_the_loser_never_goes_on_and_the_winner_always_does():
         is_refused(made, n2, 20)
         said = n2.cli("status", check=False).stdout
         assert "n1 has won the vote without n2" in said
-        assert "corolistener recover --without 1" in said
+        assert "corolistener recover --without n1" in said
         n2.power_off()
         n1.power_on(start=True)
         goes_on(made, n1)
@@ -154,22 +154,22 @@ def test_an_operator_lets_the_loser_go_on_and_the_former_winner_is_refused():
 
 
 def test_init_and_join_make_the_disk_the_arbiter_of_two_nodes(make_cluster, tmp_path):
-    n2, n3 = nodes = fresh(make_cluster, 2)
+    n1, n2 = nodes = fresh(make_cluster, 2)
     with SharedDisk(tmp_path) as disk:
         for node in nodes:
             node.path(DEVICE).symlink_to(disk.device(node))
-        with typed(n2, *INIT, "--disk", DEVICE) as running:
-            token = ended(n2, running).partition("within an hour: ")[2].split()[0]
-        with typed(n3, "join", n2.address, token=token) as running:
-            ended(n3, running)
-        assert ready(n2, n3) is n2
-        with connect_admin(str(n3.path("/run/corolistener"))) as daemon, pytest.raises(RequestRefused, match="heartbeat disk"):
+        with typed(n1, *INIT, "--disk", DEVICE) as running:
+            token = ended(n1, running).partition("within an hour: ")[2].split()[0]
+        with typed(n2, "join", n1.address, token=token) as running:
+            ended(n2, running)
+        assert ready(n1, n2) is n1
+        with connect_admin(str(n2.path("/run/corolistener"))) as daemon, pytest.raises(RequestRefused, match="heartbeat disk"):
             daemon.register_quorum_device("mine", 1)
-        n2.power_off()
-        wait_for(lambda: everything(n3), "the other node takes over")
-        assert "corolistener fence --confirm 2" in n3.cli("status", check=False).stdout
-        n3.cli("fence", "--confirm", "2")
-        wait_for(lambda: noted(n3, "ledger-alone"), "it goes on alone")
+        n1.power_off()
+        wait_for(lambda: everything(n2), "the other node takes over")
+        assert "corolistener fence --confirm n1" in n2.cli("status", check=False).stdout
+        n2.cli("fence", "--confirm", "n1")
+        wait_for(lambda: noted(n2, "ledger-alone"), "it goes on alone")
 
 
 def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
@@ -177,27 +177,27 @@ def test_init_and_join_make_a_file_on_the_share_the_arbiter(make_cluster):
         node.start_corosync()
         node.start_daemon()
 
-    n2, n3 = fresh(make_cluster, 2, hypervisor=True)
-    with typed(n2, *INIT, "--vms", "test:///default", "--shared-storage", SHARED, start=start) as running:
-        token = ended(n2, running).partition("within an hour: ")[2].split()[0]
-    with typed(n3, "join", n2.address, token=token, start=start) as running:
-        ended(n3, running)
-    ready(n2, n3)
-    assert "disk: a beat takes" in n3.cli("check", check=False).stdout
+    n1, n2 = fresh(make_cluster, 2, hypervisor=True)
+    with typed(n1, *INIT, "--vms", "test:///default", "--shared-storage", SHARED, start=start) as running:
+        token = ended(n1, running).partition("within an hour: ")[2].split()[0]
+    with typed(n2, "join", n1.address, token=token, start=start) as running:
+        ended(n2, running)
+    ready(n1, n2)
+    assert "disk: a beat takes" in n2.cli("check", check=False).stdout
 
-    n3.run(["sh", "-ec", f"mkdir /run/share; mount --bind {SHARED} /run/share; umount --lazy {SHARED}"])
-    wait_for(lambda: "No such file" in status(n3)["arbiter"]["why"], "it notices the unmount")
-    n3.run(["cp", "-a", "/run/share/.corolistener", SHARED])
-    wait_for(lambda: "it is a copy" in status(n3)["arbiter"]["why"], "it refuses the copy below the mount point")
-    n3.run(["mount", "--bind", "/run/share", SHARED])
-    ready(n2, n3)
+    n2.run(["sh", "-ec", f"mkdir /run/share; mount --bind {SHARED} /run/share; umount --lazy {SHARED}"])
+    wait_for(lambda: "No such file" in status(n2)["arbiter"]["why"], "it notices the unmount")
+    n2.run(["cp", "-a", "/run/share/.corolistener", SHARED])
+    wait_for(lambda: "it is a copy" in status(n2)["arbiter"]["why"], "it refuses the copy below the mount point")
+    n2.run(["mount", "--bind", "/run/share", SHARED])
+    ready(n1, n2)
 
-    n2.cli("disk", "format", f"{SHARED}/another")
-    n2.cli("settings", "set", f"disk.device={SHARED}/another")
-    all_move(n3, 2, 3)
-    ready(n2, n3)
-    n2.power_off()
-    wait_for(lambda: everything(n3), "the other node takes over")
+    n1.cli("disk", "format", f"{SHARED}/another")
+    n1.cli("settings", "set", f"disk.device={SHARED}/another")
+    all_move(n2, 1, 2)
+    ready(n1, n2)
+    n1.power_off()
+    wait_for(lambda: everything(n2), "the other node takes over")
 
 
 def test_after_a_loss_of_all_power_both_start_or_one_alone():

@@ -175,22 +175,22 @@ def test_the_disk_of_a_cluster_with_the_same_name_and_nodes_is_never_written(mak
 
 
 def test_init_and_join_set_the_disk_up_and_slots_follow_the_nodelist(make_cluster, tmp_path):
-    n2, n3, n4 = nodes = fresh(make_cluster, 3)
+    n1, n2, n3 = nodes = fresh(make_cluster, 3)
     with SharedDisk(tmp_path) as disk:
         for node in nodes:
             node.path(DEVICE).symlink_to(disk.device(node))
-        with typed(n2, *INIT, "--disk", DEVICE) as running:
-            token = ended(n2, running).partition("within an hour: ")[2].split()[0]
-        for node in (n3, n4):
-            with typed(node, "join", n2.address, token=token) as running:
+        with typed(n1, *INIT, "--disk", DEVICE) as running:
+            token = ended(n1, running).partition("within an hour: ")[2].split()[0]
+        for node in (n2, n3):
+            with typed(node, "join", n1.address, token=token) as running:
                 assert "with equal settings" in ended(node, running)
-        all_move(n4, 2, 3, 4)
-        assert f"ok       disk: {DEVICE}: every node has a slot" in n4.cli("check", check=False).stdout
+        all_move(n3, 1, 2, 3)
+        assert f"ok       disk: {DEVICE}: every node has a slot" in n3.cli("check", check=False).stdout
         for words, name in (
             (("add", "172.31.223.99", "--name", "spare"), b"spare"),
             (("edit", "spare", "--name", "renamed"), b"renamed"),
             (("remove", "renamed"), b""),
         ):
-            n3.cli("node", *words)
+            n2.cli("node", *words)
             wait_for(lambda name=name: disk.cell(8).rstrip(b"\0") == name, f"the fourth slot has the name {name}")
-        all_move(n2, 2, 3, 4)
+        all_move(n1, 1, 2, 3)

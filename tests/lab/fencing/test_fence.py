@@ -73,7 +73,7 @@ def test_an_agent_that_lies_is_contradicted_by_the_link(cluster: Cluster, power:
     before = cluster.node(1).membership()
     (result, why), told = order(cluster.node(1), "off", 3)
     assert result == "failed"
-    assert why == f"{PROGRAM} says that node 3 is off, but a link to it is still connected"
+    assert why == f"{PROGRAM} says that n3 is off, but a link to it is still connected"
     assert [code for code, _ in told] == ["fence-agent-failed"]
     assert cluster.node(3).on
     assert power.count("on", 3) == 0

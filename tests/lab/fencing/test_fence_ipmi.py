@@ -66,7 +66,7 @@ def test_the_agent_of_the_manual_switches_a_node_off(made: Vms) -> None:
     n2.cli(*add.replace("192.0.2.103", "127.0.0.1").split()[1:], cipher, input=f"{PASSWORD}\n")
     (added,) = tomllib.loads(n1.path("/etc/corolistener/corolistener.shared.toml").read_text())["fencing"]["agent"]
     assert added == table | {"nodes": [3], "options": table["options"] | {"cipher": "3"}}
-    assert "node 3 is on" in n1.cli(*test.split()[1:]).stdout
+    assert "n3 is on" in n1.cli(*test.split()[1:]).stdout
     assert "not every master can fence n3" not in n1.cli(*check.split()[1:], check=False).stdout
     made.start("web", n3)
     n3.cut()
@@ -85,7 +85,7 @@ def test_what_the_test_of_real_agents_finds(made: Vms) -> None:
 
     for off in (False, 0, "no"):
         code, said = tested(bmc.agent(3, A, {**FLAGS, "use_sudo": off}))
-        assert (code, said.splitlines()[0]) == (0, f"{bmc.AGENT}: node 3 is on")
+        assert (code, said.splitlines()[0]) == (0, f"{bmc.AGENT}: n3 is on")
     assert tested(bmc.agent(3, A, {**FLAGS, "use_sudo": True}))[0] == 1
     n1.path(f"{bmc.PLACE}/{B}.on").unlink()
     code, said = tested(bmc.agent(3, B))
@@ -110,7 +110,7 @@ def test_a_node_that_only_has_an_agent_for_itself_and_is_renamed(made: Vms) -> N
     assert "not every master can fence n3: no agent for it is on n1" in n1.cli("check", check=False).stdout
     refused = n1.cli("node", "edit", "3", "--name", "third", check=False)
     assert refused.returncode == 1
-    assert "depend on its name 'n3' in the settings of node 2, 3" in refused.stderr
+    assert "depend on its name in the settings of n2, n3" in refused.stderr
     by_id = agent(3, options={"plug": "{node}"})
     configure(made, n3, [1], by_id, agent(1))
     configure(made, n2, [1, 3], by_id, agent(1))

@@ -165,7 +165,7 @@ def test_without_a_proof_nothing_is_promised_and_an_operator_helps() -> None:
         assert "[[fencing.agent]]" in n2.cli("plan", "--lose", "n1", check=False).stdout
         assert "warning  failover: if any node were lost" in n2.cli("check", check=False).stdout
         n1.power_off()
-        command = "corolistener fence --confirm 1"
+        command = "corolistener fence --confirm n1"
         wait_for(lambda: command in n2.cli("status").stdout, "n2 says what helps")
         assert command in n2.cli("vm", "show", "web").stdout
         n2.cli(*command.split()[1:])

@@ -36,9 +36,12 @@ nodelist {
 """The file that Debian installs, without its comments."""
 
 
-def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False) -> list[Node]:
-    """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file."""
-    found = make_cluster(corosync=False, nodes=range(2, 2 + nodes), hypervisor=hypervisor).nodes
+def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False, first: int = 1) -> list[Node]:
+    """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file.
+
+    `first` is the id that `init` will give.
+    """
+    found = make_cluster(corosync=False, nodes=range(first, first + nodes), hypervisor=hypervisor).nodes
     for node in found:
         node.corosync_conf = DISTRIBUTIONS
         for path in (KEY, SETTINGS):
@@ -91,35 +94,35 @@ def founded(node: Node) -> tuple[list[str], str]:
 
 def test_three_fresh_machines(make_cluster: MakeCluster) -> None:
     """One command on each. The second and the third join at the same time, with the same token."""
-    n2, n3, n4 = fresh(make_cluster, 3)
-    words, token = founded(n2)
-    assert words == ["join", n2.address]
-    with typed(n3, *words, token=token) as second, typed(n4, *words, token=token) as third:
-        for node, running in ((n3, second), (n4, third)):
+    n1, n2, n3 = fresh(make_cluster, 3)
+    words, token = founded(n1)
+    assert words == ["join", n1.address]
+    with typed(n2, *words, token=token) as second, typed(n3, *words, token=token) as third:
+        for node, running in ((n2, second), (n3, third)):
             assert "is a member of cluster lab with equal settings" in ended(node, running)
-    master_is(n2.cluster, n2)
-    for node in (n2, n3, n4):
+    master_is(n1.cluster, n1)
+    for node in (n1, n2, n3):
         seen = status(node)
         assert [each["member"] for each in seen["nodes"]] == [True] * 3
-        assert [each["id"] for each in seen["nodes"]] == [2, 3, 4], "id 1 is that of the distribution's file"
+        assert [each["id"] for each in seen["nodes"]] == [1, 2, 3]
         assert seen["differences"] == []
-        assert node.path(AUTHKEY).read_bytes() == n2.path(AUTHKEY).read_bytes()
-        assert node.path(SETTINGS).read_bytes() == n2.path(SETTINGS).read_bytes()
+        assert node.path(AUTHKEY).read_bytes() == n1.path(AUTHKEY).read_bytes()
+        assert node.path(SETTINGS).read_bytes() == n1.path(SETTINGS).read_bytes()
         assert node.path(f"{CONF}.0").read_text() == DISTRIBUTIONS
         assert "cipher: aes256" in node.corosync_conf
 
     other_ip = CLOUD_IP.rpartition(".")[0] + ".101"
-    changed = n3.cli("settings", "set", f"cloud.ip={other_ip}")  # init has set this key
+    changed = n2.cli("settings", "set", f"cloud.ip={other_ip}")  # init has set this key
     assert (changed.stdout, changed.stderr) == ("version 2 of the shared settings is in force on 3 of 3 nodes\n", "")
-    wait_for(lambda: holds(n2, other_ip)[0] and not holds(n2)[0], "the master has only the new address")
-    shared = n4.path("/etc/corolistener/corolistener.shared.toml")
+    wait_for(lambda: holds(n1, other_ip)[0] and not holds(n1)[0], "the master has only the new address")
+    shared = n3.path("/etc/corolistener/corolistener.shared.toml")
     shared.write_text(shared.read_text().replace(other_ip, CLOUD_IP))
-    n4.send("daemon", signal.SIGHUP)
+    n3.send("daemon", signal.SIGHUP)
     wait_for(lambda: shared.with_suffix(".toml.edited").exists() and other_ip in shared.read_text(), "the edit is undone")
 
-    again = n3.run([daemon_argv()[0], *words], input="")
+    again = n2.run([daemon_argv()[0], *words], input="")
     assert "no file is changed" in again.stdout
-    again = n2.run([daemon_argv()[0], "init", "--yes"])
+    again = n1.run([daemon_argv()[0], "init", "--yes"])
     assert "no file is changed" in again.stdout
     assert "corolistener join" in again.stdout
 

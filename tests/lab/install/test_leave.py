@@ -33,22 +33,22 @@ def test_a_node_is_removed_for_good(make_cluster: MakeCluster) -> None:
 
 def test_the_second_of_two_nodes_leaves_and_joins_again(make_cluster: MakeCluster) -> None:
     """The first node alone keeps its quorum, also while the second one joins."""
-    n2, n3 = fresh(make_cluster, 2)
-    words, token = founded(n2)
-    with typed(n3, *words, token=token) as running:
-        ended(n3, running)
+    n1, n2 = fresh(make_cluster, 2)
+    words, token = founded(n1)
+    with typed(n2, *words, token=token) as running:
+        ended(n2, running)
 
     for unit in ("daemon", "corosync"):
-        n3.path(f"/run/lab/{unit}.stop").touch()  # as systemd does when the daemon asks it: no restart
-    assert "node 3 is removed from the cluster" in n3.cli("leave", "--remove", "--forget").stdout
-    wait_for(lambda: everything(n2), "n2 is master")
-    assert runtime_versions(n2).keys() == {2}
+        n2.path(f"/run/lab/{unit}.stop").touch()  # as systemd does when the daemon asks it: no restart
+    assert "n2 is removed from the cluster" in n2.cli("leave", "--remove", "--forget").stdout
+    wait_for(lambda: everything(n1), "n1 is master")
+    assert runtime_versions(n1).keys() == {1}
 
-    again = n2.run([daemon_argv()[0], "init", "--yes"]).stdout
+    again = n1.run([daemon_argv()[0], "init", "--yes"]).stdout
     found = re.search(r"within an hour: (\w+)$", again, re.MULTILINE)
     assert found, again
-    with typed(n3, *words, token=found[1]) as running:
-        assert "is a member of cluster lab with equal settings" in ended(n3, running)
+    with typed(n2, *words, token=found[1]) as running:
+        assert "is a member of cluster lab with equal settings" in ended(n2, running)
 
 
 def test_systemd_does_not_restart_what_was_shut_down(rack: Cluster, package: Path) -> None:

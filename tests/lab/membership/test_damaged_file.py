@@ -76,6 +76,6 @@ def test_corosync_does_not_start_with_a_file_that_lacks_a_node(make_cluster: Mak
     good = n3.corosync_conf
     n3.corosync_conf = damaged = without(good, n2)
     said = n3.cli("config", "pull")
-    assert "nodes 1, 2 have other ring settings" in said.stderr
+    assert "most nodes have other ring settings" in said.stderr
     assert n3.corosync_conf == good
     assert n3.path(said.stderr.split()[-1]).read_text() == damaged

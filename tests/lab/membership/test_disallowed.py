@@ -86,10 +86,10 @@ def test_all_five_nodes_have_one_verdict(five: Cluster) -> None:
     rings = [int(ring) for ring in re.findall(r"(?m)^ +\d +[Md] +(\d+)   \d{4}-", table)]
     assert min(rings[1:3]) > max(rings[0], *rings[3:])
     for words in (("expected", "5"), ("votes", "2")):
-        assert "while a node is disallowed (2, 3)" in refused(n4, *words)
+        assert "while a node is disallowed (n2, n3)" in refused(n4, *words)
     left = n4.cli("leave", "--remove", "--force", check=False)
     warning, refusal = left.stderr.splitlines()
-    assert (left.returncode, "ends the quorum" in warning, "while a node is disallowed (2, 3)" in refusal) == (1, True, True)
+    assert (left.returncode, "ends the quorum" in warning, "while a node is disallowed (n2, n3)" in refusal) == (1, True, True)
     for node in (n2, n5):
         assert "it has outdated VMs and is not removed automatically" in node.cli("status").stdout
 

@@ -37,9 +37,10 @@ def up(make_cluster: MakeCluster, **options: object) -> Cluster:
 def added(cluster: Cluster, at: Node, *facts: str) -> tuple[int, list[str], str]:
     """Run `node add` for a machine at NEW on `at`. Return its id, the words that pull the files there, and the token."""
     said = at.cli("node", "add", NEW, *facts).stdout
-    found = re.search(r"^node (\d+) is in the nodelist\. On the new machine, as root:\n  corolistener join (.+)$", said, re.M)
+    found = re.search(r"^\S+ is in the nodelist\. On the new machine, as root:\n  corolistener join (.+)$", said, re.M)
     assert found, said
-    return int(found[1]), ["config", "pull", "--from", found[2], "--token", "-"], said.split()[-1]
+    (nodeid,) = wait_for(lambda: [each["id"] for each in status(at)["nodes"] if each["ip"] == NEW], "the node is listed")
+    return nodeid, ["config", "pull", "--from", found[1], "--token", "-"], said.split()[-1]
 
 
 def new_machine(cluster: Cluster, nodeid: int) -> Node:
@@ -79,7 +80,7 @@ def test_a_fourth_node(make_cluster: MakeCluster) -> None:
     new.path(SETTINGS).unlink()
     pulled = new.run([daemon_argv()[0], *words], input=token).stdout.splitlines()
     assert pulled[0] == f"wrote {KEY}"
-    assert pulled[1].startswith(f"wrote {SETTINGS}, copied from node 8")
+    assert pulled[1].startswith(f"wrote {SETTINGS}, copied from {n8.address}")
     assert pulled[2].startswith("installed version 2")
     assert new.path(SETTINGS).read_bytes() == n8.path(SETTINGS).read_bytes()
     assert new.path(KEY).read_bytes() == n8.path(KEY).read_bytes()

@@ -37,7 +37,7 @@ def test_a_converted_cluster_starts_and_is_administered(make_cluster: MakeCluste
     quorate = n1.popen(daemon_argv("wait", "-q"), stdout=subprocess.PIPE)
     n1.start_corosync()
     n1.start_daemon()
-    assert n1.cli("wait").stdout.endswith("node 1 is a member of alpha, which has no quorum: 1 of 4 votes\n")
+    assert n1.cli("wait").stdout.endswith("this node is a member of alpha, which has no quorum: 1 of 4 votes\n")
     assert "1 of 4 expected, this node has 1, quorum 3, Activity blocked" in n1.cli("status").stdout
     assert "only a part with quorum may change votes" in refused(n1, "expected", "1")
     assert "permission denied" in refused(n1, "wait", user="nobody")
@@ -103,7 +103,7 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
     assert n2.cli("kill", "n4", "--reason", "its fan is broken").stdout == "n4 is removed from the ring\n"
     assert "its fan is broken" in n4.output("corosync")
     assert json.loads(n2.cli("nodes", "--json").stdout)[3]["leave_reason"] == "lost"
-    assert "without node 3 there is no quorum" in refused(n2, "kill", "3")
+    assert "without n3 there is no quorum" in refused(n2, "kill", "3")
 
     assert "expected votes: 3" in n2.cli("expected", "3").stdout
     wait_for(lambda: counted(n1) == [3, 3, 2], "corosync expects three votes")
@@ -123,7 +123,7 @@ def test_votes_change_without_a_gap_and_stay(make_cluster: MakeCluster) -> None:
     wait_for(lambda: counted(n1) == [4, 4, 3], "the vote is back")
 
     for node in (n4, n3):
-        assert f"setting the votes of node {node.nodeid} to 0" in node.cli("leave", "--remove").stdout
+        assert f"setting the votes of {node.name} to 0" in node.cli("leave", "--remove").stdout
         wait_for(lambda node=node: noted(n1, "node-dismissed", node=node.nodeid), "the ledger counts it no more")  # type: ignore[misc]
     assert "only the lower id may remove the other" in refused(n2, "kill", "1")
     assert "with two_node, each node has one vote" in refused(n2, "votes", "3", "--node", "1")
@@ -138,7 +138,7 @@ def test_kill_stops_before_it_costs_the_quorum_unless_it_is_forced(make_cluster:
     n1, n2, n3 = cluster.nodes
     settled(cluster, n1)
     n2.harmed = n3.harmed = True
-    assert "without node 2 there is no quorum" in refused(n1, "kill", "n3", "n2")
+    assert "without n2 there is no quorum" in refused(n1, "kill", "n3", "n2")
     wait_for(lambda: column(n1, "type") == "MMX", "only the first node is removed")
     assert n1.cli("kill", "n2", "--force").stdout == "n2 is removed from the ring\n"
     wait_for(lambda: nothing(n1) and not n1.quorate(), "the last node has released everything")

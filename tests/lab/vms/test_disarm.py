@@ -41,7 +41,7 @@ def test_all_links_are_cut_for_a_minute_and_no_vm_is_paused() -> None:
 
         assert "all members have stood down" in n2.cli("disarm", "--reason", "new <b>switches</b>").stdout
         assert all(map(unwatched, nodes))
-        assert n3.cli("vm", "list").stderr.startswith("corolistener: DISARMED by root (uid 0) at node 2 since 20")
+        assert n3.cli("vm", "list").stderr.startswith("corolistener: DISARMED by root (uid 0) at n2 since 20")
         assert "`corolistener arm`" in refusal(n1, "vm", "migrate", "web")
 
         for node in nodes:

@@ -189,7 +189,7 @@ def test_the_hook_knows_a_vm_by_its_uuid_and_its_disk() -> None:
             uuid_of("again"), uuid_of("web")
         )
         n1.hypervisor.define("again", again)
-        with pytest.raises(LabError, match="node 3"):
+        with pytest.raises(LabError, match="on n3"):
             n1.hypervisor.virsh("start", "again")
         n1.hypervisor.virsh("undefine", "again")
         n1.hypervisor.define("rescue", domain_xml("rescue", image="/var/lib/shared/web.img"))

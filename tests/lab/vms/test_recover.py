@@ -85,7 +85,7 @@ def test_the_recovery_lasts_and_wins_over_a_longer_history() -> None:
         assert "is this node" in refused(n3, "recover", "--without", "1,2,3")
         assert "there is no node 9" in refused(n3, "recover", "--without", "1,2,9")
         assert "there is no node 'db'" in refused(n3, "recover", "--without", "1,db")
-        assert "name all: --without 1,2" in refused(n3, "recover", "--without", "1")
+        assert "name all: --without n1,n2" in refused(n3, "recover", "--without", "1")
         assert "need --without" in refused(n3, "recover", "--yes", status=2)
         unconfirmed = n3.cli("recover", "--without", "1,2", check=False)
         assert (unconfirmed.returncode, "add --yes" in unconfirmed.stderr) == (1, True)

@@ -91,7 +91,7 @@ def test_the_manager_relocates_after_the_proof(machine_can: None) -> None:
         wait_for(lambda: not made.witness.running_on("web") + made.witness.running_on("db"), "n1 has suspended its VMs")
         wait_for(lambda: noted(n2, "manager-waits", nodes=1), "the manager waits for a proof")
         n3.hypervisor.define("web", n3.path(f"{MANAGER}.web.xml").read_text())
-        assert "web belongs on node 1" in n3.hypervisor.ask("start", "web").stderr
+        assert "web belongs on n1" in n3.hypervisor.ask("start", "web").stderr
 
         n1.power_off()
         n2.cli("fence", "--confirm", "1")

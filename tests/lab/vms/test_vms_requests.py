@@ -217,7 +217,7 @@ def test_libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node() 
             made.start(name, n3)
         made.install_hooks()
         n1.hypervisor.define("web", domain_xml("web", unlocked=UNLOCKED))
-        with pytest.raises(LabError, match="node 3"):
+        with pytest.raises(LabError, match="on n3"):
             n1.hypervisor.virsh("start", "web")
         assert made.witness.running_on("web") == ["n3"]
         n3.hypervisor.virsh("destroy", "db")

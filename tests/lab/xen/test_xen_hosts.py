@@ -121,7 +121,7 @@ def a_reboot_of_the_guest(story):
 def a_refused_second_start(story):
     story.x2.run("virsh define /root/web.xml")
     status, said = story.x2.attempt("virsh start web")
-    assert (status, "web belongs on node" in said) == (1, True), said
+    assert (status, "web belongs on x1" in said) == (1, True), said
     story.counts(2)
 
 
