@@ -178,6 +178,7 @@ def _own_cell(s: DiskScope, now: Instant) -> None:
     """Check that this node's cell came back as written. Otherwise begin a life that is later than the cell in the slot."""
     disk, own = s.disk, s.disk.cells.get(s.me)
     if disk.writing is not None and own == disk.writing:
+        disk.turn += disk.read_at is None  # the members wait for the first report of the path
         disk.read_at, disk.took_ms = disk.began, now - disk.began
         if disk.why or (disk.slow and disk.took_ms < late_ms(s) // 2):  # half, so that a beat near the limit does not flap
             disk.why, disk.slow, disk.turn = "", False, disk.turn + 1
