@@ -11,13 +11,14 @@ from corolistener.sim.runs.seeds import Plan
 
 VISIBLE = frozenset(
     {
-        *("power-off", "cut", "port-down", "host-shuts-down", "corosync-stopped", "daemon-stopped", "daemon-stays-away"),
         *("read-only", "memory-full", "hook-missing", "device-gone", "uplink-lost", "ring-link-down", "device-lost"),
         *("hypervisor-stopped", "storage-hangs", "storage-fails", "storage-unmounted", "disk-cut", "disk-hangs"),
         *("panic", "operator-drains", "watching-paused"),
     }
 )
 """The faults that daemons can know of. They stay. All others end: no plan can foresee that a start or an agent will fail."""
+ABSENCES = frozenset({"power-off", "cut", "port-down", "host-shuts-down", "corosync-stopped", "daemon-stopped"})
+"""These stay in half of the clusters with more than three nodes. A smaller cluster would promise nothing after them."""
 LATE_MS = 15_000
 """The longest duration of another fault that waits for a condition, and so may begin just before the moment."""
 
@@ -25,16 +26,17 @@ LATE_MS = 15_000
 def twin(plan: Plan) -> Plan:
     """Return the twin of a run. Its moment is soon after one of the faults."""
     dice = Random(f"twin {plan.seed}")
-    visible = [each for each in plan.entries if each.fault in VISIBLE]
+    staying = VISIBLE | ABSENCES if len(plan.priorities) > 3 and dice.random() < 0.5 else VISIBLE
+    visible = [each for each in plan.entries if each.fault in staying]
     after = dice.choice(visible if visible and dice.random() < 0.7 else plan.entries).at if plan.entries else plan.ends
     moment = max(after, *(when for when, _ in plan.boots)) + dice.choice((1, 1000, 5000))
-    entries = tuple(_until(each, moment) for each in plan.entries if each.at < moment)
+    entries = tuple(_until(each, moment, each.fault in staying) for each in plan.entries if each.at < moment)
     return replace(plan, entries=entries, ends=moment, absent=(), outage="", loses=True)
 
 
-def _until(entry: Entry, moment: int) -> Entry:
+def _until(entry: Entry, moment: int, stays: bool) -> Entry:
     left = moment - entry.at
-    if entry.fault in VISIBLE:
+    if stays:
         return entry if entry.lasts is not None and entry.lasts < left else replace(entry, lasts=None)
     lasts = min(entry.lasts or left, left)
     return replace(entry, lasts=min(lasts, LATE_MS) if entry.when else lasts)
