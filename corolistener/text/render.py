@@ -160,6 +160,8 @@ GAPS = {
     "no-replica": "the service would stay down, because no other node has the database: run "
     "`corolistener database setup` on another node",
     "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
+    "not-streaming": "the database would stay down, hang or lose rows, because the standby on NODES does not follow the "
+    "primary: `corolistener status` says why",
     "image-locks": "VMs would wait until the lost node boots again, because their storage keeps its locks: use NFS 4, or set "
     "[vms] release_locks",
     "old-console": "a VM whose console listens on its node's address might not start: upgrade corolistener on NODES",

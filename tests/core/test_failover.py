@@ -90,6 +90,17 @@ def test_earlier_releases_count_as_having_agents_if_this_node_has_them(fencing, 
     assert (planned["gaps"], planned["endurance"]["agents"], asked.layout()[1].losses) == (gaps, not gaps, int(not gaps))
 
 
+@pytest.mark.parametrize(("commits", "fault"), [(0, "server-broken"), (1, "server-cut")])
+def test_standbys_that_do_not_follow_the_primary_are_a_gap(commits, fault) -> None:
+    teller = cluster(f"3 database postgresql commits={commits} replication=on,on,on", AGENTS, "advance 6s")
+    assert core(teller, 1).layout()[1].losses == 1
+    teller.play([f"fault {fault} n2", f"fault {fault} n3", "advance 10s"])
+    assert core(teller, 1).plan(frozenset([1]), False)["gaps"] == [{"why": "not-streaming", "nodes": [2, 3]}]
+    assert core(teller, 3).layout()[1].losses == 0
+    teller.play(["kill n1", "advance 40s"])
+    assert not any(each.service for each in teller.w.machines.values())
+
+
 def test_locks_that_last_until_a_boot_are_a_gap() -> None:
     teller = cluster("3", f"{DOG} locks=never")
     assert core(teller, 2).plan(frozenset([1]), False)["gaps"] == [{"why": "image-locks", "nodes": []}]

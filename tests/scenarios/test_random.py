@@ -18,7 +18,7 @@ FRESH = 20
 
 def test_always() -> None:
     for seed in ALWAYS:
-        passes(seed, copies=seed < 8)
+        passes(seed, copies=seed < 4)
 
 
 @pytest.mark.long

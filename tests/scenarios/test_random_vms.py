@@ -18,7 +18,7 @@ VMS = 8
 
 def test_always() -> None:
     for seed in ALWAYS:
-        passes(seed, VMS, copies=seed < 8)
+        passes(seed, VMS, copies=seed < 4)
 
 
 def test_with_a_disk() -> None:

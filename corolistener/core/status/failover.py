@@ -8,12 +8,14 @@ from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, 
 from dataclasses import dataclass, replace
 from enum import Enum
 
+from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import evidence, proofs
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
-from corolistener.core.model import arming, needs
+from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
+from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
 from corolistener.core.model.vm import Vm
@@ -24,6 +26,8 @@ from corolistener.ids import Instant, NodeId
 
 WORK_MOST = 2000
 """The limit of `bearable`: the number of losses that it judges, times the number of members."""
+FOLLOWING = (databases.PRIMARY, databases.STREAMING, databases.PAUSED, databases.UNKNOWN, LAGGING, REPLAY_LAGGING)
+"""The states of a server that could take the database over. An earlier release reports no state."""
 Judge = Callable[[StatusScope, frozenset[NodeId], bool], list[Gap]]
 """`gaps` or `basic_gaps`."""
 
@@ -45,6 +49,7 @@ class Lack(Enum):
     STANDBY = "no-standby"
     PANIC = "panic"
     MASTER = "no-master"
+    STREAM = "not-streaming"
     LOCKS = "image-locks"
     CONSOLE = "old-console"
     UNKNOWN = "not-known-yet"
@@ -103,7 +108,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
         each.id for each in mastership.candidates(s) if election.elect([each], s.in_force.file, mastership.with_database(s))
     }
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
-    sets += frozenset(state_disk.unwritable(s)), _with_replica(s), _fit(s)
+    sets += frozenset(state_disk.unwritable(s)), _with_replica(s), _fit(s), _broken_standbys(database)
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
@@ -156,7 +161,17 @@ def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> lis
         return [_gap(Lack.PANIC)]
     if (any_time or s.elected.master not in rest) and _elected(s, rest) not in _fit(s):
         return [_gap(Lack.MASTER, rest)]
+    database = database_of(s)
+    if database is not None and (broken := rest & _broken_standbys(database)):
+        working = sum(each["node"] in rest - broken for each in database["replicas"])
+        return [_gap(Lack.STREAM, broken)] if working <= database["synchronous"] else []
     return []
+
+
+def _broken_standbys(database: Database | None) -> frozenset[NodeId]:
+    """Return the nodes whose server is known not to receive the WAL of the primary."""
+    servers = database["replicas"] if database is not None and database["primary"] is not None else ()
+    return frozenset(NodeId(each["node"]) for each in servers if each["state"] not in FOLLOWING)
 
 
 def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:

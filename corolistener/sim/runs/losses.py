@@ -13,7 +13,7 @@ VISIBLE = frozenset(
     {
         *("read-only", "memory-full", "hook-missing", "device-gone", "uplink-lost", "ring-link-down", "device-lost"),
         *("hypervisor-stopped", "storage-hangs", "storage-fails", "storage-unmounted", "disk-cut", "disk-hangs"),
-        *("panic", "operator-drains", "watching-paused"),
+        *("panic", "operator-drains", "watching-paused", "server-broken", "server-cut"),
     }
 )
 """The faults that daemons can know of. They stay. All others end: no plan can foresee that a start or an agent will fail."""
