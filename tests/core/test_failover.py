@@ -101,6 +101,11 @@ def test_standbys_that_do_not_follow_the_primary_are_a_gap(commits, fault) -> No
     assert not any(each.service for each in teller.w.machines.values())
 
 
+def test_a_database_that_the_ledger_has_not_recorded_needs_a_replica_too() -> None:
+    asked = core(cluster("3 database postgresql replication=on,off,off", AGENTS), 1)
+    assert [asked.plan(frozenset([node]), False)["gaps"] for node in (1, 2)] == [[{"why": "no-replica", "nodes": []}], []]
+
+
 def test_locks_that_last_until_a_boot_are_a_gap() -> None:
     teller = cluster("3", f"{DOG} locks=never")
     assert core(teller, 2).plan(frozenset([1]), False)["gaps"] == [{"why": "image-locks", "nodes": []}]

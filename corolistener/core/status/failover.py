@@ -161,6 +161,8 @@ def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> lis
         return [_gap(Lack.PANIC)]
     if (any_time or s.elected.master not in rest) and _elected(s, rest) not in _fit(s):
         return [_gap(Lack.MASTER, rest)]
+    if s.config.serving.promotes and rest.isdisjoint(_with_replica(s)):  # even if the ledger has not recorded a database yet
+        return [_gap(Lack.REPLICA)]
     database = database_of(s)
     if database is not None and (broken := rest & _broken_standbys(database)):
         working = sum(each["node"] in rest - broken for each in database["replicas"])
