@@ -1,7 +1,7 @@
 """What a client computes from the answer to `layout`."""
 
 from corolistener.answers.typed import Annotated, TypedDict
-from corolistener.answers.vms import FromNode, Gap, Refusal, Unplaced
+from corolistener.answers.vms import FromNode, Gap, Loss, Refusal, Unplaced
 
 
 class Shortfall(TypedDict):
@@ -19,6 +19,9 @@ class Tolerance(TypedDict):
     load_percent: Annotated[int | None, "How full the memory would be without the biggest node. Null if no node would be left."]
     pinned: Annotated[list[str], "VMs that cannot fail over, and so are not covered."]
     short: Annotated[list[Shortfall], "The single losses after which VMs would not fit, the worst first."]
+    blocked: Annotated[
+        list[Loss], "A single loss after which the VMs might not start although they fit. Empty if none is known."
+    ]
 
 
 class Stage(TypedDict):

@@ -4,7 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
-from corolistener.answers.vms import Gap, Notable
+from corolistener.answers.vms import Gap, Loss, Notable
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
@@ -87,11 +87,19 @@ def _vms_misplaced(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, f"{LIST} and `corolistener balance --dry-run`", subject=vm_text.count(count))
 
 
+def _single_losses(answers: Answers) -> list[Loss]:
+    """Return the losses of one node. Without a gap among them, those for which only the VMs' own start is in doubt."""
+    surveyed = [each for each in answers["failover"]["losses"] if len(each["lose"]) == 1] if "failover" in answers else []
+    if "tolerance" in answers and surveyed and not any(each["gaps"] for each in surveyed):
+        return answers["tolerance"]["blocked"]
+    return surveyed
+
+
 @rule("failover-blocked", WARNING)
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
     kinds = defaultdict[str, list[tuple[int, Gap]]](list)
-    for loss in answers["failover"]["losses"] if "failover" in answers and not answers["panic"] else ():
-        for gap in loss["gaps"] if len(loss["lose"]) == 1 else ():
+    for loss in () if answers["panic"] else _single_losses(answers):
+        for gap in loss["gaps"]:
             kinds[gap["why"]].append((loss["lose"][0], gap))
     for why, found in kinds.items():
         which = " or ".join(names(node) for node, _ in found) if len(found) < len(answers["nodes"]) else "any node"

@@ -82,6 +82,12 @@ def test_a_healthy_cluster_has_no_problem():
     assert problems(answers()) == []
 
 
+def test_a_start_that_is_in_doubt_blocks_the_failover():
+    given = answers()
+    given["tolerance"] |= {"any": 0, "tolerate": 0, "blocked": [{"lose": [3], "gaps": [{"why": "image-locks", "nodes": []}]}]}
+    assert [each["code"] for each in problems(given)] == ["failover-blocked"]
+
+
 @pytest.fixture(scope="module")
 def watcher():
     made = SimpleNamespace(snapshot=Snapshot())
