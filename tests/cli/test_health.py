@@ -41,7 +41,7 @@ def test_a_pause(typed: Type, scene: Scene) -> None:
     scene.play("fault service-dies n1", "advance 3s")
     assert "service on n1 is down" in typed("status").out
     assert problems(scene) == ["duty-doubtful", "watching-paused"]
-    assert typed("service", "resume").out.endswith("service and database are watched\n")
+    assert typed("service", "resume").out.endswith("the service is watched\n")
     scene.play("advance 2s")
     assert "service on n1 works" in typed("status").out
 

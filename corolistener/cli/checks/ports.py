@@ -47,9 +47,9 @@ class Port(NamedTuple):
     def __str__(self) -> str:
         return f"{self.protocol} {self.first}" + (f"-{self.last}" if self.last > self.first else "")
 
-    def at(self, address: str, node: int) -> str:
+    def at(self, address: str, node: NodeFacts) -> str:
         """Return a description of this port on the given node, for use in messages."""
-        return f"{self.protocol} port {self.first} of {address} (node {node})"
+        return f"{self.protocol} port {self.first} of {address} ({_called(node)})"
 
 
 def ring(document: Document) -> list[Port]:
@@ -104,7 +104,7 @@ def silent_ring(document: Document, facts: Facts) -> dict[tuple[NodeId, int], st
     with contextlib.suppress(EffectError):
         for number, link in silent_links():
             if (node := facts.node(number)) is not None and link < len(node.addresses):
-                found[number, link] = ports[link].at(node.addresses[link], number)
+                found[number, link] = ports[link].at(node.addresses[link], node)
     return found
 
 
@@ -136,22 +136,26 @@ def _probe(settings: Settings, document: Document, facts: Facts, others: Sequenc
     return wrong + [text for each in handshakes if (text := each.result())]
 
 
+def _called(node: NodeFacts) -> str:
+    return node.name or f"node {node.nodeid}"
+
+
 def _handshake(node: NodeFacts, port: Port) -> str:
     """Try a TLS handshake with a node's libvirt. Return a warning if the handshake fails, else ""."""
     why = certificates.objection(node.addresses[0], port.first, remote_s())
     mend = "`corolistener config keygen --tls` on both nodes creates matching certificates"
-    return why and f"no VM can be migrated to {port.at(node.addresses[0], node.nodeid)}: {why}; {mend}"
+    return why and f"no VM can be migrated to {port.at(node.addresses[0], node)}: {why}; {mend}"
 
 
 def _wrong(node: NodeFacts, links: Sequence[str], answers: Mapping[Port, Reached]) -> Iterator[str]:
     """Yield a warning for each unusable port of a node. `links` describes the node's ring ports that do not answer."""
     if len(links) == len(node.addresses) and set(answers.values()) == {Reached.SILENT}:
-        yield f"{node.addresses[0]} (node {node.nodeid}) does not answer on any port: it is off, or a firewall blocks it"
+        yield f"{node.addresses[0]} ({_called(node)}) does not answer on any port: it is off, or a firewall blocks it"
         return
     for link in links:
         yield f"{link} does not answer: {MEND}, unless corosync is stopped there"
     for port, reached in answers.items():
-        place = port.at(node.addresses[0], node.nodeid)
+        place = port.at(node.addresses[0], node)
         if reached is Reached.SILENT:
             yield f"{place} does not answer, but is needed for {port.purpose}: {MEND}"
         elif reached is Reached.CLOSED and port.idle:

@@ -33,7 +33,7 @@ def test_a_blocked_port_is_named_and_join_ends_when_it_is_open(make_cluster: Mak
     wall(n1, "udp dport 5405")
     with typed(n2, *words, token=token) as running:
         said = n2.path("/tmp/said")
-        blocked = f"UDP port 5405 of {n1.address} (node 1)"
+        blocked = f"UDP port 5405 of {n1.address} (n1)"
         wait_for(lambda: f"no answer from {blocked}: open it" in said.read_text(), "it names the port")
         # On a busy machine, a check may end before all ports had time to answer.
         wait_for(lambda: any(text.startswith(f"{blocked} does not answer") for text in ports(n2)), "check names the port")
@@ -42,7 +42,7 @@ def test_a_blocked_port_is_named_and_join_ends_when_it_is_open(make_cluster: Mak
     wait_for(lambda: ports(n2) == ["the other nodes answer on UDP 5405, TCP 5406"], "all ports answer")
 
     wall(n1, "tcp dport 5406")
-    blocked = f"TCP port 5406 of {n1.address} (node 1)"
+    blocked = f"TCP port 5406 of {n1.address} (n1)"
     wait_for(lambda: [text.startswith(f"{blocked} does not answer") for text in ports(n2)] == [True], "check names that port")
 
 
