@@ -46,7 +46,7 @@ def _pushed(typed: Type, scene: Scene, root: Path, old: bytes = b"totem {", new:
 def test_a_priority_cannot_break_the_ring_and_is_not_undone(typed: Type, scene: Scene) -> None:
     assert "undone" not in typed("node", "edit", "n2", "--priority", "7").out
     scene.play("kill n4", "advance 5s")
-    assert "rollback:" not in typed("status").out
+    assert "was rolled back" not in typed("status").out
 
 
 @pytest.mark.parametrize(
@@ -73,9 +73,9 @@ def test_a_new_key_or_cipher_and_its_rollback_get_prompt_retransmits(
 def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Path) -> None:
     got = _pushed(typed, scene, root)
     assert got.out.endswith("if a node or the quorum is lost within 30 s, the change is rolled back\n")
-    assert "rollback:" not in typed("status").out
+    assert "was rolled back" not in typed("status").out
     scene.play("kill n4", "advance 5s")
-    [line] = [line for line in typed("status").out.splitlines() if line.startswith("rollback:")]
+    [line] = [line for line in typed("status").out.splitlines() if "was rolled back" in line]
     assert "version 2 is undone, back to version 1: n4 was lost soon after the change, " in line
     told = json.loads(typed("status", "--json").out)["rolled_back"]
     assert (told["version"], told["to"], told["lost"], told["done"]) == (2, 1, [4], True)
@@ -103,4 +103,4 @@ def test_a_change_that_could_not_be_undone(typed: Type, scene: Scene, root: Path
     assert "version 2 is not undone yet (the log shows why the rollback is pending): n4 was lost" in typed("status").out
     scene.play("disk n1 works", "advance 5s")
     typed("node", "edit", "n2", "--priority", "8")
-    assert "rollback:" not in typed("status").out  # the later change did not undo the first one
+    assert "was rolled back" not in typed("status").out  # the later change did not undo the first one

@@ -76,7 +76,7 @@ def test_a_port_on_which_no_program_listens(listening: int) -> None:
             cluster=Cluster(pull_port=closed.getsockname()[1]), vms=Vms(uri="qemu:///system", migrate_uri=migrate)
         )
         [finding] = ports.look(found(settings, conf=PAIR))
-    place = f"TCP port {settings.cluster.pull_port} of {OTHER} (node 4)"
+    place = f"TCP port {settings.cluster.pull_port} of {OTHER} (b)"
     assert (finding.level, finding.text) == (WARNING, f"{place} is closed: corolistener does not run there")
 
 
@@ -86,7 +86,7 @@ def test_libvirt_listens_but_this_node_has_no_certificate(
     monkeypatch.setattr(certificates, "PKI", tmp_path)
     vms = Vms(uri="qemu:///system", migrate_uri=f"qemu+tls://{{address}}:{listening}/system")
     [finding] = ports.look(found(Settings(cluster=Cluster(pull_port=listening), vms=vms), conf=PAIR))
-    assert f"{OTHER} (node 4): this node has no usable certificate" in finding.text
+    assert f"{OTHER} (b): this node has no usable certificate" in finding.text
     assert "`corolistener config keygen --tls`" in finding.text
 
 

@@ -167,9 +167,7 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield f"{name} could be master" if node["eligible"] else f"{name} cannot be master: {why_text.obstacles(node)}"
     yield from why_text.on_disk(node)
     yield f"{name} {why_text.carries(node)}"
-    health, names = facts.cluster["health"], vm_text.names_of(facts.nodes)
-    yield from (f"the storage {health_text.storage(each, names)}" for each in health["storages"] if each["node"] == asked)
-    yield from (f"the {health_text.device(each, names)}" for each in health["devices"] if each["node"] == asked)
+    yield from _failures(facts, asked)
     carrier = node["carrier"]
     if carrier and (maintenance := carrier["maintenance"]):
         by = f"{maintenance['by']} asked for that; " if maintenance["by"] else ""
@@ -177,6 +175,12 @@ def _node(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
     for need in (carrier["lacks"] if carrier else None) or ():
         yield f"VMs that need {need} cannot start there, because the node lacks it"
     yield from why_past.last_reset(args.config, args.at, asked)
+
+
+def _failures(facts: Facts, node: int) -> Iterator[str]:
+    health, names = facts.cluster["health"], vm_text.names_of(facts.nodes)
+    yield from (f"the storage {health_text.storage(each, names)}" for each in health["storages"] if each["node"] == node)
+    yield from (f"the {health_text.device(each, names)}" for each in health["devices"] if each["node"] == node)
 
 
 def _absence(facts: Facts, node: NodeFacts) -> Iterator[str]:

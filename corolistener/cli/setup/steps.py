@@ -372,6 +372,11 @@ def judged(status: Status, cluster: str, me: int, others: bool) -> Seen:
         return Seen(f"{name} is running, but has no quorum yet", share=2 / STAGES)
     if status["master"] is None or (status["master"] == me and not status["acting"]):
         return Seen(f"{name} is a member, and there is no master yet", share=3 / STAGES)
+    return _compared(status, [names[node] for node in members], names)
+
+
+def _compared(status: Status, members: Sequence[str], names: dict[int, str]) -> Seen:
+    """Return the last stage of a member's start: its settings must equal those of the other `members`."""
     if different := [each for each in status["differences"] if each["setting"] != "version"]:
         each, other = different[0], vm_text.called(names, different[0]["node"])
         return Seen(
@@ -379,5 +384,6 @@ def judged(status: Status, cluster: str, me: int, others: bool) -> Seen:
             share=4 / STAGES,
         )
     equal = " with equal settings" if len(members) > 1 else ""
-    shown, master = ", ".join(names[node] for node in members), vm_text.called(names, status["master"])
+    shown, master = ", ".join(members), vm_text.called(names, status["master"])
+    name, cluster = vm_text.called(names, status["node"]["id"]), status["cluster"]
     return Seen(f"{name} is a member of cluster {cluster}{equal}: {shown}; master is {master}", 0)

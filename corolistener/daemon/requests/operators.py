@@ -21,7 +21,7 @@ from corolistener.answers.changes import (
 from corolistener.answers.programs import XapiReply
 from corolistener.answers.status import Status, Table
 from corolistener.answers.vms import Accepted, Balance, Failover, Layout, MayStart, Plan, Vms
-from corolistener.core.model.config import ConfigId
+from corolistener.core.model.config import ConfigId, called
 from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
 from corolistener.core.model.xapi import ExitCode, XapiCall
 from corolistener.core.protocol.actions import Answer
@@ -441,7 +441,7 @@ class Operators:
         return fields
 
     def _by(self, request: Request) -> str:
-        return f"{_name(request.session.peer.uid)} at {self.node.core.roster().called(self.node.config.me)}"
+        return f"{_name(request.session.peer.uid)} at {called(self.node.core.files().nodes, self.node.config.me)}"
 
     async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""
