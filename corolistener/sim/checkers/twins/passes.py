@@ -23,13 +23,17 @@ class PassChecker(Rule):
         every = self.world.options.repeats
         for node, s in able.items() if every else ():
             before, self.seen[node] = self.seen.get(node), self.world.daemons[node].pump.steps
-            # If rows have arrived during a write, the end of that write causes a pass.
-            if before == self.seen[node] or s.replica.unshelved or not pass_gate.at_rest(s, s.pace.last_step):
+            if before == self.seen[node] or _follows_a_write(s) or not pass_gate.at_rest(s, s.pace.last_step):
                 continue
             self.skipped += 1
             if self.skipped % every == 0 and (work := _work(s)):
                 return f"a skipped pass had work to do; node {node}: {work}"
         return None
+
+
+def _follows_a_write(s: State) -> bool:
+    """Return whether the next write of the ledger could only queue behind a write in flight, whose end causes a pass."""
+    return bool(s.replica.unshelved or (s.replica.texts_first and s.definitions.writing))
 
 
 def _work(s: State) -> list[Action]:
