@@ -153,10 +153,10 @@ GAPS = {
     "file system",
     "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
     "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",
-    "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: give the other "
-    "node a [[fencing.agent]] for NODES, or add a quorum device (`corolistener config qdevice`)",
-    "no-proof": "VMs and the database would wait for an operator, because nothing could prove that a lost node is off: add a "
-    "hardware watchdog, or on all other nodes a [[fencing.agent]], for NODES",
+    "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: add a fence "
+    "agent for NODES (`corolistener fence agent add`), or add a quorum device (`corolistener config qdevice`)",
+    "no-proof": "the failover would wait for an operator, because nothing could prove that a lost node is off: add a "
+    "hardware watchdog, or a fence agent (`corolistener fence agent add`), for NODES",
     "no-replica": "the service would stay down, because no other node has the database: run "
     "`corolistener database setup` on another node",
     "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",

@@ -90,7 +90,7 @@ def test_what_the_test_of_real_agents_finds(made: Vms) -> None:
     n1.path(f"{bmc.PLACE}/{B}.on").unlink()
     code, said = tested(bmc.agent(3, B))
     assert code == 1
-    assert "node 3 runs, but an agent reports it as off" in said
+    assert "n3 runs, but an agent reports it as off" in said
     shutil.copy("/usr/sbin/fence_scsi", n1.path(f"{bmc.PLACE}/renamed"))
     for program in ("fence_scsi", "fence_heuristics_ping", f"{bmc.PLACE}/renamed"):
         code, said = tested({"nodes": [3], "program": program})

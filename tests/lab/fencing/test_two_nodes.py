@@ -162,8 +162,8 @@ def test_without_a_proof_nothing_is_promised_and_an_operator_helps() -> None:
     with pair(BARE) as made:
         n1, n2 = one_on_each(made)
         assert not survivable(n2, n1)
-        assert "[[fencing.agent]]" in n2.cli("plan", "--lose", "n1", check=False).stdout
-        assert "warning  failover: if any node were lost" in n2.cli("check", check=False).stdout
+        assert "fence agent add" in n2.cli("plan", "--lose", "n1", check=False).stdout
+        assert "warning  failover: a failover is not certain: if any node were lost" in n2.cli("check", check=False).stdout
         n1.power_off()
         command = "corolistener fence --confirm n1"
         wait_for(lambda: command in n2.cli("status").stdout, "n2 says what helps")

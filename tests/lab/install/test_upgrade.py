@@ -161,7 +161,7 @@ def test_the_old_protocol_ends_with_the_last_old_node(previous: Path) -> None:
         wait_for(lambda: noted(n1, "old-protocol", nodes=3), "n1 knows that only n3 is old")
         assert (pulled(n3, n1, previous), pulled(n1, n2, CHECKOUT)) == (0, 0)
         assert "so the old protocol was used" in n1.cli("config", "pull", "--from", n3.address).stderr
-        assert "because node 3 may run an earlier release" in n1.cli("check", check=False).stdout
+        assert "because n3 may run an earlier release" in n1.cli("check", check=False).stdout
         assert "upgrade all nodes first" in n2.cli("settings", "set", "vms.tolerate=1", check=False).stderr
         assert [pulled(n2, n3, CHECKOUT, token(n3), *allowed) for allowed in ([], ["--old-protocol"])] == [1, 0]
         switch(made, n3, None)
