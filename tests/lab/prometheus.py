@@ -32,8 +32,9 @@ def query(run: Run, expression: str) -> list[tuple[dict[str, str], float]]:
 
 
 def firing(run: Run) -> Sequence[tuple[str, str]]:
-    """Return the name and the node of each alert that fires."""
-    return sorted((labels["alertname"], labels.get("node", "")) for labels, _ in query(run, 'ALERTS{alertstate="firing"}'))
+    """Return the name and the node of each alert that fires, except the general one."""
+    found = query(run, 'ALERTS{alertstate="firing", alertname!="CorolistenerProblem"}')
+    return sorted((labels["alertname"], labels.get("node", "")) for labels, _ in found)
 
 
 def dashboard(cluster: str) -> Iterator[tuple[str, str, list[str]]]:

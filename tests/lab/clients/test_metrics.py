@@ -61,6 +61,7 @@ def test_a_node_dies_and_one_alert_fires(machine_can: None) -> None:
         made.start("web", n3)
         all_say('corolistener_vms{state="running"}', 1, 1, 1)
         wait_for(lambda: not prometheus.firing(run), "no alert fires in a healthy cluster", every=0.5)
+        all_say('ALERTS{alertstate="firing", alertname="CorolistenerProblem", code="failover-blocked"}', 1)  # no fence agents
         with Terminal("/tmp/tmux", n2.run) as terminal:
             terminal.type(*daemon_argv("top"))
             terminal.shows("1 VM: 1 running")

@@ -29,7 +29,7 @@ def test_maintenance_is_ordered_anywhere_and_known_everywhere(cluster: Cluster) 
     assert (done.stdout.endswith("is in maintenance: it is given no VMs\n"), done.stderr) == (True, "")
     for node in (n2, n4, n8):
         wait_for(lambda node=node: maintenance(node) == [2], f"{node.name} knows it")  # type: ignore[misc]
-        assert "given no VMs, by root (uid 0) at n8; 0 VMs there" in node.cli("status").stdout
+        assert "given no VMs, by root (uid 0) at node 8; 0 VMs there" in node.cli("status").stdout
     n4.kill_daemon()
     wait_for(lambda: n4.pid("daemon") is None, "the daemon is gone")
     n4.start_daemon()

@@ -128,14 +128,14 @@ def test_status(seed: Cluster) -> None:
     """The text output agrees with the JSON output."""
     n4, n8 = seed.node(4), seed.node(8)
     text = n4.cli("status").stdout
-    assert re.search(r"^node: +4 172\.31\.223\.47$", text, re.MULTILINE)
+    assert re.search(r"^node: +no name, id 4, 172\.31\.223\.47$", text, re.MULTILINE)
     assert re.search(r"^cluster: +VMmanager, quorate$", text, re.MULTILINE)
     assert re.search(r"^role: +master$", text, re.MULTILINE)
     assert re.search(r"^cloud IP: +172\.31\.223\.100/24 on vmbr0, held here$", text, re.MULTILINE)
     assert re.search(r"^service: +running, lock files: service, relocated$", text, re.MULTILINE)
     assert re.search(r"^config: +version 1 \([0-9a-f]{8}\) is in force$", text, re.MULTILINE)
     text = n8.cli("status").stdout
-    assert re.search(r"^role: +slave, the master is n4$", text, re.MULTILINE)
+    assert re.search(r"^role: +slave, the master is node 4$", text, re.MULTILINE)
     assert "not held here" in text
     found = status(n4)
     assert found["lease"]["valid"]
@@ -189,7 +189,7 @@ def test_check_on_healthy_nodes(seed: Cluster) -> None:
     named = [int(line.split(f"{CONF}:")[1].split(":")[0]) for line in lines if " corosync.conf: " in line]
     assert [text[number - 1].split(":")[0].strip() for number in named] == ["bindnetaddr", "mcastaddr"]
     oks = seed.node(8).cli("check").stdout
-    assert "ok       node: this is n8, id 8, 172.31.223.48, priority 98" in oks
+    assert "ok       node: this is node 8, id 8, 172.31.223.48, priority 98" in oks
     assert "ok       versions: 3 nodes have joined, all with version 1" in oks
     assert "ok       lease: 9700 ms (token 4000 + consensus 4800 + 2 * heartbeat 200 + 500, timers of corosync)" in oks
 
@@ -374,7 +374,7 @@ def test_the_group_may_read(make_cluster: MakeCluster) -> None:
     cluster = up(make_cluster, settings={**FENCING, "control": {"group": "nogroup"}})
     node = cluster.node(8)
     assert node.run([*NOBODY, *daemon_argv("-l")]).stdout == LIST
-    assert "the master is n4" in node.run([*NOBODY, *daemon_argv("status")]).stdout
+    assert "the master is node 4" in node.run([*NOBODY, *daemon_argv("status")]).stdout
     node.path(SETTINGS).chmod(0o600)  # as `check` advises if there are passwords of fence agents in it
     for words in (["-l"], ["status"]):
         assert "172.31.223.48" in node.run([*NOBODY, *daemon_argv(*words)]).stdout

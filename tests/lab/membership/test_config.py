@@ -576,7 +576,7 @@ def test_the_two_sockets(make_cluster: MakeCluster) -> None:
         assert "/run/corolistener/admin: permission denied" in refused(n8, *words, user="nobody")
     assert "/run/corolistener/admin: permission denied" in refused(n8, "prepare-restart", user="nobody")
     reader = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", *daemon_argv("status")]
-    assert "the master is n4" in n8.run(reader).stdout
+    assert "the master is node 4" in n8.run(reader).stdout
     stranger = ["setpriv", "--reuid=nobody", "--regid=games", "--clear-groups", *daemon_argv("status")]
     assert n8.run(stranger, check=False).returncode == 1
     untouched(cluster, before)
