@@ -24,6 +24,7 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
             details.append(f"a timeout proves it in {render.duration(debt['proof_ms'])}")
         if "agent_said" in debt:
             details.append(f"its fence agent failed: {debt['agent_said']}")
+        details += (line for each in answers["nodes"] if each["id"] == node for line in why_text.on_disk(each))
         if "witness" in debt:
             details.append(f"its fence agent waits for at most {render.duration(debt['witness_ms'])}: {debt['witness']}")
         remedy = (
