@@ -123,7 +123,7 @@ def test_other_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
     ]
     fast, slow = told(answered(4, 3600.4), answered(8, -7.2))
     assert fast.text.startswith("the clock of b is 3600 s ahead of this one")
-    assert slow.text.startswith("the clock of node 8 is 7 s behind this one")
+    assert slow.text.startswith("the clock of c is 7 s behind this one")
     assert {fast.level, slow.level} == {"warning"}
     why = "refused: the question was not made with this node's key"
     [refused] = told(failures=(("10.0.0.4", why), ("10.0.0.8", "Connection refused")))

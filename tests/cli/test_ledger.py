@@ -12,6 +12,7 @@ from corolistener.cli import status
 from corolistener.core.model.config import ProofKind
 from corolistener.daemon.control.server import Peer
 from corolistener.daemon.requests.operators import _name
+from corolistener.diagnosis.problems import problems
 from corolistener.errors import RequestRefused
 from corolistener.text import render
 from corolistener.wire.control.requests import reason_in
@@ -109,7 +110,7 @@ def test_panic_heads_the_list_on_stderr(typed: Type, panicking: Told) -> None:
 
 
 def test_panic_heads_the_status(typed: Type, panicking: Told) -> None:
-    assert typed("status").out.startswith(f"{HEAD}\n\nversion: ")
+    assert typed("status").out.startswith(f"{HEAD}\n\nerror: ")
     done = typed("status", "--json")
     assert done.err == f"corolistener: {HEAD}\n"
     assert json.loads(done.out)["panic"] == PANIC
@@ -135,7 +136,7 @@ def test_a_daemon_that_knows_no_panic_has_none(typed: Type, daemon: Told) -> Non
 
 
 def facts(**changes: Any) -> dict[str, str]:
-    return dict(status.facts({**copy.deepcopy(STATUS), **changes}))
+    return dict(status.facts({**copy.deepcopy(STATUS), "problems": [], **changes}))
 
 
 @pytest.mark.parametrize(
@@ -145,7 +146,7 @@ def facts(**changes: Any) -> dict[str, str]:
         ({"placements": 1}, "1 VM placed"),
         ({"committed": False}, "not yet on the disks of a majority"),
         ({"committed": False, "stored": "24.1.6"}, "on this node's disk is version 24.1.6"),
-        ({"committed": False, "open": False}, "no quorum has agreed on it yet"),
+        ({"committed": False, "open": False}, "not open"),
     ],
 )
 def test_a_ledger_says_what_it_lacks(changes: dict[str, Any], end: str) -> None:
@@ -161,8 +162,11 @@ def test_what_is_owed_is_said_with_its_proof() -> None:
             {"node": 13, "vms": 1, "proof": "operator", "agent_waits_ms": 0},
         ],
     }
-    assert [text for label, text in status.facts(told) if label == "owed"] == [
-        "3 VMs of node 9, which is gone; no proof yet that it runs nothing",
-        "1 VM of node 13, which is gone; proven: confirmed by an operator",
+    told["proven"] = [{"node": 13, "proof": "operator"}]
+    for node in told["nodes"][1:]:
+        node.update(member=False, status="left")
+    assert [each["text"] for each in problems(told)] == [
+        "n9 is lost, with no proof yet that it runs nothing: 3 VMs waiting",
+        "n13 is off: it runs nothing (confirmed by an operator)",
     ]
     assert {each.value for each in ProofKind} == set(render.PROOF)

@@ -42,7 +42,7 @@ def test_a_settled_master(typed: Type, daemon: Told) -> None:
 
 
 def test_json_is_what_the_daemon_says(typed: Type, daemon: Told) -> None:
-    assert json.loads(typed("status", "--json").out) == complete("status", copy.deepcopy(STATUS)) | {"problems": []}
+    assert json.loads(typed("status", "--json").out) == STATUS | {"problems": []}
 
 
 def changed(**changes: Any) -> dict[str, str]:

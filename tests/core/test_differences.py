@@ -40,7 +40,9 @@ VERSION = ("version", "1")
 )
 def test_what_differs(here: Said, there: Said, found: list[tuple[str, str, str]]) -> None:
     """A node that announces no settings has an older version: no difference is reported."""
-    assert list(differences(state(here, there))) == [Difference(N2, *each) for each in found]
+    assert list(differences(state(here, there))) == [
+        Difference(node=N2, setting=key, here=ours, there=theirs) for key, ours, theirs in found
+    ]
 
 
 def test_a_difference_is_told_once_and_again_when_it_is_another_one() -> None:

@@ -7,6 +7,7 @@ from corolistener.cli import status as status_verb
 from corolistener.core.disk import beats, paths
 from corolistener.core.membership.lease import Lease
 from corolistener.core.protocol.messages import DiskReport
+from corolistener.diagnosis.problems import problems
 from corolistener.sim.machine.shared_disk import SharedDisk
 from corolistener.sim.runs.script import Teller
 from corolistener.text import render
@@ -27,7 +28,9 @@ def frame(teller, node):
 
 
 def lines(teller, node):
-    return [text for label, text in status_verb.facts(frame(teller, node)) if label == "disk"]
+    told = frame(teller, node)
+    found = [each["text"] for each in problems(told) if "disk" in each["text"]]
+    return [text for label, text in status_verb.facts(told | {"problems": []}) if label == "disk"] + found
 
 
 def test_a_heartbeat_from_before_the_promise_gives_no_lease():
@@ -74,11 +77,10 @@ def test_status_names_both_channels():
     teller = played("advance 1s")
     assert lines(teller, 1) == ["the heartbeats of 3 of 3 nodes move"]
     teller.play(["hang n3 vm-suspend", "cut n3", "fault disk-cut n2", "advance 5s"])
-    assert lines(teller, 1)[1:] == [
-        "n2 is in the ring; it cannot use the disk",
-        f"n3 is not in the ring; {render.ON_DISK['runs-vms']}",
-    ]
-    assert lines(teller, 2) == ["this node cannot use it: Input/output error"]
+    _, lost, without_path = lines(teller, 1)
+    assert (lost.startswith("n3 is lost"), render.ON_DISK["runs-vms"] in lost) == (True, True)
+    assert without_path == "n2 has no heartbeat on the disk: it cannot use the disk"
+    assert lines(teller, 2)[1] == "n2 cannot use the heartbeat disk: Input/output error"
     teller.play(["works n3 vm-suspend", "advance 2s"])
     assert frame(teller, 1)["nodes"][2]["disk"] == "released"
     teller.play(["kill n3", "advance 11s"])
@@ -112,7 +114,10 @@ def test_a_file_is_never_lost_alone(monkeypatch):
     teller = played("fault disk-cut n3; advance 30s")
     assert not any(paths.lost_alone(state(teller, at), 3, teller.w.clock(at)) for at in (1, 3))
     assert not any(each.works for each in state(teller, 3).disk.reports.values())
-    assert lines(teller, 1) == ["the heartbeats of 2 of 3 nodes move", "n3 is in the ring; it cannot use the disk"]
+    assert lines(teller, 1) == [
+        "the heartbeats of 2 of 3 nodes move",
+        "n3 has no heartbeat on the disk: it cannot use the disk",
+    ]
 
 
 def test_every_node_shows_a_slow_path():

@@ -33,7 +33,7 @@ STATUS: dict[str, Any] = {
     "epoch": "24.0",
     "master": 7,
     "waits_for": [],
-    "lease": {"valid": True, "ms_left": 4200},
+    "lease": {"valid": True, "ms_left": 4200, "duration_ms": 5130},
     "nodes": [
         {
             "id": node,

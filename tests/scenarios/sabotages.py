@@ -22,7 +22,7 @@ from corolistener.core.membership import admission
 from corolistener.core.membership.facts import Facts
 from corolistener.core.membership.lease import Lease
 from corolistener.core.model.config import Config, ProofKind, Timing
-from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Known, Ledger, Placed, Proven, Rows
 from corolistener.core.placement import account
 from corolistener.core.protocol.actions import StartVm
@@ -102,7 +102,7 @@ def _all_on(s: State) -> tuple[dict[VmName, Placed], set[VmName]]:
     return {name: row for name, row in placed.items() if row.on}, forgotten
 
 
-def _all_off(row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
+def _all_off(row: Placed, *_: object) -> Placed:
     return Placed(row.vm, row.node, row.generation, on=False)
 
 

@@ -13,6 +13,7 @@ from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs, origin
+from corolistener.core.model.config import NodeEntry, called
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -104,7 +105,7 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
         _renamed(draft, row, node, report)
     elif report.let_go and row.node == node and not row.to:
         draft.forget(row, report.unmanaged)
-    elif (changed := _reported(draft.s, row, node, report, _begins(draft, node, report))) != row:
+    elif (changed := _reported(row, node, report, _begins(draft, node, report), draft.s.entry(node))) != row:
         _freezes(draft, row, changed)
 
 
@@ -197,10 +198,10 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
         _freezes(draft, row, replace(row, frozen=f"runs as {name} on {presence.called(s, node)}"))
 
 
-def _reported(s: RecoveryScope, row: Placed, node: NodeId, report: Report, begins: bool) -> Placed:
-    """Return the placement, updated from a member's report about its instance."""
+def _reported(row: Placed, node: NodeId, report: Report, begins: bool, entry: NodeEntry | None = None) -> Placed:
+    """Return the placement, updated from a member's report about its instance. `entry`: the member in the nodelist."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
-        return replace(row, on=True, frozen=f"was started by hand on {presence.called(s, node)}")
+        return replace(row, on=True, frozen=f"was started by hand on {called([entry] if entry else [], node)}")
     if node not in row.holders:
         return row
     row = adopted.unmarked(row) if report.generation else row
