@@ -177,7 +177,10 @@ def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], 
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
     waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS) or _without_storage(s, row)
-    return "starting" if row.on and s.quorate and not waits else "none"
+    if not row.on or not s.quorate or waits:
+        return "none"
+    unproven = not presence.here(s, row.node) and s.replica.ledger.proven(row.node) is None  # the source of a move
+    return "lost" if unproven else "starting"
 
 
 def _without_storage(s: StatusScope, row: Placed) -> bool:
