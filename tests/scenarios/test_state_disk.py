@@ -74,6 +74,7 @@ def test_the_others_go_on_and_the_node_counts_again_after_the_repair(scene: Scen
     assert not scene.gaps(scene.sick)
     scene.play("memory SICK room", "advance 20s")
     assert not scene.out_of_sync()
+    scene.play("advance 15s")  # the node can be master again 30 s after the repair
     assert not scene.gaps(scene.well)
     scene.play("kill WELL", "advance 45s")
     assert scene.runs("web")

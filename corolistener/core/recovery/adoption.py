@@ -5,7 +5,7 @@ the VM is taken into account. VMs are identified by UUID. If two VMs have the sa
 and neither VM is touched. See safety rules 1, 9 and 12.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
 from corolistener.core.ledger import adopted, member_reports
@@ -105,7 +105,7 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
         _renamed(draft, row, node, report)
     elif report.let_go and row.node == node and not row.to:
         draft.forget(row, report.unmanaged)
-    elif (changed := _reported(row, node, report, _begins(draft, node, report), draft.s.entry(node))) != row:
+    elif (changed := _reported(row, node, report, _begins(draft, node, report), draft.s.in_force.nodes)) != row:
         _freezes(draft, row, changed)
 
 
@@ -198,10 +198,10 @@ def _renamed(draft: Draft, row: Placed, node: NodeId, report: Report) -> None:
         _freezes(draft, row, replace(row, frozen=f"runs as {name} on {presence.called(s, node)}"))
 
 
-def _reported(row: Placed, node: NodeId, report: Report, begins: bool, entry: NodeEntry | None = None) -> Placed:
-    """Return the placement, updated from a member's report about its instance. `entry`: the member in the nodelist."""
+def _reported(row: Placed, node: NodeId, report: Report, begins: bool, nodes: Sequence[NodeEntry] = ()) -> Placed:
+    """Return the placement, updated from a member's report about its instance. `nodes`: the nodelist."""
     if report.rogue and not row.frozen and (row.to or node not in row.holders):
-        return replace(row, on=True, frozen=f"was started by hand on {called([entry] if entry else [], node)}")
+        return replace(row, on=True, frozen=f"was started by hand on {called(nodes, node)}")
     if node not in row.holders:
         return row
     row = adopted.unmarked(row) if report.generation else row
