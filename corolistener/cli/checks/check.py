@@ -34,7 +34,7 @@ from corolistener.cli.checks import (
 )
 from corolistener.cli.checks import ring as check_ring
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found, Ring, run_all, within
-from corolistener.cli.checks.patience import awaited, local_s, silent
+from corolistener.cli.checks.patience import awaited, local_s, remote_s, silent
 from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.client import ClientError, connect_to_read
@@ -220,7 +220,8 @@ def _startable(found: Found) -> Iterator[Finding]:
     """Check that the corosync program on this machine accepts corosync.conf."""
     if found.document is None or found.facts is None or node_here(found.facts.nodes) is None:
         return  # other checks report an invalid file, or a machine that is not in the nodelist
-    if why := objection(found.document.to_bytes(), local_s()):
+    # A longer wait is for a dead name server, about which another check warns.
+    if why := objection(found.document.to_bytes(), remote_s()):
         yield Finding(ERROR, "corosync.conf", f"corosync would not start with this file: {why}", found.document.path)
 
 

@@ -39,7 +39,7 @@ def test_a_dead_name_server(make_cluster: MakeCluster) -> None:
 
     found = n1.cli("check", check=False).stdout
     assert f"id 1, {n1.name}, priority 100" in found
-    assert "error" not in found
+    assert not [line for line in found.splitlines() if line.startswith("error")]
     assert "is the newest there is" in n2.cli("config", "pull").stdout
 
     n1.send("daemon", 1)

@@ -73,7 +73,9 @@ def test_a_status_that_tells_nothing_causes_no_restart(make_cluster: MakeCluster
     node.path("/etc/corolistener/service").write_text(texts.SERVICE.replace("running || exit 3", answer))
     cluster.start_daemons()
     wait_for(lambda: duty(node, "service").get("state") == "unwatched", "the hook is reported")
-    assert re.search(r"(?m)^warning +service: on n1 was started, but is not watched", node.cli("check", check=False).stdout)
+    assert re.search(
+        r"(?m)^warning +service: the service on n1 was started, but is not watched", node.cli("check", check=False).stdout
+    )
     assert (service_changes(cluster), len(noted(node, "hook-ran", verb="start"))) == ([("start", 1)], 1)
 
 
