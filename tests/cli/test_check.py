@@ -162,6 +162,17 @@ def test_the_sums_with_the_files_timers() -> None:
     assert next(ring.times(found())).text.startswith("5130 ms (token 1650 + consensus 1980")
 
 
+def test_the_lease_includes_the_wait_for_a_quorum_device() -> None:
+    cmap = {"runtime.config.totem.token": 1650, "runtime.config.totem.consensus": 1980, "quorum.device.model": "net"}
+    lease = next(ring.times(found(cmap=cmap | {"quorum.device.sync_timeout": 4000})))
+    assert lease.text.startswith("9130 ms (token 1650 + consensus 1980 + sync_timeout 4000")
+
+
+def test_the_daemons_lease_replaces_the_sum() -> None:
+    lease, stop, _ = ring.times(replace(found(), status={"lease": {"duration_ms": 9000}}))
+    assert (lease.text, "within 11000 ms" in stop.text) == ("9000 ms, at least 5130", True)
+
+
 SHARE = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/srv/vms",)))
 AGENT = Agent((1,), "fence_ipmilan")
 

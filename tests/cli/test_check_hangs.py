@@ -1,9 +1,13 @@
 """If a component hangs, `check` names that component in its output and still runs all other checks."""
 
+import io
+import re
 import socket
+import sys
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import Future
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -42,6 +46,20 @@ def test_a_busy_machine_gets_more_time(monkeypatch: pytest.MonkeyPatch) -> None:
         patience, "time", SimpleNamespace(monotonic=lambda: 9 * time.thread_time(), thread_time=time.thread_time)
     )
     assert patience.local_s() >= 9
+
+
+@pytest.mark.parametrize("terminal", [True, False])
+def test_only_a_terminal_shows_what_is_awaited(terminal: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    result = Future[str]()
+
+    class Screen(io.StringIO):
+        def isatty(self) -> bool:
+            result.set_result("answer")  # so the wait ends after the first chance to show a line
+            return terminal
+
+    monkeypatch.setattr(sys, "stderr", screen := Screen())
+    assert patience.awaited(result, "systemd", time.monotonic()) == "answer"
+    assert re.fullmatch(r"\r\033\[Kwaiting for systemd, at most \d+ s more\r\033\[K" if terminal else "", screen.getvalue())
 
 
 def test_one_check_that_hangs_holds_up_no_other(over: threading.Event, monkeypatch: pytest.MonkeyPatch) -> None:

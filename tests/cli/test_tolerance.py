@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from daemon.simulated import Scene, simulated
 
+from corolistener.cli.vms import plan
 from corolistener.client import connect_admin
 from corolistener.text import tolerance
 
@@ -44,6 +45,20 @@ def test_the_plan_names_the_worst_case_and_the_pinned_vms(typed: Type, scene: Sc
     assert (done.status, "would have no quorum" in done.out) == (1, True)
     assert done.out.endswith("no: the cluster does not survive the loss of any 2 nodes (the search was exhaustive)\n")
     assert json.loads(typed("plan", "--any", "64", "--json").out)["possible"] is False
+
+
+def test_no_view_promises_a_failover_that_no_node_could_serve(typed: Type, scene: Scene) -> None:
+    assert typed("plan", "--lose", "1").status == 0
+    scene.play("fault read-only n2", "fault read-only n3", "advance 15s")
+    assert (typed("plan", "--lose", "1").status, typed("plan", "--any", "1").status) == (1, 1)
+    assert "[failover-blocked]" in typed("status").out
+
+
+def test_the_plan_asks_again_while_the_answer_is_not_known_yet(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(plan, "AGAIN_S", 0)
+    unknown, known = {"gaps": [{"why": "not-known-yet"}]}, {"gaps": []}
+    assert plan._known(iter([unknown, unknown, known]).__next__) == known
+    assert plan._known(lambda: unknown) == unknown
 
 
 def test_a_search_that_is_too_large_says_so(typed: Type, scene: Scene, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -114,6 +114,12 @@ def test_locks_that_last_until_a_boot_are_a_gap() -> None:
     assert not teller.w.vm_world.executions.now["a"]
 
 
+def test_without_a_quorum_a_vm_that_has_no_instance_is_down() -> None:
+    teller = cluster("3", NOTHING, "kill n1 n2 n3", "boot n1", "advance 60s")
+    told = core(teller, 1).vms(Selection(most=0))
+    assert (told["states"], told["owed"]) == ({"down": 1}, {"no-quorum": 1})
+
+
 def examine(teller: Teller, node: int, *wanted: str) -> None:
     vms = teller.w.daemons[NodeId(node)].config.vms
     teller.w.configure(NodeId(node), vms=replace(vms, examined=needs.id_of(frozenset(wanted))))

@@ -55,6 +55,17 @@ def test_the_pages_follow_a_takeover(tmp_path: Path) -> None:
             assert "does not answer" not in web.shows("/", "No quorum ·").text
 
 
+def test_a_chart_that_is_older_than_its_headline_is_left_out(tmp_path: Path) -> None:
+    cluster = Recorded(tmp_path, *BEGIN)
+    with cluster.daemon(), site(tmp_path) as web:
+        cluster.play("agent n1 fails", "kill n1", "advance 10s")
+        web.shows("/", "ongoing", "detects the loss")
+        cluster.play("fence --confirm n1 at n2", "advance 30s")
+        web.shows("/incidents", "over after")  # this page does not renew the chart
+        first = web.shows("/", "over after").text
+        assert ("detects the loss" in first) == ("the incident is over" in first)
+
+
 def test_names_stay_text(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN[:4])
     with cluster.daemon(), site(tmp_path) as web:
