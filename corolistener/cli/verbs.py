@@ -18,54 +18,66 @@ from corolistener.cli.common import listing, watch
 from corolistener.cli.common.parser import EX_CONFIG, EX_USAGE, PROGRAM, Parser, _complaints, complain, interruptible, nearest
 from corolistener.errors import ConfigError, CorolistenerError
 
-VERBS = {
-    "init": "make this machine the first node of a new cluster",
-    "join": "add this machine to the cluster that ADDRESS belongs to",
-    "import": "set up corolistener on an existing corosync cluster",
-    "leave": "take this node out of the cluster: its VMs are moved off first",
-    "run": "run the daemon in the foreground (used by systemd)",
-    "status": "show the status of this node's daemon",
-    "top": "show nodes, service, VMs with problems and the last events on one screen",
-    "events": "show the event history; --follow: show new events as they occur",
-    "incident": "show the timeline and the cost of a failure: last, list, show ID",
-    "why": "explain the choice of master, the placement of a VM, or the state of a node",
-    "notify": "send a test message to the receivers of notifications: test",
-    "web": "serve a read-only web page about the cluster, and metrics",
-    "check": "check the settings, corosync.conf, this machine and the other nodes for problems",
-    "config": "show, compare, pull, push or revert corosync.conf; generate the shared key",
-    "settings": "show or change the settings of all nodes: show, get, set, unset, edit, diff",
-    "node": "list, add, edit or remove nodes of the cluster",
-    "vm": "list, show, start, stop, migrate or relocate VMs; set the policy of a VM",
-    "drain": "live-migrate all VMs off a node and put the node into maintenance",
-    "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
-    "balance": "mend broken placement rules and even out memory by few live migrations",
-    "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
-    "fence": "power off a lost node, or confirm that it is off; agent: add, list or remove fence agents",
-    "disk": "format the heartbeat disk, or show what the nodes write on it: format, status, dump",
-    "service": "pause or resume the watching of service and database; clear: forget failures",
-    "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",
-    "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
-    "xapi": "be the cluster stack of xapi, in place of xhad",
-    "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
-    "recover": "leave panic mode, or go on without a majority that is gone",
-    "disarm": "let all VMs run unprotected, for work on network, storage or corosync: --reason TEXT",
-    "arm": "compare what runs with the ledger, and protect the VMs again",
-    "nodes": "list the nodes with their state and the time when they joined",
-    "services": "list the programs that are connected to this node's daemon",
-    "wait": "wait until this node is a member; -q: until the cluster has a quorum",
-    "expected": "set the expected votes: take votes from absent nodes, or restore them",
-    "votes": "set the votes of a node",
-    "kill": "terminate corosync on other nodes immediately",
-    "version": "show versions; -r: apply this node's edited corosync.conf to all nodes",
-    "debug": "set a log level while the daemon runs",
-    "convert": "convert a cman cluster.conf, and print corosync.conf and the settings",
-    "journal": "save the daemon's recent events and decisions for `replay`; list saved journals",
-    "replay": "replay a saved journal and compare the decisions with the recorded ones",
-    "simulate": "run a scenario or random faults in a simulated cluster, and show logs and actions",
-    "keeper": "run the process that ends the service if the daemon dies or hangs; systemd starts it",
-    "let-go": "release the cloud IP, lock files and service after the daemon has stopped permanently",
-    "prepare-restart": "keep the cloud IP, lock files and service during the next daemon restart",
+GROUPS = {
+    "everyday": {
+        "status": "show the status of this node's daemon",
+        "top": "show nodes, service, VMs with problems and the last events on one screen",
+        "vm": "list, show, start, stop, migrate or relocate VMs; set the policy of a VM",
+        "events": "show the event history; --follow: show new events as they occur",
+        "check": "check the settings, corosync.conf, this machine and the other nodes for problems",
+        "plan": "show where VMs would restart if the given nodes failed: --lose NODE,...",
+        "web": "serve a read-only web page about the cluster, and metrics",
+    },
+    "set-up": {
+        "init": "make this machine the first node of a new cluster",
+        "join": "add this machine to the cluster that ADDRESS belongs to",
+        "node": "list, add, edit or remove nodes of the cluster",
+        "settings": "show or change the settings of all nodes: show, get, set, unset, edit, diff",
+        "fence": "power off a lost node, or confirm that it is off; agent: add, list or remove fence agents",
+        "disk": "format the heartbeat disk, or show what the nodes write on it: format, status, dump",
+        "notify": "send a test message to the receivers of notifications: test",
+        "config": "show, compare, pull, push or revert corosync.conf; generate the shared key",
+        "database": "set up the manager's PostgreSQL database, show its replicas, or accept a loss",
+        "hooks": "manage the hooks for the manager, its database and libvirt: list, run, install, status",
+    },
+    "planned work": {
+        "drain": "live-migrate all VMs off a node and put the node into maintenance",
+        "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
+        "balance": "mend broken placement rules and even out memory by few live migrations",
+        "service": "pause or resume the watching of service and database; clear: forget failures",
+        "disarm": "let all VMs run unprotected, for work on network, storage or corosync: --reason TEXT",
+        "arm": "compare what runs with the ledger, and protect the VMs again",
+        "prepare-restart": "keep the cloud IP, lock files and service during the next daemon restart",
+        "leave": "take this node out of the cluster: its VMs are moved off first",
+    },
+    "trouble": {
+        "why": "explain the choice of master, the placement of a VM, or the state of a node",
+        "incident": "show the timeline and the cost of a failure: last, list, show ID",
+        "panic": "stop fencing nodes and starting or moving VMs in the whole cluster: --reason TEXT",
+        "recover": "leave panic mode, or go on without a majority that is gone",
+        "journal": "save the daemon's recent events and decisions for `replay`; list saved journals",
+        "replay": "replay a saved journal and compare the decisions with the recorded ones",
+        "simulate": "run a scenario or random faults in a simulated cluster, and show logs and actions",
+        "debug": "set a log level while the daemon runs",
+    },
+    "from other systems": {
+        "import": "set up corolistener on an existing corosync cluster",
+        "convert": "convert a cman cluster.conf, and print corosync.conf and the settings",
+        "xapi": "be the cluster stack of xapi, in place of xhad",
+        "nodes": "list the nodes with their state and the time when they joined",
+        "services": "list the programs that are connected to this node's daemon",
+        "wait": "wait until this node is a member; -q: until the cluster has a quorum",
+        "expected": "set the expected votes: take votes from absent nodes, or restore them",
+        "votes": "set the votes of a node",
+        "kill": "terminate corosync on other nodes immediately",
+        "version": "show versions; -r: apply this node's edited corosync.conf to all nodes",
+    },
 }
+"""The verbs that --help lists, each with its description."""
+LISTED = tuple(verb for verbs in GROUPS.values() for verb in verbs)
+HIDDEN = ("run", "keeper", "let-go")
+"""The verbs that only systemd and the daemon call. Help, suggestions and completion do not offer them."""
+VERBS = (*LISTED, *HIDDEN)
 """The subcommands (verbs). Each is a module of this package or of one of its folders (see `module_of`).
 
 The module defines `arguments(parser)`, and `run(args)`, which returns the exit status.
@@ -84,6 +96,7 @@ FOLDERS = {
     "top": ("top",),
 }
 AGENT = "fence agent"
+OVERVIEW = "`corolistener --help` lists the verbs"
 FULL = (errno.ENOSPC, errno.EDQUOT)
 
 
@@ -105,10 +118,10 @@ def _understood(args: argparse.Namespace) -> int:
         complain(f"{'--json' if args.json else '--watch'} must be used with -l or after a verb")
         return EX_USAGE
     if args.verb is None:
-        complain(f"a verb is missing: one of {', '.join(VERBS)}; see --help")
+        complain(f"a verb is missing: {OVERVIEW}")
         return EX_USAGE
     if args.verb not in VERBS:
-        complain(f"unknown verb {args.verb!r}" + (nearest(args.verb, VERBS) or f"; one of {', '.join(VERBS)}"))
+        complain(f"unknown verb {args.verb!r}" + (nearest(args.verb, LISTED) or f"; {OVERVIEW}"))
         return EX_USAGE
     return _verb(args.verb, args.rest, args.config)
 
@@ -167,12 +180,14 @@ def module_of(verb: str) -> ModuleType:
 
 def parser() -> Parser:
     """Return the top-level parser, which reads the global options and the name of the subcommand."""
-    width = max(map(len, VERBS))
-    verbs = "\n".join(f"  {verb:{width}}  {text}" for verb, text in VERBS.items())
+    width = max(map(len, LISTED))
+    lines = ["Each verb accepts --help."]
+    for title, verbs in GROUPS.items():
+        lines += ["", f"{title}:", *(f"  {verb:{width}}  {text}" for verb, text in verbs.items())]
     own = Parser(
         PROGRAM,
         usage=f"{PROGRAM} [--config FILE] VERB ...\n       {PROGRAM} [--config FILE] -l [--json] [--watch]",
-        epilog=f"verbs (each accepts --help):\n{verbs}",
+        epilog="\n".join(lines),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     own.set_defaults(config=None)

@@ -54,7 +54,7 @@ def options(*words: str) -> set[str]:
 
 
 def test_every_verb_and_action_is_completed() -> None:
-    assert set(verbs.VERBS) <= completed("")
+    assert set(verbs.VERBS) & completed("") == set(verbs.LISTED)
     assert set(config.ACTIONS) <= completed("config", "")
     assert set(node.ACTIONS) <= completed("node", "")
     assert set(hooks.ACTIONS) <= completed("hooks", "")

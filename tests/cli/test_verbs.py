@@ -22,9 +22,9 @@ PROGRAM = Path(sys.executable).with_name("corolistener")
 @pytest.mark.parametrize(
     ("words", "line"),
     [
-        ([], "a verb is missing: one of init, join, import, leave, run"),
+        ([], "a verb is missing: `corolistener --help` lists the verbs"),
         (["statsu"], "unknown verb 'statsu'; did you mean 'status'?"),
-        (["xyzzy"], "unknown verb 'xyzzy'; one of init, join, import, leave, run"),
+        (["xyzzy"], "unknown verb 'xyzzy'; `corolistener --help` lists the verbs"),
         (["--jsno"], "unknown option '--jsno'; did you mean '--json'?"),
         (["-x"], "unknown option '-x'\n"),
         (["status", "--jso"], "unknown option '--jso'; did you mean '--json'?"),
@@ -65,7 +65,11 @@ def test_version_and_help(typed: Type) -> None:
     assert typed("--version", config=False)[:2] == (0, f"corolistener {corolistener.__version__}\n")
     got = typed("--help", config=False)
     assert got.status == 0
-    assert all(f"  {verb} " in got.out for verb in verbs.VERBS)
+    verb_list = got.out.partition("Each verb accepts --help.")[2]
+    titles = [line for line in verb_list.splitlines() if line.endswith(":")]
+    assert titles == ["everyday:", "set-up:", "planned work:", "trouble:", "from other systems:"]
+    listed = [line.split()[0] for line in verb_list.splitlines() if line.startswith("  ")]
+    assert sorted([*listed, "run", "keeper", "let-go"]) == sorted(verbs.VERBS)
 
 
 @pytest.mark.parametrize("verb", sorted(set(verbs.VERBS) - {"replay"}))
