@@ -215,7 +215,7 @@ class Vms:
 
 @dataclass(frozen=True, slots=True)
 class Disk:
-    """[disk]: the heartbeat disk (docs/disk.md). Without a `device` there is no such disk."""
+    """[disk]: the heartbeat disk (docs/storage.md#the-heartbeat-disk). Without a `device` there is no such disk."""
 
     device: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
     beat_ms: Annotated[int, kinds.milliseconds(100, 60_000), RESTART | SAME] = DiskConfig().beat_ms
