@@ -21,3 +21,18 @@ def test_the_daemon_only_asks_the_core_questions() -> None:
     files = [path for room in rooms for path in (TOP / "corolistener" / room).rglob("*.py")]
     files.remove(TOP / "corolistener/engine/journal.py")
     assert [path.name for path in files if re.search(r"core\.state\b", path.read_text())] == []
+
+
+def test_the_tests_mirror_the_source() -> None:
+    """Each package has a folder in tests/. A file in it is named after a module or folder beside its subject, or after the
+    folder itself, with a topic after the name if needed."""
+    strays = []
+    for package in (TOP / "corolistener").glob("*/__init__.py"):
+        files = list((TOP / "tests" / package.parent.name).rglob("test_*.py"))
+        assert files, f"tests/{package.parent.name} has no test"
+        for file in files:
+            folder = TOP / "corolistener" / file.parent.relative_to(TOP / "tests")
+            names = [path.stem.rstrip("_") for path in (folder, *folder.glob("[a-z]*")) if path.exists()]
+            if not any(f"{file.stem}_".startswith(f"test_{name}_") for name in names):
+                strays.append(str(file.relative_to(TOP)))
+    assert strays == []

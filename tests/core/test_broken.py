@@ -3,7 +3,6 @@
 from dataclasses import replace
 
 import pytest
-from test_invariants import ROW, acting
 
 from corolistener.core.broken import Broken, Held
 from corolistener.core.model.config import VmConfig
@@ -25,6 +24,8 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.outbox import Out
 from corolistener.ids import Instant, NodeId, VmName
+
+from .test_invariants import ROW, acting
 
 A = VmName("a")
 VM = Vm(A, 1024, 1)

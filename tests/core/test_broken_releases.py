@@ -1,11 +1,11 @@
 """After an invariant violation, a node retries releasing the master's duties until it succeeds: other nodes rely on that."""
 
-from test_invariants import NOW, acting
-
 from corolistener.core.broken import RELEASE_AGAIN_MS
 from corolistener.core.protocol.actions import KillService, ReleaseLock
 from corolistener.core.protocol.events import Finished, Outcome, Result, TimePassed
 from corolistener.ids import Instant
+
+from .test_invariants import NOW, acting
 
 
 def test_a_kill_that_fails_is_repeated() -> None:

@@ -16,7 +16,7 @@ from corolistener.effects.vm.operations import ABSENT
 from corolistener.errors import EffectError
 
 from .stages import eventually
-from .test_storage import Node
+from .test_storage_watch import Node
 
 WEB = Vm("web", 1024, uuid="1234", storages=frozenset({"/dev/lun"}))
 RUNS = InstanceChanged("web", ObservedInstance(WEB, VmState.RUNNING, 3))

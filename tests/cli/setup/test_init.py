@@ -1,0 +1,225 @@
+"""`init`: what it writes, what it refuses, and that a failure leaves the machine as it was."""
+
+import argparse
+import os
+import pty
+import socket
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import pytest
+from daemon.serving import Told
+
+from cli.conftest import Type
+from cli.fresh import DISTRIBUTIONS, contents, own_address, prepare, status
+from corolistener.cli.setup import steps
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import parse
+from corolistener.coroconf.validate import problems
+from corolistener.errors import RequestRefused
+from corolistener.host import storage_probe, storage_routes
+from corolistener.host.local_node import devices_with
+from corolistener.settings import schema
+from corolistener.wire.pull import PORT
+
+
+@pytest.fixture(autouse=True)
+def fresh(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare(root, monkeypatch)
+
+
+async def token(verb: str, args: dict[str, Any], *_: object) -> dict[str, Any]:
+    assert (verb, args) == ("join-token", {"adds": 16})
+    return {"token": "abcd", "from": "10.0.0.1"}
+
+
+def test_a_new_cluster_and_the_same_again(typed: Type, root: Path, daemon: Told) -> None:
+    daemon.reply, daemon.answer = status(1, master=1), token
+    got = typed("init", "--name", "VMmanager", "--address", own_address())
+    assert (got.status, got.err) == (0, "")
+    assert got.out.endswith(
+        "On each other node, as root:\n  corolistener join 10.0.0.1\n"
+        "It asks for this token, which up to 16 nodes may use within an hour: abcd\n"
+    )
+    document = parse((root / "corosync.conf").read_bytes())
+    facts = read_facts(document)
+    assert (facts.cluster_name, facts.expected_votes, facts.two_node) == ("VMmanager", 1, True)
+    assert [(node.nodeid, node.addresses, node.prio) for node in facts.nodes] == [(1, (own_address(),), 100)]
+    assert [each.text for each in problems(document) if each.severity.name != "INFO"] == []
+    assert (root / "corosync.conf.0").read_bytes() == DISTRIBUTIONS
+    key = root / "authkey"
+    assert (len(key.read_bytes()), key.stat().st_mode & 0o777) == (256, 0o400)
+
+    before = contents(root)
+    again = typed("init")
+    assert again.status == 0
+    assert "in cluster VMmanager already: no file is changed" in again.out
+    assert "  corolistener join 10.0.0.1\n" in again.out
+    assert contents(root) == before
+
+
+def test_a_port_that_another_program_has(typed: Type, root: Path) -> None:
+    before = contents(root)
+    with socket.create_server((own_address(), PORT)):
+        got = typed("init", "--name", "VMmanager", "--address", own_address())
+    assert got.status == 1
+    assert f"TCP port {PORT} of {own_address()}, for corosync.conf, `join` and `leave`: Address already in use" in got.err
+    assert contents(root) == before
+
+
+def test_a_dry_run_shows_everything_and_changes_nothing(typed: Type, root: Path) -> None:
+    before = contents(root)
+    got = typed("init", "--dry-run", "--name", "lab", "--address", own_address(), "--timers", "tuned")
+    assert (got.status, got.err) == (0, "")
+    for words in (f"write {root}/corosync.conf", "cluster lab", own_address(), "tuned timers", f"make the key {root}/authkey"):
+        assert words in got.out
+    assert contents(root) == before
+
+
+def test_a_terminal_is_asked_for_what_is_not_given(root: Path) -> None:
+    """An empty answer selects the default. With --yes, there are no prompts."""
+    ours, theirs = pty.openpty()
+    script = "import sys; from corolistener.cli import main; sys.exit(main(sys.argv[1:]))"
+    words = [sys.executable, "-c", script, "--config", str(root / "corolistener.toml"), "init", "--dry-run"]
+    os.write(ours, b"lab\n" + b"\n" * 7)
+    with subprocess.Popen([*words, "--address", own_address()], stdin=theirs, stdout=theirs, stderr=theirs) as asked:
+        assert asked.wait(60) == 0
+    said = os.read(ours, 65536).decode()
+    assert "Name of the cluster [VMmanager]: " in said
+    assert "Cloud IP with its mask, e.g. 192.0.2.10/24 [none]: " in said
+    assert "Ring address" not in said
+    assert "cluster lab, this node at" in said
+    with subprocess.Popen([*words, "--yes", "--address", own_address()], stdin=theirs, stdout=theirs, stderr=theirs) as asked:
+        assert asked.wait(60) == 0
+    assert "[VMmanager]" not in os.read(ours, 65536).decode()
+    os.close(ours)
+    os.close(theirs)
+
+
+def test_a_failure_half_way_is_undone(typed: Type, root: Path) -> None:
+    """`init` creates the key, and then fails to write corosync.conf because the directory does not exist."""
+    file = root / "corolistener.toml"
+    file.write_text(file.read_text().replace(f"{root}/corosync.conf", f"{root}/none/corosync.conf"))
+    before = contents(root)
+    got = typed("init", "--address", own_address())
+    assert got.status == 1
+    assert f"wrote {root}/authkey" in got.out
+    assert "this machine is as it was before" in got.err
+    assert f"{root}/none" in got.err
+    assert contents(root) == before
+
+
+def test_a_cluster_that_is_here_is_never_replaced(typed: Type, root: Path) -> None:
+    text = DISTRIBUTIONS.replace(b"127.0.0.1", b"10.255.255.254").replace(b"debian", b"old")
+    (root / "corosync.conf").write_bytes(text)
+    got = typed("init", "--name", "new")
+    assert got.status == 1
+    assert "belongs to cluster 'old'" in got.err
+    assert f"stop corosync and move {root}/corosync.conf away" in got.err
+    (root / "corosync.conf").write_bytes(b"totem {\n")
+    assert "correct it, or move it away" in typed("init").err
+
+
+def test_a_cluster_without_corolistener_is_for_an_import(typed: Type, root: Path) -> None:
+    """The machine has a corosync.conf but no shared key, so `init` suggests `import`."""
+    (root / "corosync.conf").write_bytes(DISTRIBUTIONS.replace(b"127.0.0.1", own_address().encode()))
+    got = typed("init")
+    assert got.status == 1
+    assert "`corolistener import` takes it over" in got.err
+
+
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        (["--address", "10.255.255.254"], "which is not an address of this machine; its addresses are "),
+        (["--address", "127.0.0.1"], "other nodes cannot reach"),
+        (["--address", "localhost"], "other nodes cannot reach"),
+        (["--address", "OWN", "--cloud-ip", "10.0.0.5"], "expected an address with its mask"),
+        (["--address", "OWN", "--cloud-ip", "10.0.0.5/24", "--device", "none0"], "there is no device none0"),
+        (["--address", "OWN", "--cloud-ip", "OWN/24", "--device", "lo"], "remove it from the network settings"),
+        (["--address", "OWN", "--shared-storage", "/srv"], "--shared-storage needs --vms"),
+        (["--address", "OWN", "--name", "two\nlines"], "cannot write"),
+    ],
+)
+def test_what_would_hurt_is_refused(typed: Type, root: Path, words: list[str], why: str) -> None:
+    before = contents(root)
+    got = typed("init", *(word.replace("OWN", own_address()) if "OWN" in word else word for word in words))
+    assert got.status in (1, 78)
+    assert why in got.err
+    assert got.err.count("\n") == 1
+    assert contents(root) == before
+
+
+def test_the_answers_become_the_shared_settings(tmp_path: Path) -> None:
+    wanted = {
+        ("cloud", "ip"): "192.0.2.10",
+        ("cloud", "mask"): "24",
+        ("cloud", "device"): "br7",
+        ("service", "unit"): "web.service",
+        ("vms", "uri"): "qemu:///system",
+        ("vms", "shared_storage"): ["/srv/vms", "rbd"],
+    }
+    path = tmp_path / "new.toml"
+    args = argparse.Namespace(config=str(path))
+    steps.write_settings(args, steps.shared_text(args, wanted))
+    found = schema.load(str(path))
+    assert (found.cloud.ip, found.cloud.mask, found.cloud.device) == ("192.0.2.10", "24", "br7")
+    assert (found.service.unit, found.vms.uri) == ("web.service", "qemu:///system")
+    assert found.vms.shared_storage == ("/srv/vms", "rbd")
+    assert (found.shared.id.version, len(found.shared.keys)) == (1, len(wanted))
+    assert path.read_bytes() == Path(schema.shipped("conf/corolistener.toml")).read_bytes()
+    assert steps.shared_text(args, {}) is None
+    path.write_text('[cloud]\nip = "192.0.2.11"\n')
+    with pytest.raises(RequestRefused, match=r"has another cloud\.ip, and is not overwritten"):
+        steps.shared_text(args, wanted)
+
+
+@pytest.fixture
+def machine(root: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Give the machine two NFS shares, one from the ring's network and one from another, and an empty sysfs."""
+    (root / "mounts").write_text(
+        "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
+        f"40 22 0:40 / /srv/near rw - nfs4 nas:/a rw,clientaddr=127.0.0.1,addr={own_address()}\n"
+        f"41 22 0:41 / /srv/far rw shared:3 - nfs4 nas:/b rw,clientaddr={own_address()},addr=127.0.0.1\n"
+    )
+    (root / "near.xml").write_text("<pool type='dir'><target><path>/srv/near/images</path></target></pool>")
+    (root / "far.xml").write_text("<pool type='rbd'><source><host name='127.0.0.1'/></source></pool>")
+    monkeypatch.setattr(storage_probe, "MOUNTS", str(root / "mounts"))
+    monkeypatch.setattr(storage_routes, "POOLS", root)
+    monkeypatch.setattr(storage_routes, "CLASSES", root / "class")
+    return root / "class"
+
+
+@pytest.mark.parametrize(
+    ("storage", "long"),
+    [
+        ("/srv/near/vms", True),
+        ("/srv/far,/srv/near", True),
+        ("pool:near", True),
+        ("rbd", True),
+        ("/srv/far", False),
+        ("pool:far", False),
+        ("/srv/local", False),
+        ("/dev/vg0", False),
+    ],
+)
+def test_the_watchdog_outlasts_a_switch_that_carries_the_storage(typed: Type, machine: Path, storage: str, long: bool) -> None:
+    got = typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", storage, "--dry-run")
+    assert (got.status, "watchdog_timeout_ms 120000" in got.out) == (0, long)
+
+
+def test_block_devices_share_the_link_of_their_iscsi_target(machine: Path) -> None:
+    (connection := machine / "iscsi_connection/connection1:0").mkdir(parents=True)
+    (connection / "persistent_address").write_text("127.0.0.1\n")
+    assert not storage_routes.shares_link(["/dev/vg0"], own_address())
+    (ring,) = devices_with(own_address())
+    (machine / f"net/lo/lower_{ring}").mkdir(parents=True)  # as a VLAN on the ring's card
+    assert storage_routes.shares_link(["/dev/vg0"], own_address())
+
+
+def test_init_states_what_the_watchdog_timeout_means(typed: Type, machine: Path) -> None:
+    got = typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", "/srv/near", "--dry-run")
+    assert "network of up to 120 s, and of network and storage together of up to 116.5 s\n" in got.out
+    assert "the VMs of a dead node are restarted after 128.9 s\n" in got.out

@@ -1,0 +1,186 @@
+"""The keeper's real process, with a real hook and real locks."""
+
+import asyncio
+import contextlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+from daemon.test_let_go import claimed, held, lock, started
+
+from corolistener.core.protocol.events import Event, KeeperActed, KeeperSeen
+from corolistener.effects.keeper import files, link, process
+from corolistener.effects.service import processes
+from corolistener.effects.service.held import NAME, Call, Claim
+from corolistener.ids import Instant
+
+HOUR_MS = 3_600_000
+PROGRAM = str(Path(sys.executable).with_name("corolistener"))
+
+
+def until(condition: Callable[[], object]) -> None:
+    end = time.monotonic() + 120
+    while not condition():
+        assert time.monotonic() < end
+        time.sleep(0.02)
+
+
+def keepers(here: Path) -> list[int]:
+    found = []
+    for path in Path("/proc").glob("[0-9]*/cmdline"):
+        with contextlib.suppress(OSError):
+            if path.read_bytes().split(b"\0")[-4:-2] == [process.TOP.encode(), bytes(here)]:
+                found.append(int(path.parent.name))
+    return found
+
+
+@pytest.fixture
+def here(tmp_path: Path) -> Iterator[Path]:
+    (run := tmp_path / "run").mkdir()
+    yield run
+    for pid in keepers(run):
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    processes.kill(str(run), 5)
+
+
+@pytest.fixture
+def events() -> list[Event]:
+    return []
+
+
+@pytest.fixture
+def keeper(here: Path, events: list[Event]) -> Iterator[link.Keeper]:
+    """Return the daemon's side. Like a daemon that hangs, this process keeps held.json locked."""
+    claim, made = Claim(str(here)), link.Keeper(str(here), events.append)
+    claim.write(
+        held(here, kills=(Call(("/bin/sh", "-c", f'read line; echo "$line $A" >{here}/../killed'), {"A": "a"}, "in\n"),))
+    )
+    assert made.open() is None
+    until(lambda: files.alive(str(here), files.SPAWNED))
+    yield made
+    made.close()
+    claim.close()
+
+
+def watch(keeper: link.Keeper, condition: Callable[[], object]) -> None:
+    async def both() -> None:
+        watching = asyncio.create_task(keeper.watch())
+        await asyncio.to_thread(until, condition)
+        watching.cancel()
+
+    asyncio.run(both())
+
+
+def unit(here: Path, **environment: str) -> subprocess.Popen[str]:
+    """Start the keeper as its systemd unit does."""
+    (settings := here.with_name("settings.toml")).write_text(f'[paths]\nrun = "{here}"\n')
+    words = [PROGRAM, "keeper", "--config", str(settings)]
+    return subprocess.Popen(words, env=os.environ | environment, stderr=subprocess.PIPE, text=True)
+
+
+def test_at_the_deadline_everything_goes_although_the_daemon_holds_its_lock(here, keeper, events) -> None:
+    _, locks = started(here), [lock(here, "service"), lock(here, "relocated")]
+    keeper.set(Instant(files.now() + HOUR_MS))
+    pulse = files.now() + 2 * process.LOOK_MS
+    until(lambda: (files.read(str(here), files.SPAWNED) or 0) > pulse)
+    assert processes.belonging(str(here))
+    keeper.set(Instant(files.now()))
+    watch(keeper, lambda: KeeperActed() in events)
+    assert not processes.belonging(str(here))
+    assert not any(each.exists() for each in locks)
+    assert here.with_name("killed").read_text() == "in a\n"
+    assert link.Keeper(str(here), events.append).open() == 0, "the next daemon has nothing left to stop"
+
+
+def test_the_deadline_holds_after_the_run_directory_is_gone(here, keeper) -> None:
+    started(here)
+    watching = process.Watch(str(here))
+    files.write(str(here), files.DEADLINE, deadline := files.now() + HOUR_MS)
+    watching.look()
+    for name in (files.DEADLINE, NAME):
+        (here / name).unlink()
+    watching.look()
+    assert (watching.deadline, b'"kills"' in watching.held) == (deadline, True)
+
+
+def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, events) -> None:
+    started(here)
+    earlier = json.loads((here / NAME).read_bytes())
+    del earlier["kills"]
+    (here / NAME).write_text(json.dumps(earlier))
+    keeper.set(deadline := Instant(files.now()))
+    until(lambda: files.read(str(here), files.REPORT) == deadline)
+    assert processes.belonging(str(here))
+
+
+def test_a_service_that_cannot_be_killed_is_stopped(here, keeper, events) -> None:
+    (here / NAME).unlink()
+    claimed(here, held(here, stop=f"touch {here}/../stopped", orderly_ms=120_000))
+    keeper.set(Instant(files.now()))
+    watch(keeper, lambda: KeeperActed() in events)
+    assert here.with_name("stopped").exists()
+
+
+def test_a_keeper_that_dies_is_replaced_and_one_that_hangs_is_reported(here, keeper, events) -> None:
+    [first] = keepers(here)
+    os.kill(first, signal.SIGKILL)
+    watch(keeper, lambda: set(keepers(here)) - {first} and files.alive(str(here), files.SPAWNED))
+    [second] = keepers(here)
+    os.kill(second, signal.SIGSTOP)
+    watch(keeper, lambda: "hangs" in keeper.problem)
+    os.kill(second, signal.SIGCONT)
+    watch(keeper, lambda: events[-1] == KeeperSeen(""))
+
+
+def test_a_deadline_that_cannot_be_written_is_reported_and_written_later(here, keeper, events) -> None:
+    (here / files.DEADLINE).mkdir()
+    keeper.set(deadline := Instant(files.now() + HOUR_MS))
+    assert events[-1] == KeeperSeen(f"keeper: cannot write {here}/deadline: Is a directory")
+    (here / files.DEADLINE).rmdir()
+    watch(keeper, lambda: not keeper.problem)
+    assert files.read(str(here), files.DEADLINE) == deadline
+
+
+def test_systemds_keeper_replaces_the_daemons_and_is_small(here, keeper) -> None:
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(address := str(here.with_name("notify")))
+        systemd.settimeout(120)
+        with unit(here, NOTIFY_SOCKET=address) as first:
+            try:
+                assert systemd.recv(100) == b"WATCHDOG=1"
+                until(lambda: keepers(here) == [first.pid])
+                resident_kib = int(Path(f"/proc/{first.pid}/status").read_text().partition("VmRSS:")[2].split()[0])
+                assert resident_kib * 1024 <= 10_000_000
+                assert f"a keeper already runs for {here}" in unit(here).communicate(timeout=120)[1]
+            finally:
+                first.kill()
+
+
+@pytest.mark.parametrize("text", [b"", b"garbage", b"another-boot 5 5\n", files.BOOT + b" 5 6\n", files.BOOT + b" x x\n"])
+def test_a_damaged_or_old_file_is_no_deadline_and_is_overwritten(here: Path, text: bytes) -> None:
+    (here / files.DEADLINE).write_bytes(text + b" " * 200)
+    assert files.read(str(here), files.DEADLINE) is None
+    files.write(str(here), files.DEADLINE, 7)
+    assert files.read(str(here), files.DEADLINE) == 7
+
+
+@pytest.mark.parametrize(("given", "status", "said"), [(b"", 1, b"is for the keeper"), (None, 0, b"the daemon is back")])
+def test_let_go_leaves_a_renewed_deadline_alone(here, keeper, given: bytes | None, status: int, said: bytes) -> None:
+    started(here)
+    keeper.set(Instant(files.now() + HOUR_MS))
+    text = (here / NAME).read_bytes() if given is None else given
+    done = subprocess.run([PROGRAM, "let-go", "--overdue", "5"], input=text, capture_output=True, timeout=120, check=False)
+    assert (done.returncode, said in done.stderr) == (status, True), done.stderr
+    assert processes.belonging(str(here))
+
+
+def test_the_keeper_knows_the_name_of_the_daemons_file() -> None:
+    assert process.HELD == NAME

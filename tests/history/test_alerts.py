@@ -1,0 +1,202 @@
+"""Who sends which notification, and when: history/alerts and history/outbox on the daemons of a simulated cluster."""
+
+from collections import deque
+from itertools import pairwise
+
+import msgspec
+import pytest
+from daemon.chronicled import Chronicled
+
+from corolistener.core.model.levels import PROTOCOL
+from corolistener.history import outbox
+from corolistener.history.alerts import Alerts
+from corolistener.wire import notices
+from corolistener.wire.notices import Job, Outcome
+
+DELAY_MS = 60_000
+SMALL = ("nodes 3", "vms boots=never watchdog=off agents memory=16G", "boot", "settle", "vm create web on n1", "settle")
+
+
+class Member:
+    """Does for a simulated daemon what daemon/programs/notifications does for a real one."""
+
+    def __init__(self, scribe, kept):
+        self.daemon, self.me, self.group = scribe.daemon, scribe.daemon.config.me, set()
+        self.alerts = Alerts(scribe.core, scribe.findings, self.daemon.now(), kept.ended)
+        self.outbox = outbox.Outbox(self.me, "c", str(id(self)), kept)
+
+
+class Notified(Chronicled):
+    """The daemons of one ring are a group. `answer(node)` is the outcome of an attempt; None if the attempt hangs."""
+
+    def __init__(self, store, *begin):
+        self.members, self.kept, self.attempts, self.sent = {}, {}, [], []
+        self.answer, self.without = lambda node: Outcome(True), set()
+        super().__init__(store, *begin)
+        self._tick()
+        self.run("advance 3s")
+
+    def run(self, *commands):
+        self.teller.play(list(commands))
+        return sorted(job.topic for _, _, job in self.sent)
+
+    def _tick(self):
+        for scribe in self.scribes:
+            me = scribe.daemon.config.me
+            if scribe not in self.members and scribe.daemon.alive and me not in self.without:
+                self.members[scribe] = Member(scribe, outbox.recalled(self.kept.get(me, {}), 0))
+        alive, queue = [each for each in self.members.values() if each.daemon.alive], deque()
+        for each in alive:
+            each.outbox.configure(["mail"], each.alerts.ended)
+            old, each.group = each.group, {it for it in alive if it.daemon.pump.core.ring == each.daemon.pump.core.ring}
+            if old != each.group:
+                joined = {it.me for it in each.group - old} if old else {each.me}
+                queue += ((each, it) for it in each.outbox.regrouped({it.me for it in each.group}, joined, each.daemon.now()))
+            queue += ((each, it) for it in each.outbox.tick(each.alerts.look(each.daemon.now(), DELAY_MS), each.daemon.now()))
+        while queue:
+            queue += self._do(*queue.popleft())
+        for each in alive:
+            self.kept[each.me] = msgspec.to_builtins(outbox.Kept(list(each.alerts.ended), each.outbox.told()))
+        self.teller.w.heap.after(1000, self._tick)
+
+    def _do(self, member, it):
+        if not isinstance(it, Job):
+            it = notices.decode(notices.encode(it))
+            return [(each, new) for each in member.group for new in each.outbox.heard(member.me, it, each.daemon.now())]
+        self.attempts.append(attempt := (self.teller.w.heap.now, member.me, it))
+        if (outcome := self.answer(member.me)) is None:
+            return []
+        self.sent += [attempt] * outcome.delivered
+        return [(member, member.outbox.finished(it, outcome, member.daemon.now()))]
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    return Notified(tmp_path / "store.db", *SMALL)
+
+
+def restarts(*nodes):
+    return [each for node in nodes for each in (f"install {PROTOCOL} n{node}", "advance 5s")]
+
+
+def test_a_failover_is_one_message_whoever_restarts_or_returns(cluster):
+    assert cluster.run("kill n1", "advance 40s") == ["incident"]
+    assert cluster.run("power n1", "advance 20s", *restarts(1, 2, 3), "advance 90s") == ["incident"]
+
+
+def test_an_incident_without_an_end_is_reported_within_the_delay_and_so_is_its_vm(cluster):
+    assert cluster.run("agent n1 fails", "kill n1", "advance 55s") == []
+    assert cluster.run("advance 15s") == ["incident-open", "vms-wait"]
+    cluster.kept.pop(3)  # a daemon without a record learns from the others
+    assert cluster.run(*restarts(3), "advance 700s") == ["incident-open", "vms-wait"]
+    assert cluster.run("fence --confirm n1 at n2", "advance 20s") == ["incident", "incident-open", "vms-wait"]
+
+
+def test_another_node_sends_with_the_same_id_if_the_sender_dies(tmp_path):
+    cluster = Notified(tmp_path / "store.db", "nodes 5", *SMALL[1:])
+    cluster.answer = lambda node: None
+    cluster.run("kill n5", "advance 30s")
+    ((_, sender, job),) = cluster.attempts
+    cluster.answer = lambda node: Outcome(True)
+    cluster.run(f"kill n{sender}", "advance 10s")
+    assert cluster.sent[0][1] != sender
+    assert cluster.sent[0][2] == job
+
+
+def test_an_unsent_incident_outlives_a_restart_of_all_daemons(cluster):
+    cluster.answer = lambda node: Outcome(False, "refused")
+    assert cluster.run("kill n3", "advance 30s", *restarts(1, 2)) == []
+    cluster.answer = lambda node: Outcome(True)
+    assert cluster.run("advance 90s") == ["incident"]
+
+
+def test_a_node_that_can_deliver_gets_its_turn(cluster):
+    cluster.answer = lambda node: Outcome(node == 2, "" if node == 2 else "refused")
+    assert cluster.run("kill n3", "advance 30s") == ["incident"]
+    assert [node for _, node, _ in cluster.attempts] == [1, 2]
+    assert not any(each.outbox.failures for each in cluster.members.values())
+
+
+def test_a_node_that_is_cut_off_reports_that_and_not_the_incident(cluster):
+    assert cluster.run("agent n3 fails", "cut n3", "advance 80s") == ["incident", "no-quorum"]
+    assert cluster.sent[1][1] == 3
+    cluster.without = {1, 2}  # their next daemons cannot say what was sent
+    assert cluster.run(*restarts(1, 2), "heal", "advance 80s") == ["incident", "no-quorum"]
+    cluster.run("cut n3", "advance 80s")
+    assert len({job.id for _, _, job in cluster.sent if job.topic == "no-quorum"}) == 2
+
+
+def test_nodes_without_a_quorum_send_one_message_together(tmp_path):
+    cluster = Notified(tmp_path / "store.db", "nodes 5", *SMALL[1:])
+    assert cluster.run("kill n1 n2 n3", "advance 150s") == ["no-quorum"]
+
+
+def test_a_planned_reboot_shutdown_and_slow_cold_start_are_no_alarm(cluster):
+    assert cluster.run("daemon-stop n1", "advance 20s", "kill n1", "advance 120s", "power n1", "advance 30s") == []
+    stops = [each for node in (1, 2, 3) for each in (f"daemon-stop n{node}", "advance 10s", f"kill n{node}", "advance 10s")]
+    assert cluster.run(*stops, "power n3", "advance 150s", "power n2", "advance 20s", "power n1", "advance 90s") == []
+
+
+def test_a_loss_of_all_power_is_reported_and_so_is_a_start_that_finds_no_quorum(cluster):
+    assert cluster.run("advance 15s", "kill n1 n2 n3", "power n1", "advance 590s") == []
+    assert cluster.run("advance 20s") == ["no-quorum"]
+    assert cluster.run("power n2", "power n3", "advance 50s") == ["incident", "no-quorum"]
+
+
+def test_the_others_report_for_a_master_of_an_earlier_release(cluster):
+    cluster.without = {1}
+    assert cluster.run("install 3 n1", "settle", "kill n3", "advance 30s") == ["incident"]
+    assert cluster.sent[0][1] == 2
+
+
+def test_broken_replication_is_reported_once(tmp_path):
+    cluster = Notified(tmp_path / "store.db", "nodes 3 database postgresql commits=0", SMALL[1], "boot", "advance 20s")
+    assert cluster.run("fault server-cut n3", "advance 20s", "fault-ends server-cut n3", "advance 70s") == []
+    assert cluster.run("fault server-cut n3", "advance 150s") == ["replication"]
+    assert cluster.sent[0][2].subjects == ("3",)
+
+
+def alone(due_at, seconds, why="", hears=True):
+    """Run one outbox. Return the second and the job of each attempt, and the outbox."""
+    box, attempts = outbox.Outbox(1, "c", "seed", outbox.Kept()), []
+    box.configure(["mail"], ())
+    for now in range(0, seconds * 1000, 1000):
+        decided = list(box.tick(due_at(now), now))
+        for each in decided:
+            if isinstance(each, Job):
+                attempts.append((now // 1000, each))
+                box.finished(each, Outcome(not why, why), now)
+            elif hears:
+                decided += box.heard(1, each, now)
+    return attempts, box
+
+
+def test_a_flapping_node_is_a_message_every_quarter_of_an_hour_and_nothing_is_left_out():
+    attempts, _ = alone(lambda now: {"incident": {f"{n}.0": 0 for n in range(min(now // 30_000 + 1, 40))}}, 3000)
+    assert [at for at, _ in attempts] == [0, 30, 60, 960, 1860]
+    assert [each for _, job in attempts for each in job.subjects] == [f"{n}.0" for n in range(40)]
+
+
+def test_3000_vms_that_begin_to_wait_within_seconds_are_one_message():
+    due = {"vms-wait": {f"vm{n}": 5000 + 3 * n for n in range(3000)}}
+    assert [len(job.subjects) for _, job in alone(lambda now: due, 30)[0]] == [3000]
+
+
+def test_the_attempts_are_bounded_and_have_one_id():
+    attempts, box = alone(lambda now: {"vms-wait": {"web": 0}}, 10_000, "refused")
+    assert len(attempts) == 10
+    assert len({job.id for _, job in attempts}) == 1
+    assert all(5 <= later - at <= 620 for (at, _), (later, _) in pairwise(attempts))
+    assert box.failures == {"mail": outbox.Failure(1, "vms-wait", "refused", True)}
+
+
+def test_a_node_whose_corosync_delivers_nothing_acts_alone():
+    assert [at for at, _ in alone(lambda now: {"no-quorum": {"no-quorum": 0}}, 100, hears=False)[0]] == [10]
+
+
+def test_old_incidents_are_sent_neither_after_a_long_stop_nor_to_a_new_receiver():
+    assert outbox.recalled({"ended": ["1.0"]}, 2 * 86_400).ended == [] == outbox.recalled({"ended": 5}, 0).ended
+    due = {"incident": {"1.0": 0}}
+    _, box = alone(lambda now: due, 5)
+    box.configure(["mail", "webhook"], ["1.0"])
+    assert list(box.tick(due, 9000)) == []

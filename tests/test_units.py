@@ -1,0 +1,128 @@
+"""Tests the shipped systemd unit.
+
+The unit has the hardening options of design.md#hardening, but none that would break hooks or fence agents. It restarts a
+repeatedly crashing daemon with an increasing back-off.
+"""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[1]
+UNIT = ROOT / "conf/corolistener.service"
+DROP_IN = ROOT / "conf/corosync.service.d/corolistener.conf"
+DECISION = (ROOT / "docs/design.md").read_text().partition("\n### Hardening\n")[2].partition("\n#")[0]
+USED = ("CapabilityBoundingSet", "LockPersonality", "RestrictAddressFamilies", "SystemCallFilter", "SystemCallErrorNumber")
+needs_systemd = pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="no systemd-analyze here")
+
+
+def options(path: Path) -> dict[str, list[str]]:
+    found: dict[str, list[str]] = {}
+    for line in path.read_text().splitlines():
+        if (match := re.fullmatch(r"([A-Z]\w+)=(.*)", line)) is not None:
+            found.setdefault(match[1], []).append(match[2])
+    return found
+
+
+def refused() -> set[str]:
+    """Return the systemd options that the table in design.md#hardening marks with "no"."""
+    rows = [line.split("|") for line in DECISION.splitlines() if line.startswith("| `")]
+    return {
+        word.partition("=")[0] for row in rows if row[2].strip() == "no" for word in re.findall(r"`([A-Z]\w+[^`]*)`", row[1])
+    }
+
+
+def test_the_options_are_there() -> None:
+    found = options(UNIT)
+    assert set(USED) <= set(found)
+    assert found["NotifyAccess"] == ["main"]
+    assert found["StateDirectoryMode"] == ["0700"]
+    assert found["LockPersonality"] == ["yes"]
+    assert "CAP_SYS_TIME" in found["CapabilityBoundingSet"][0]
+    for kept in (
+        "CAP_SYS_PTRACE",
+        "CAP_SYS_ADMIN",
+        "CAP_NET_ADMIN",
+        "CAP_NET_RAW",
+        "CAP_SYS_NICE",
+        "CAP_SYS_MODULE",
+        "CAP_KILL",
+    ):
+        assert kept not in found["CapabilityBoundingSet"][0]
+    for kept in ("AF_UNIX", "AF_INET", "AF_INET6", "AF_NETLINK", "AF_PACKET", "AF_VSOCK", "AF_KEY", "AF_ALG"):
+        assert kept not in " ".join(found["RestrictAddressFamilies"]).split()
+
+
+@pytest.mark.parametrize("path", [UNIT, DROP_IN])
+def test_nothing_is_taken_from_hooks_and_agents(path: Path) -> None:
+    assert len(refused()) > 20
+    found = options(path)
+    assert {name for name in refused() if found.get(name, ["no"]) != ["no"]} == set()
+
+
+@needs_systemd
+def test_the_figure_is_the_measured_one(tmp_path: Path) -> None:
+    def measured(text: str) -> str:
+        unit = tmp_path / "corolistener.service"
+        unit.write_text(text)
+        words = ["systemd-analyze", "security", "--offline=yes", "--no-pager", str(unit)]
+        said = subprocess.run(words, capture_output=True, text=True, check=False)
+        found = re.search(r"Overall exposure level for \S+: ([0-9.]+)", said.stdout)
+        assert found, said.stdout + said.stderr
+        return found[1]
+
+    text = UNIT.read_text()
+    bare = "\n".join(line for line in text.splitlines() if not line.startswith(USED))
+    version = re.search(
+        r"systemd (\d+)", subprocess.run(["systemd-analyze", "--version"], capture_output=True, text=True).stdout
+    )
+    with_them, without = float(measured(text)), float(measured(bare))
+    assert with_them < without
+    if version and version[1] == "252":
+        assert f"{without:g} without these lines, {with_them:g} with them" in text
+        assert f"{without:g} without these options and {with_them:g} with them" in DECISION.replace("\n", " ")
+
+
+@needs_systemd
+def test_systemd_knows_every_option(tmp_path: Path) -> None:
+    unit = tmp_path / "corolistener.service"
+    unit.write_text(UNIT.read_text().replace("ExecStart=corolistener", "ExecStart=/bin/true"))
+    done = subprocess.run(["systemd-analyze", "verify", "--man=no", str(unit)], capture_output=True, text=True, check=False)
+    assert str(unit) not in done.stderr, done.stderr
+    unit.write_text(unit.read_text().replace("LockPersonality=", "LockPersonalty="))
+    done = subprocess.run(["systemd-analyze", "verify", "--man=no", str(unit)], capture_output=True, text=True, check=False)
+    assert "LockPersonalty" in done.stderr, "it would have been told"
+
+
+def test_a_daemon_that_ends_again_and_again_is_started_ever_more_seldom(tmp_path: Path) -> None:
+    """Run the ExecStartPre command with stubs for sleep and systemctl that record their arguments."""
+    found = re.search(r"^ExecStartPre=-((?:.*\\\n)*.*)", UNIT.read_text(), re.MULTILINE)
+    assert found is not None
+    command = shlex.split(found[1].replace("\\\n", " ").replace("%n", "corolistener.service"))
+    for name, text in {"sleep": 'echo "$1"', "systemctl": 'cat "$RUNTIME_DIRECTORY/restarts"'}.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\n{text}\n")
+        (tmp_path / name).chmod(0o755)
+    environment = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "RUNTIME_DIRECTORY": str(tmp_path)}
+
+    def pause() -> int:
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=True)
+        assert done.stderr == ""
+        return int(done.stdout or 0)
+
+    def lived(seconds: int) -> None:
+        os.utime(tmp_path / "starts", (time.time() - seconds,) * 2)
+
+    (tmp_path / "restarts").write_text("9\n")
+    began = time.time()
+    assert [pause() for _ in range(14)] == [0, 0, 0, 0, 0, 1, 2, 4, 8, 16, 32, 32, 32, 32]
+    assert (tmp_path / "starts").stat().st_mtime > began + 20, "the ten seconds begin after the pause"
+    lived(60)
+    assert [pause() for _ in range(6)] == [0, 0, 0, 0, 0, 1]
+    (tmp_path / "restarts").write_text("0\n")
+    assert [pause() for _ in range(5)] == [0, 0, 0, 0, 0], "an operator has restarted it"
