@@ -1,4 +1,4 @@
-"""Version 1 of the protocol of wire/pull. Only earlier releases need it (security.md#the-old-protocol).
+"""Version 1 of the protocol of wire/pull. Only earlier releases need it (compatibility.md#the-old-protocol).
 
     S -> C   Greeting  server nonce
     C -> S   Question  client nonce, cluster, token id, mac, settings?, newcomer?, events?, leaver?, rotation?

@@ -1,4 +1,4 @@
-"""Records which listed nodes may run an earlier release. Only they justify the old protocol (security.md#the-old-protocol).
+"""Records which listed nodes may run an earlier release. Only they get the old protocol (compatibility.md#the-old-protocol).
 
 The record is a file beside corosync.conf, because `config pull` needs it before the daemon runs. A machine that was just
 upgraded has no record. All other nodes then count as old, until the daemon has met them in the ring. All functions block.

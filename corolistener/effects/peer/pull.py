@@ -43,7 +43,7 @@ DEAD_MS = 10_000
 CLOSED = "the connection was closed"
 """Error text for a connection that closed without a reply. The other node may have changed the nodelist nevertheless."""
 TOO_OLD = "it offers only the old protocol, and no node of an earlier release is listed here"
-"""Error text for a server with which this node may not speak (security.md#the-old-protocol)."""
+"""Error text for a server with which this node may not speak (compatibility.md#the-old-protocol)."""
 
 
 class Pulled(Enum):
