@@ -14,6 +14,7 @@ from typing import NamedTuple
 from lab.cluster import TUNED, Node, cannot
 from lab.node import daemon_argv
 from lab.rack import rack
+from sim.runs.large import opens_within, started
 
 from bench import (
     clients,
@@ -36,7 +37,6 @@ from bench import (
 from bench.figures import Figure, notes, table
 from bench.scene import Scene, Takeover
 from bench.stamps import MS
-from corolistener.sim.runs.large import opens_within, started
 
 STOPWATCH = Path(__file__).with_name("stopwatch.py")
 FORBIDDEN = ("asyncio", "dataclasses", "libvirt", "logging", "msgspec", "pyroute2", "sqlalchemy")

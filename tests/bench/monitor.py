@@ -22,12 +22,12 @@ from pathlib import Path
 from lab.page import Browser
 from lab.waiting import wait_for
 from monitor.served import Recorded, Site, site
+from sim.runs.large import many
 
 from bench import swarm
 from bench.figures import Figure
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Rows
-from corolistener.sim.runs.large import many
 from corolistener.sim.world.options import STORAGE
 
 NODES, VMS, PAGES = 64, 3000, 20

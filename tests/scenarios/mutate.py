@@ -37,6 +37,7 @@ MODULES = (
 SEEDS = 1000
 NEXT = {ast.Lt: "<=", ast.LtE: "<", ast.Gt: ">=", ast.GtE: ">", ast.Eq: "!=", ast.NotEq: "=="}
 NEXT |= {ast.Is: "is not", ast.IsNot: "is", ast.In: "not in", ast.NotIn: "in"}
+UNIT = ("tests/core", "tests/confchange/test_majority.py", "tests/tables", "tests/engine")
 CPU_S = 240
 """CPU time limit of one process, in seconds. All unit tests need 30 s. Only an endless loop reaches the limit. Elapsed time
 would prove nothing, because the machine may be busy."""
@@ -187,7 +188,7 @@ class Instance:
 
     def _told(self) -> Told:
         end = time.monotonic() + self.limit_s
-        unit = ["tests/core", "tests/tables", "tests/engine"]
+        unit = list(UNIT)
         stories = ["-n", str(self.jobs), "tests/scenarios/test_stories.py"]
         for by, words in (("unit", unit), ("story", stories)):
             code, said = self._run([sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", *words], end)
@@ -299,7 +300,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _baseline(instance: Instance) -> Told:
     """Run only the unit tests on the unchanged source. If they fail, results for mutants mean nothing."""
-    argv = [sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", "tests/core", "tests/tables", "tests/engine"]
+    argv = [sys.executable, "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", *UNIT]
     code, said = instance._run(argv, time.monotonic() + instance.limit_s)
     return Told("" if code == 0 else "unit", said[-500:])
 

@@ -2,9 +2,10 @@
 
 from dataclasses import replace
 
-from corolistener.sim.runs import aimed, losses
+from sim.runs import aimed, losses
+from sim.runs.shrink import shrink
+
 from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw, play
-from corolistener.sim.runs.shrink import shrink
 
 REPEATS = 200
 """With `copies`, one of this many skipped passes is repeated, and the run's twin is played too."""

@@ -1,7 +1,7 @@
 """Sabotaged cores: each breaks one rule of safety.md, and a checker must detect it.
 
 If a second rule protects against the same error, both are broken, because the first sabotage alone would do no harm.
-`sabotages.md` names the run or story that detects each one. `python -m tests.scenarios.sabotages` generates this table.
+`sabotages.md` names the run or story that detects each one. `python -m scenarios.sabotages` in tests/ generates this table.
 """
 
 import argparse
@@ -12,6 +12,8 @@ from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+
+from sim.runs import aimed
 
 from corolistener.core.fencing import agents, evidence, proofs
 from corolistener.core.fencing.evidence import Fencing
@@ -38,7 +40,7 @@ from corolistener.errors import ConfigError, InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.checkers.checker import CoreFailed, Violated
 from corolistener.sim.machine.hypervisor import Hypervisor
-from corolistener.sim.runs import aimed, script
+from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, draw, play
 
 from . import sabotages_care, sabotages_ledger

@@ -1,10 +1,11 @@
-"""Aimed runs (sim/runs/aimed): a few seeds of each generator that are always the same, and some new ones."""
+"""Aimed runs (tests/sim/runs/aimed.py): a few seeds of each generator that are always the same, and some new ones."""
 
 import os
 
 import pytest
+from sim.runs import aimed
 
-from corolistener.sim.runs import aimed, script
+from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import play
 
 from .runs import passes_aimed

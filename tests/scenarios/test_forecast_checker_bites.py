@@ -3,12 +3,13 @@
 from dataclasses import replace
 
 import pytest
+from sim.runs import aimed, losses
 
 from corolistener.core.placement import inputs
 from corolistener.core.status import failover, forecast
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.checkers.twins.forecast import lose
-from corolistener.sim.runs import aimed, losses, script
+from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import play
 
 VMS = ("boot", "settle", "vm create a on n1", "vm create b on n2", "vm create c on n3", "settle")

@@ -1,9 +1,9 @@
 """Tests that a ledger of any size opens, and that no node loses its lease during the transfer."""
 
 import pytest
+from sim.runs.large import opened, opens_within, started
 
 from corolistener.core.protocol.log_codes import Note, NoteCode
-from corolistener.sim.runs.large import opened, opens_within, started
 
 
 @pytest.mark.parametrize("vms", [40, 4_200, 10_000])

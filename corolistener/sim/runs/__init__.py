@@ -1,1 +1,1 @@
-"""Builds and plays runs: stories, random seeds, aimed runs, and the shrinking of a failed run."""
+"""Builds and plays runs: stories and random seeds."""

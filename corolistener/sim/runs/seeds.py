@@ -101,7 +101,7 @@ class Plan:
     outage: str = ""
     """The fault that hits the master after the cluster has settled, and never ends; '' if the run ends without one."""
     loses: bool = False
-    """True if the run ends with a loss that `plan` says is tolerated, instead of the repair of all faults (sim/runs/losses)."""
+    """True if the run ends with a loss that `plan` says is tolerated, instead of the repair of all faults."""
 
     def head(self) -> list[str]:
         """Return lines of text that describe the plan without its faults."""

@@ -8,8 +8,8 @@ from pathlib import Path
 from corolistener.core.protocol.actions import StopService
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Ticket
-from corolistener.sim.runs.decisions import play, text, values
 from corolistener.sim.runs.seeds import draw
+from sim.runs.decisions import play, text, values
 
 SCRIPT = Path(__file__).resolve().parents[3] / "scripts" / "decisions"
 

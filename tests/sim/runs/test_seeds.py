@@ -12,7 +12,7 @@ from corolistener.sim.faults.processes import PROCESS_FAULTS
 from corolistener.sim.faults.registry import FAULTS, VOTES_FAULTS, Entry, entry, inject
 from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import Plan, Played, draw, play
-from corolistener.sim.runs.shrink import shortest, shrink
+from sim.runs.shrink import shortest, shrink
 
 SEEDS = range(6)
 

@@ -5,8 +5,9 @@ import pytest
 from corolistener.ids import NodeId
 from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, entry
 from corolistener.sim.faults.vm_conditions import VM_CONDITIONS
-from corolistener.sim.runs import aimed, script
+from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import FAULTS_MS, Plan, Played, draw, play
+from sim.runs import aimed
 
 SEEDS = range(4)
 

@@ -15,10 +15,10 @@ from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults.disk import DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
-from corolistener.sim.runs import aimed_disarm, aimed_halves, aimed_placement, aimed_site
 from corolistener.sim.runs.seeds import Plan
 from corolistener.sim.world.options import Options, read_options
 from corolistener.sim.world.storage import NOTICE_MS
+from sim.runs import aimed_disarm, aimed_halves, aimed_placement, aimed_site
 
 CREATED_MS, BEGIN_MS = 3000, 7000
 """The times at which the VMs are created, and at which the mechanism begins. The cluster is settled by then."""
@@ -228,7 +228,7 @@ def _database(aim: Aim) -> Iterator[Entry]:
 
 
 def _halves(aim: Aim) -> Iterator[Entry]:
-    """Each half has a VM. The halves are lost in turn, by faults of sim/runs/aimed_halves."""
+    """Each half has a VM. The halves are lost in turn, by faults of tests/sim/runs/aimed_halves.py."""
     yield from (_created("v1", aim.nodes[0]), _created("v2", aim.nodes[-1]))
     yield from aimed_halves.losses(aim.dice, aim.nodes, aim.device, BEGIN_MS, BEGIN_MS + max(FAULTS_MS))
 
@@ -329,7 +329,7 @@ def _recovery(aim: Aim) -> Iterator[Entry]:
 
 
 def _disarm(aim: Aim) -> Iterator[Entry]:
-    """An operator disarms and arms the cluster at bad moments (sim/runs/aimed_disarm)."""
+    """An operator disarms and arms the cluster at bad moments (tests/sim/runs/aimed_disarm.py)."""
     yield from (_created("v1", aim.victim), _created("v2", aim.other()))
     yield from aimed_disarm.orders(aim.dice, aim.nodes, BEGIN_MS + 2000, BEGIN_MS + max(FAULTS_MS))
 
