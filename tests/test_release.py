@@ -12,7 +12,14 @@ import corolistener
 
 TOP = Path(__file__).resolve().parent.parent
 SOURCE = "corolistener/__init__.py"
-FILES = ("scripts/release", "CHANGELOG.md", SOURCE)
+FILES = ("scripts/release", "scripts/test", "CHANGELOG.md", SOURCE)
+PARTS = r"""
+for part in lint types unit scenarios wheel lab hosts rack; do
+    eval "part_$part() { [ $part != \"\${PART:-}\" ] || eval \"\$DOES\"; }"
+done
+"""
+"""Replaces the parts of scripts/test: the part $PART runs $DOES, and all others pass."""
+UNTESTED = (1, "scripts/release: `scripts/test all` has not passed on this commit: run it first, as root\n")
 
 
 class Repository:
@@ -25,8 +32,12 @@ class Repository:
             shutil.copy2(TOP / name, path / name)
         self.write(SOURCE, self.read(SOURCE).replace(corolistener.__version__, "0.1.0"))
         self.write("CHANGELOG.md", self.read("CHANGELOG.md").replace("## Unreleased\n", "## Unreleased\n\n- New.\n", 1))
+        script = self.read("scripts/test").replace("\nparts=(", PARTS + "parts=(")
+        self.write("scripts/test", script.replace("chrt --idle 0", "").replace("echo 19", "echo 0"))  # it must not starve
+        (path / "scripts/setup").symlink_to("/bin/true")
         self.git("init", "-q", "-b", "main")
         self.commit()
+        (path / ".git/tested-commit").write_text(self.git("rev-parse", "HEAD") + "\n")
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a program there, without the settings of the user and of an outer repository."""
@@ -66,6 +77,8 @@ def repository(tmp_path: Path) -> Repository:
 
 
 def test_a_release_is_one_commit_with_an_annotated_tag(repository: Repository) -> None:
+    repository.git("commit", "--allow-empty", "-m", "more work")
+    assert repository.run("scripts/test", "all").returncode == 0
     before, source, first = repository.read("CHANGELOG.md"), repository.read(SOURCE), repository.git("rev-parse", "HEAD")
     day = datetime.now(UTC).date()
     status, said = repository.release("0.2.0")
@@ -130,6 +143,35 @@ def test_nothing_new_is_no_release(repository: Repository) -> None:
     status, said = repository.release("0.3.0")
     assert (status, said) == (1, "scripts/release: CHANGELOG.md: write what has changed under `## Unreleased` first\n")
     assert repository.state() == before
+
+
+@pytest.mark.parametrize("words", [(), ("all", "unit")], ids=["gate", "one part"])
+def test_a_new_commit_needs_all_tests_again(repository: Repository, words: tuple[str, ...]) -> None:
+    repository.write("new.txt", "new\n")
+    repository.commit()
+    assert repository.run("scripts/test", *words).returncode == 0
+    before = repository.state()
+    assert repository.release("0.2.0") == UNTESTED
+    assert repository.release("0.2.0", "--dry-run")[0] == 0
+    assert repository.state() == before
+
+
+@pytest.mark.parametrize(
+    ("part", "does", "status"),
+    [
+        ("rack", "false", 1),
+        ("scenarios", "false", 1),
+        ("scenarios", "kill -9 $$", 1),
+        ("lab", "echo 'SKIPPED [9] conftest.py:36: no lab here: needs root'", 0),
+        ("unit", "touch new.txt", 0),
+    ],
+)
+def test_a_run_that_fails_skips_the_lab_or_meets_changes_does_not_count(
+    repository: Repository, part: str, does: str, status: int
+) -> None:
+    assert repository.run("env", f"PART={part}", f"DOES={does}", "scripts/test", "all").returncode == status
+    repository.git("clean", "-f")
+    assert repository.release("0.2.0") == UNTESTED
 
 
 def test_a_commit_that_fails_leaves_nothing_behind(repository: Repository) -> None:
