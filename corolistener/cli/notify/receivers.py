@@ -76,6 +76,8 @@ def _refused(recipients: dict[str, tuple[int, bytes]]) -> str:
 
 def _trust(settings: Notify) -> ssl.SSLContext:
     context = ssl.create_default_context()
+    # The default since Python 3.13. It refuses an authority without keyUsage, which is what `openssl req -x509` makes.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     try:
         if settings.ca_file:
             context.load_verify_locations(settings.ca_file)

@@ -13,12 +13,12 @@ import pytest
 from lab import manual, texts
 from lab.cluster import CHECKOUT, CLOUD_IP, Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S
-from lab.host import corosync_conf
+from lab.host import ROOT, corosync_conf
 
 UNIT, WEB = "corolistener.service", "corolistener-web.service"
 LOCKS = ("/tmp/.lock.vmmgr.service", "/tmp/.lock.vmmgr.relocated")
 HOOK = "/etc/libvirt/hooks/qemu.d/corolistener"
-PYTHON = CHECKOUT / ".host/python"
+PYTHON = ROOT.with_name("python")
 
 # Print what bash completes after `corolistener pl`.
 COMPLETE = """
@@ -32,6 +32,24 @@ import ssl, sys, urllib.request as http
 tls = ssl.create_default_context(cafile="/etc/corolistener/web.crt") if sys.argv[1].startswith("https") else None
 opener = http.build_opener(http.ProxyHandler({}), http.HTTPSHandler(context=tls))
 print(ascii(opener.open(http.Request(sys.argv[1], headers={"Authorization": "Bearer " + sys.stdin.read()})).read()))
+"""
+# A webhook whose authority is made as most guides do it: without the extension keyUsage.
+PLAIN_CA = """
+new="-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -x509"
+openssl req $new -subj /CN=ca -keyout ca.key -out ca.pem
+openssl req $new -subj /CN=hook -CA ca.pem -CAkey ca.key -addext subjectAltName=IP:127.0.0.1 -keyout hook.key -out hook.pem
+"""
+WEBHOOK = """
+import http.server as web, ssl
+class Hook(web.BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response(204)
+        self.end_headers()
+tls, server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), web.HTTPServer(("127.0.0.1", 8443), Hook)
+tls.load_cert_chain("/root/hook.pem", "/root/hook.key")
+server.socket = tls.wrap_socket(server.socket, server_side=True)
+server.serve_forever()
 """
 
 
@@ -165,6 +183,24 @@ def test_the_web_unit_serves_without_privileges_as_the_manual_says(master: Host,
     assert "Error 401" in page(master, address)
     master.run(["dpkg", "--remove", "corolistener"])
     assert master.show(WEB, "ActiveState") == {"ActiveState": "inactive"}
+
+
+def test_a_webhook_may_have_a_plain_private_authority(installed: Host, tmp_path: Path) -> None:
+    """Python 3.13 refuses such an authority by default. The chain and the host's name must still be verified."""
+    subprocess.run(["sh", "-ec", PLAIN_CA], cwd=tmp_path, check=True, capture_output=True)
+    for name in ("ca.pem", "hook.pem", "hook.key"):
+        installed.put(tmp_path / name, "/root")
+    installed.run(["systemd-run", "python3", "-c", WEBHOOK])
+    wait_for(lambda: ":8443 " in installed.run(["ss", "-Hltn"]).stdout, "the webhook listens")
+
+    def refusal(name: str, **keys: str) -> str:
+        settings = {"notify": {"webhook": f"https://{name}:8443/", **keys}}
+        installed.path("/etc/corolistener/corolistener.toml").write_text(texts.toml(settings))
+        return installed.run(["corolistener", "notify", "test"], check=False).stderr
+
+    assert refusal("127.0.0.1", ca_file="/root/ca.pem") == ""
+    assert "mismatch" in refusal("localhost", ca_file="/root/ca.pem")
+    assert "not trusted" in refusal("127.0.0.1")
 
 
 def held(host: Host) -> list[str]:
