@@ -2,6 +2,7 @@
 
 import fcntl
 import re
+import shutil
 import subprocess
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
@@ -10,12 +11,19 @@ from typing import Any
 import pytest
 
 from lab import audit, host, texts
-from lab.cluster import CHECKOUT, Cluster, cannot, live, tails
+from lab.cluster import Cluster, cannot, live, tails
 from lab.waiting import unrest
 
 MakeCluster = Callable[..., Cluster]
 TOKEN_MS = 2000
 BUILD_LIMIT_S = 900  # building the package usually takes a minute
+BUILD = """
+cd /root
+git init -q
+git add -f . :!wheels
+git -c user.name=lab -c user.email=lab@localhost commit -q -m checkout
+DPKG_DEB_COMPRESSOR_LEVEL=1 scripts/package
+"""
 NEWER = "99.0"
 LONGEST = (
     "xen_hosts", "manual", "install_vms", "scripts", "vms", "config", "cli", "database", "watchdog_systemd", "vms_requests",
@@ -81,18 +89,21 @@ def rack(machine_can: None) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def package(machine_can: None, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Path:
-    """Build the package and return its path. pytest's workers share it."""
+    """Build the package on a host, so on the hosts' release of Debian, and return its path. pytest's workers share it."""
+    if reason := host.cannot():
+        pytest.skip(f"no hosts here: {reason}")
     own = tmp_path_factory.getbasetemp()
     directory = (own if worker_id == "master" else own.parent) / "package"
     directory.mkdir(exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not (built := list(directory.glob("*.deb"))):
-            words = ["env", "DPKG_DEB_COMPRESSOR_LEVEL=1", str(CHECKOUT / "scripts/package"), str(directory)]
-            done = subprocess.run(words, capture_output=True, text=True, timeout=BUILD_LIMIT_S, check=False)
-            assert done.returncode == 0, done.stderr
-            built = [Path(done.stdout.strip())]
-    return built[0]
+        if not list(directory.glob("*.deb")):
+            with Cluster(nodes=0, conf="") as cluster:
+                (builder,) = cluster.add_hosts(1, "build")
+                builder.check_out()
+                built = builder.run(["sh", "-ec", BUILD], env=host.INDEX, timeout=BUILD_LIMIT_S).stdout.strip()
+                shutil.copy(builder.path(built), directory)
+    return next(directory.glob("*.deb"))
 
 
 @pytest.fixture(scope="session")

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from typing import Any
 
 from lab.cluster import Cluster, Node, wait_for
+from lab.host import RELEASE
 from lab.machine import CHECKOUT, Machine
 
-VERSION = "15"
+VERSION = "17" if RELEASE == "trixie" else "15"
 DATA, ETC = f"/var/lib/postgresql/{VERSION}/main", f"/etc/postgresql/{VERSION}/main"
 HOOK = str(CHECKOUT / "vmmgr_hooks/database")
 DATABASE = {"directory": DATA, "user": "replicator", "password_file": "/var/lib/postgresql/.pgpass"}

@@ -13,8 +13,9 @@ corosync but without the project. Each host sees it through an overlay, so a new
 it writes survives a loss of power. A host is in namespaces like any other machine of the lab: its only network is the lab's
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
-`add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "pcs" (with Pacemaker), or
-"source" (libvirt, and what install.md#by-hand needs). These also have the cluster's storage.
+`add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "postgresql", "build" (what
+the package's build needs), "pcs" (with Pacemaker), or "source" (libvirt, and what install.md#by-hand needs). These also have
+the cluster's storage. With LAB_RELEASE, only the first three exist.
 
 A test uses systemctl, not the units of `Machine.start`.
 """
@@ -33,7 +34,9 @@ from lab.texts import NETWORK, plain_conf
 
 RELEASE = os.environ.get("LAB_RELEASE", "")
 """Another release of Debian than this machine's, such as "trixie". scripts/setup must have run with the same variable."""
-ROOT = CHECKOUT / (f".host.{RELEASE}" if RELEASE else ".host") / "root"
+ROOT = CHECKOUT / ".host" / RELEASE / "root"
+INDEX = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "/root/wheels"}
+"""pip's environment after `check_out`. A host reaches no package index, so scripts/setup has fetched the files."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 FORBIDDEN = ("sys_module", "sys_time", "sys_rawio", "mknod", "syslog", "audit_control", "audit_read", "mac_admin", "wake_alarm")
 """Capabilities that reach this machine's clock, kernel and disks, and not only the namespaces."""
@@ -139,6 +142,8 @@ class Host(Machine):
 
     def install(self) -> None:
         """Make the disk: the shared root file system, a name, and a machine id of its own."""
+        if self._layer and not (ROOT.with_name(self._layer) / "stamp").exists():
+            raise LabError(f"no layer {ROOT.with_name(self._layer)}: run scripts/setup hosts")
         for name in ("disk", "work", "root"):
             (self.directory / name).mkdir(parents=True)
         files = {
@@ -167,6 +172,12 @@ class Host(Machine):
     def put(self, file: Path, directory: str) -> None:
         """Copy a file into a directory of the host."""
         shutil.copy(file, self.path(directory))
+
+    def check_out(self) -> None:
+        """Put the project's files into /root, and the wheels for INDEX."""
+        copy = 'git ls-files -z | tar --null -T - -c | tar -x --no-same-owner -C "$0"'
+        subprocess.run(["sh", "-c", copy, self.path("/root")], cwd=CHECKOUT, check=True)
+        shutil.copytree(CHECKOUT / ".host/wheels", self.path("/root/wheels"))
 
     @property
     def address(self) -> str:

@@ -7,7 +7,6 @@ import pytest
 from lab import debian_postgres as debian
 from lab.cluster import Cluster, Host, wait_for
 from lab.debian_postgres import LIMIT_S, count, sql
-from lab.host import ROOT
 from lab.install.test_install import CLOUD_IP, commands, install, invitation
 
 UNIT = f"postgresql@{debian.VERSION}-main.service"
@@ -53,8 +52,6 @@ def successor(hosts: list[Host]) -> Host:
 
 
 def test_a_package_update_and_a_poweroff_of_the_master(rack: Cluster, package: Path) -> None:
-    if not ROOT.with_name("postgresql").is_dir():
-        pytest.skip("no hosts with PostgreSQL: run scripts/setup hosts")
     first, *others = hosts = replicated(rack, package)
     assert "error    database" not in first.run(["corolistener", "check"], check=False).stdout
     for host in hosts:  # an update stops all clusters, and starts only those that are marked `auto`

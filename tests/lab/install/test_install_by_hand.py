@@ -1,19 +1,15 @@
 """install.md#by-hand on three Debian hosts. The commands come from the page; the test writes only the files it names."""
 
 import re
-import shutil
-import subprocess
 from pathlib import Path
 
 from lab import manual
-from lab.cluster import CHECKOUT, Cluster, Host, wait_for
+from lab.cluster import Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S
+from lab.host import INDEX
 from lab.install.test_install import CLOUD_IP, CONF, EXAMPLES, SERVICE, UNSAFE, checked, install, members, with_values
 from lab.install.test_install_vms import AUTHKEY, admits, migrate, start_vm
 from lab.machine import SHARED
-
-INDEX = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": "/root/wheels"}
-"""A host reaches no package index, so scripts/setup has fetched the files."""
 
 
 def steps() -> list[list[str]]:
@@ -25,13 +21,6 @@ def steps() -> list[list[str]]:
 def play(host: Host, commands: list[str]) -> str:
     """Type commands in /root, and return their output."""
     return host.run(["sh", "-exc", "\n".join(["cd /root", *commands])], env=INDEX, timeout=BUILD_LIMIT_S).stdout
-
-
-def check_out(host: Host) -> None:
-    """Put the project's files into /root."""
-    copy = 'git ls-files -z | tar --null -T - -c | tar -x --no-same-owner -C "$0"'
-    subprocess.run(["sh", "-c", copy, host.path("/root")], cwd=CHECKOUT, check=True)
-    shutil.copytree(CHECKOUT / ".host/wheels", host.path("/root/wheels"))
 
 
 def write_files(hosts: list[Host], examples: Path) -> None:
@@ -50,7 +39,7 @@ def test_the_page_makes_a_cluster_that_migrates_a_vm(rack: Cluster, package: Pat
     from_checkout, files, key, for_vms, start, (check, *look) = steps()
     hosts = [*rack.add_hosts(1, "source"), *rack.add_hosts(2, "vms")]
     first, *others = hosts
-    check_out(first)
+    first.check_out()
     first.path("/etc/systemd/system/manager.service").write_text(SERVICE)
     play(first, from_checkout)
     for each in others:
