@@ -90,7 +90,9 @@ def run(path: str | None = None, watchdog: Device | None = None) -> int:
             log.say("state-directory-mended", path=settings.paths.state, why=corrected)
         for planted, why in directories.planted(settings.paths.state, settings.locks.directory):
             log.say("planted", path=planted, why=why)
-        device = watchdog if watchdog is not None else DeviceFile(settings.fencing.watchdog_device)
+        device = (
+            watchdog if watchdog is not None else DeviceFile(settings.fencing.watchdog_device, settings.fencing.watchdog_module)
+        )
         settings = kept_uri.with_uri(settings, me, log)
         return asyncio.run(_live(path, settings, me, cluster, log, history, device, kept, wrong, early))
     except ConfigError as error:

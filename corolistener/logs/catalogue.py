@@ -1077,7 +1077,7 @@ CATALOGUE: dict[str, Entry] = {
     "watchdog-missing": Entry(
         ERROR,
         "A watchdog is required, but none was found.",
-        "Run `modprobe softdog`, or set the device in `[fencing] watchdog_device`.",
+        "Name its driver in `[fencing] watchdog_module`, or its device in `watchdog_device`.",
         fields=("why",),
     ),
     "watchdog-starves": Entry(

@@ -153,6 +153,7 @@ class Fencing:
     watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000), STOP | SAME] = 10_000
     watchdog: Annotated[Literal["required", "automatic", "off"], STOP | SAME] = "automatic"
     watchdog_device: Annotated[str, kinds.PATH, STOP] = "/dev/watchdog"
+    watchdog_module: Annotated[str | None, kinds.MODULE, STOP] = None
     disallowed: Annotated[Literal["kill", "hold"], LIVE | SAME] = "kill"
     weak_watchdogs: Annotated[bool, kinds.FLAG, LIVE | SAME] = False
     start_grace_s: Annotated[float, kinds.seconds(0, 3600), LIVE | SAME] = 60.0

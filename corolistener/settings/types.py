@@ -10,7 +10,7 @@ from pathlib import PurePosixPath
 from typing import Any, NamedTuple, get_args
 from urllib.parse import parse_qs, urlsplit
 
-from corolistener.core.model.config import MaxLag, OnTakeover, ProofKind
+from corolistener.core.model.config import NO_SERVICE, MaxLag, OnTakeover, ProofKind
 from corolistener.effects.fencing.agent_facts import Unset
 
 SOCKET_DIRECTORY_MOST = 90
@@ -151,6 +151,16 @@ def _unit(value: object) -> str:
     if "/" in name or " " in name or name.startswith("-"):
         raise ValueError
     return name if "." in name else f"{name}.service"
+
+
+def _service_unit(value: object) -> str:
+    return NO_SERVICE if value == NO_SERVICE else _unit(value)
+
+
+def _module(value: object) -> str:
+    if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,54}", name := _text(value)):
+        raise ValueError
+    return name
 
 
 def _uri(value: object) -> str:
@@ -327,6 +337,8 @@ DEVICE = Kind(f"a network device's name, at most {DEVICE_MOST} characters", _dev
 MASK = Kind("a prefix length, or for IPv4 a dotted mask", _mask)
 GROUP = Kind("a group of this machine", _group)
 UNIT = Kind("a systemd unit", _unit)
+SERVICE_UNIT = Kind(f'a systemd unit, or "{NO_SERVICE}"', _service_unit)
+MODULE = Kind("the name of a kernel module", _module)
 ROLE = Kind("the name of a PostgreSQL role", _text)
 LABEL = Kind("a name", _text)
 PORT = whole(1, 65535)

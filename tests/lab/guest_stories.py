@@ -246,7 +246,20 @@ async def ipmi() -> None:
         await asyncio.sleep(EVERY_S)
 
 
-STORIES = {each.__name__: each for each in (fed, killed, adopted, nowayout, rearmed, idle, ipmi)}
+async def softdog() -> None:
+    """The guest's own watchdog is the first, so softdog becomes the second. Only the initramfs has modules and modprobe."""
+    write(modprobe := Path("/run/modprobe"), '#!/bin/sh\nexec busybox chroot /proc/1/root /bin/busybox modprobe "$@"\n')
+    os.chmod(modprobe, 0o755)
+    os.environ["PATH"] += ":/run"
+    for module in (None, "nothing", "softdog"):
+        dog = Watchdog(Mode.AUTOMATIC, DeviceFile("/dev/watchdog1", module), 2000)
+        tell(opened=await dog.open(), **dict(dog.found))
+    await feed_for(dog, 3)
+    tell(starving=True)
+    await asyncio.sleep(LONG_S)
+
+
+STORIES = {each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi)}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

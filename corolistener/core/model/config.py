@@ -114,6 +114,10 @@ class MaxLag:
     bytes: int | None = None
 
 
+NO_SERVICE = "none"
+"""The value of `[service] unit` in a cluster without a service."""
+
+
 @dataclass(frozen=True, slots=True)
 class Serving:
     """The settings of the service that runs on the master.
@@ -127,6 +131,8 @@ class Serving:
     - `hook`, `database_hook`: the path of a custom hook, or '' for the shipped hook. `hook` is None if there is no service.
     - `max_restarts`: how many failures of a duty the master repairs before it hands over.
     - `restart_ms`: how much longer the service must outlive the lease, because the daemon is about to restart; usually 0.
+    - `absent`: True if the cluster is meant to have neither a service nor a database. The master decides as if it had them, so
+      that a service can be added at any time. But no hook runs, and operators are not told about these steps.
     """
 
     stop_ms: int = 60_000
@@ -139,6 +145,7 @@ class Serving:
     max_restarts: int = 2
     restart_ms: int = 0
     max_lag: MaxLag = MaxLag(ms=30_000)
+    absent: bool = False
 
     @property
     def announced_ms(self) -> int:

@@ -24,6 +24,7 @@ import fcntl
 import os
 import stat
 import struct
+import subprocess
 from pathlib import Path
 
 from corolistener.effects.fencing.watchdog import Taken
@@ -45,6 +46,8 @@ WDIOC_SETPRETIMEOUT = 0xC0045708
 WDIOC_GETPRETIMEOUT = 0x80045709
 WDIOF_MAGICCLOSE, WDIOF_ALARMONLY = 0x0100, 0x0400
 WDIOS_DISABLECARD, WDIOS_ENABLECARD = 0x0001, 0x0002
+LOAD_S = 3.0
+"""The timeout of modprobe. The other nodes wait only restart_ms for a daemon that starts."""
 MAGIC, FOOD = b"V", b"\0"
 UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors by which drivers report an unknown ioctl."""
@@ -57,10 +60,10 @@ REMEDIES = {
 
 
 class DeviceFile:
-    """The watchdog device at `path`. Implements effects.watchdog.Device."""
+    """The watchdog device at `path`. Implements effects.watchdog.Device. `module` is loaded if the device is missing."""
 
-    def __init__(self, path: str = "/dev/watchdog") -> None:
-        self._path = path
+    def __init__(self, path: str = "/dev/watchdog", module: str | None = None) -> None:
+        self._path, self._module = path, module
         self._descriptor: int | None = None
         self._adopted = False
 
@@ -69,6 +72,8 @@ class DeviceFile:
         try:
             if kept is not None:
                 return self._adopt(kept)
+            if self._module is not None and not os.path.exists(self._path):
+                _load(self._module)
             self._look()
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
             try:
@@ -186,6 +191,16 @@ class DeviceFile:
             return EffectError(action, f"{words}: it does not behave as a watchdog")
         remedy = REMEDIES.get(error.errno or 0)
         return EffectError(action, f"{words}: {remedy}" if remedy else words)
+
+
+def _load(module: str) -> None:
+    """Load a kernel module. Its device exists when modprobe returns, because the kernel creates it. Raises EffectError."""
+    try:
+        done = subprocess.run(["modprobe", "--", module], capture_output=True, text=True, timeout=LOAD_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise EffectError("take", f"modprobe {module}: {error}") from None
+    if done.returncode:
+        raise EffectError("take", " ".join(done.stderr.split()) or f"modprobe {module} has failed")
 
 
 def objection(path: str) -> str:

@@ -120,3 +120,17 @@ def test_a_guest_without_any_of_this_ends_by_itself() -> None:
     told = guest.boot(guest.RUN.format(command="/bin/true"))
     assert told.ended, told
     assert not told.bitten, told
+
+
+def test_softdog_is_loaded_and_resets_the_guest() -> None:
+    told = guest.play("softdog")
+    in_order(
+        told,
+        r"opened=0 .*No such file",
+        r"opened=0 .*unused=modprobe: .*nothing",
+        r"opened=2000 .*identity=Software Watchdog",
+        r"fed_s=3 ",
+        r"starving=True",
+    )
+    assert "softdog: Initiating system reboot" in told.console
+    assert [name for name, _ in told.events] == ["guest-reset"]
