@@ -79,7 +79,7 @@ class Address(TypedDict):
 class Service(TypedDict):
     """The master's service."""
 
-    state: Annotated[str, "running, stopped or in-doubt."]
+    state: Annotated[str, "running, stopped or in-doubt; none if the cluster has no service."]
 
 
 class Locks(TypedDict):

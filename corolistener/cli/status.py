@@ -101,6 +101,8 @@ def _cloud_ip(address: Address | None) -> str:
 
 def _service(status: Status) -> str:
     """Return the state of the service and its lock files."""
+    if status["service"]["state"] == "none":
+        return "none is configured"
     taken = [name for name in ("service", "relocated") if status["locks"][name]]
     return f"{status['service']['state']}, lock files: {', '.join(taken) or 'none'}"
 

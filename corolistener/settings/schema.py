@@ -15,6 +15,7 @@ from typing import Annotated, Any, Literal, NamedTuple
 import corolistener
 from corolistener.core.model.config import (
     LEASE_SLACK_MS,
+    NO_SERVICE,
     CloudAddress,
     DiskConfig,
     EvictionPolicy,
@@ -85,7 +86,7 @@ class Service:
     """[service]: the service that runs only on the master. The shipped hook controls the systemd unit `unit`, if it is set."""
 
     hook: Annotated[str, kinds.PATH, LIVE] = shipped_hook("service")
-    unit: Annotated[str | None, kinds.UNIT, LIVE | SAME] = None
+    unit: Annotated[str | None, kinds.SERVICE_UNIT, LIVE | SAME] = None
     moved: Annotated[str | None, kinds.PATH, LIVE] = None
     relocate: Annotated[str | None, kinds.PATH, LIVE | ALL_OR_NONE] = None
     timeout_s: Annotated[float, kinds.seconds(1, 3600), LIVE | SAME] = 60.0
@@ -93,6 +94,10 @@ class Service:
     placed: Annotated[str | None, kinds.PATH, LIVE | ALL_OR_NONE] = None
     check_interval_s: Annotated[float, kinds.seconds(0.1, 3600), LIVE] = 1.0
     max_restarts: Annotated[int, kinds.whole(0, 1000), LIVE | SAME] = Serving().max_restarts
+
+    def systemd_unit(self) -> str:
+        """Return the unit that runs the service, or '' if there is none."""
+        return "" if self.unit in (None, NO_SERVICE) else self.unit
 
 
 @dataclass(frozen=True, slots=True)
@@ -362,19 +367,22 @@ class Settings:
         )
 
     def serving(self) -> Serving:
-        """Return the core's settings for the service. With the shipped hook, no unit and no VMmanager, there is no service."""
+        """Return the core's settings for the service. Without a hook or a unit, the service is VMmanager."""
         service, database = self.service, self.database
         hook = service.hook if service.hook != Service().hook else ""
+        exists = bool(hook or service.systemd_unit()) or (service.unit is None and Path(self.vmmgr.mgrctl).exists())
+        optional = service.unit == NO_SERVICE or self.xapi.config is not None
         return Serving(
             stop_ms=int(service.timeout_s * 1000),
             killable=service.killable,
             promotes=database.directory is not None,
             relocates=service.relocate is not None,
             told=service.placed is not None and self.vms.uri is not None,
-            hook=hook if hook or service.unit or Path(self.vmmgr.mgrctl).exists() else None,
+            hook=hook if exists else None,
             database_hook=database.hook if database.hook != Database().hook else "",
             max_restarts=service.max_restarts,
             max_lag=kinds.max_lag(database.max_lag),
+            absent=optional and not exists and database.directory is None,
         )
 
     def xapi_mode(self) -> XapiConfig | None:
@@ -537,7 +545,7 @@ class _Reading(FileReading):
     def check_together(self) -> None:
         """Reject values that are valid individually but contradict each other."""
         service, fencing = self.given["service"], self.given["fencing"]
-        if "hook" in service and "unit" in service:
+        if "hook" in service and "unit" in service and service["unit"].value != NO_SERVICE:
             self.refuse(service["unit"].line, "service.unit: expected either hook or unit, found both")
         restart, timeout = (
             fencing[key].value if key in fencing else getattr(Fencing(), key) for key in ("restart_ms", "watchdog_timeout_ms")

@@ -243,8 +243,8 @@ def _service(found: Found) -> Iterator[Finding]:
     The main hook is checked even if the service is a systemd unit, because the hook controls the unit.
     """
     service = found.settings.service
-    if service.unit:
-        yield Finding(OK, "service", f"systemd unit {service.unit}")
+    if unit := service.systemd_unit():
+        yield Finding(OK, "service", f"systemd unit {unit}")
     for name in ("hook", "moved", "relocate", "placed"):
         if (program := getattr(service, name)) is None:
             continue

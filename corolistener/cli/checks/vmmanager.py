@@ -8,6 +8,7 @@ from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.client import ClientError, connect_to_read
+from corolistener.core.model.config import NO_SERVICE
 from corolistener.effects.service.lockfiles import PREFIX
 from corolistener.settings.schema import PATH, Locks, Settings, shipped_hook
 
@@ -19,6 +20,9 @@ def look(found: Found) -> Iterator[Finding]:
     settings = found.settings
     if not os.path.exists(settings.vmmgr.mgrctl):
         return
+    if settings.service.unit == NO_SERVICE and settings.serving().hook is None:
+        text = f'it is installed, but the master does not start it: remove [service] unit = "{NO_SERVICE}"'
+        yield Finding(WARNING, TOPIC, text, *settings.place("service.unit"))
     if settings.vms.uri is None:
         text = "it relocates VMs without proof that their node is off, and no VM is suspended without quorum: set [vms] uri"
         yield Finding(WARNING, TOPIC, text, settings.path)

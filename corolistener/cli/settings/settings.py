@@ -18,6 +18,7 @@ from corolistener.cli.common.outputs import ShownSettings
 from corolistener.cli.common.parser import Parser, complain, nearest
 from corolistener.cli.settings import changing
 from corolistener.cli.settings.changing import Version
+from corolistener.core.model.config import NO_SERVICE
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import text_files
 from corolistener.settings import editing, schema, shared, showing
@@ -214,7 +215,7 @@ def _tell_service(config: str | None, before: Version) -> None:
     """Warn if another service is now watched. As after a reload, the daemon does not stop the former service."""
     old, new = showing.flat(before.tables), showing.flat(changing.installed(config).tables)
     for key in SERVICE:
-        if key in old and old[key] != new.get(key):
+        if old.get(key, NO_SERVICE) not in (NO_SERVICE, new.get(key)):
             complain(f"{old[key]} is no longer controlled: if it still runs on the master, stop it there")
 
 

@@ -97,13 +97,13 @@ def tell(duty: Duty, outcome: Outcome, now: Instant, out: Out) -> None:
     )
 
 
-def phase_of(duties: Duties, acting: bool, no_other_holder: bool, addressed: bool, rewriting: bool) -> Phase:
+def phase_of(duties: Duties, acting: bool, no_other_holder: bool, addressed: bool, rewriting: bool, served: bool) -> Phase:
     """Return this node's phase: its progress in acquiring or releasing the duties of a master."""
     if not acting:
         return Phase.IDLE if duties.nothing_held else Phase.RELEASING
     if addressed and not (duties.address.had or duties.address.tried):
         return Phase.HOLDING
-    if not duties.taken(addressed):
+    if served and not duties.taken(addressed):
         if not no_other_holder:
             return Phase.WAITING
         if duties.relocated_lock.had is not True and duties.database.had is not True:

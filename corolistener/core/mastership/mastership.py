@@ -27,7 +27,7 @@ from corolistener.core.model.config import CloudAddress, NodeEntry
 from corolistener.core.model.levels import DISARM_SINCE, REPLICAS_SINCE, UNABLE_SINCE, WATCHING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.actions import KillService, Leave, Multicast, Until
-from corolistener.core.protocol.events import Outcome
+from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Farewell, Released, Verdict
 from corolistener.core.protocol.outbox import Owner
@@ -229,8 +229,9 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
     if not wanted[DutyName.DATABASE] and s.duties.database.ticket is None:
         s.duties.database.had = False
     _take_up_due(s, wanted, clear, now)
-    _tell_waiting(s, s.role.acting and not clear and not s.duties.service.keeps, now)
-    phase = duty_actions.phase_of(s.duties, s.role.acting, clear, addressed, not s.transaction.idle)
+    served = not s.config.serving.absent
+    _tell_waiting(s, served and s.role.acting and not clear and not s.duties.service.keeps, now)
+    phase = duty_actions.phase_of(s.duties, s.role.acting, clear, addressed, not s.transaction.idle, served)
     if phase is not s.role.phase:
         s.role.phase = phase
         s.out.note(NoteCode.PHASE, phase=phase.value)
@@ -385,7 +386,8 @@ def finished(s: MastershipScope, ticket: Ticket, outcome: Outcome, now: Instant)
     """Record the outcome of a duty's action. Return False if a newer action has superseded that action."""
     for duty in s.duties.all():
         if duty.end(ticket, outcome, now, s.config.timing):
-            duty_actions.tell(duty, outcome, now, s.out)
+            if duty is s.duties.address or outcome.result is not Result.DONE or not s.config.serving.absent:
+                duty_actions.tell(duty, outcome, now, s.out)
             health.finished(s, duty, outcome, now)
             return True
     return False

@@ -43,13 +43,13 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "ring": str(group.ring) if group.ring != NO_RING else None,
         "epoch": str(s.standing.epoch) if s.standing.epoch.seq else None,
         "master": master_of(s),
-        "waits_for": list(possible_holders.awaited(s, now)) if s.role.acting else [],
+        "waits_for": list(possible_holders.awaited(s, now)) if s.role.acting and not s.config.serving.absent else [],
         "lease": {"valid": lease_ms > 0, "ms_left": lease_ms, "duration_ms": s.config.timing.lease_ms},
         "nodes": _nodes(s, now),
         "config": {"version": agreed.version, "sha256": agreed.sha256, "rewriting": s.transaction.stage.value},
         "file": {"version": file.version, "sha256": file.sha256},
         "address": _address(s, now, had["address"]),
-        "service": {"state": "stopped" if _service_failed(s) else RUNS[had["service"]]},
+        "service": {"state": _service_state(s)},
         "health": health_of(s),
         "database": database_of(s),
         "locks": {"service": had["service-lock"] is True, "relocated": had["relocated-lock"] is True},
@@ -98,6 +98,12 @@ def _address(s: StatusScope, now: Instant, had: bool | None) -> Address | None:
         "state": HELD[had],
         "appeared": [{"device": name, "times": times, "ms_ago": ms} for name, times, ms in address.appeared(s, now)],
     }
+
+
+def _service_state(s: StatusScope) -> str:
+    if s.config.serving.absent:
+        return "none"
+    return "stopped" if _service_failed(s) else RUNS[s.duties.service.had]
 
 
 def _service_failed(s: StatusScope) -> bool:

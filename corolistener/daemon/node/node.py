@@ -15,7 +15,7 @@ from corolistener.answers.status import RolledBack, Status
 from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Timing
 from corolistener.core.protocol import events
-from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.questions import Questions
@@ -23,7 +23,7 @@ from corolistener.daemon.node.async_effect import AsyncEffect, ImmediateEffect, 
 from corolistener.daemon.node.settings_effect import SettingsEffect
 from corolistener.daemon.node.shared_settings import after_reload, relied_on, use_of
 from corolistener.daemon.node.vm_effects import VmEffects
-from corolistener.daemon.node.xapi_effects import XapiEffects, optional_service
+from corolistener.daemon.node.xapi_effects import XapiEffects
 from corolistener.daemon.process.alarm import Alarm
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
@@ -128,10 +128,14 @@ class Node:
         self.checks = Checks(self.service, self.core.to_check, self.observe)
         log.nodes = lambda: self.core.files().own.nodes
 
+    async def _serve(self, action: TicketedAction) -> events.Outcome:
+        perform: Perform = self.service.perform
+        return events.Outcome(events.Result.DONE) if self.config.serving.absent else await perform(action)
+
     def _lanes(self) -> dict[LaneKind, Perform]:
         return {
             "lock": self.locks.perform,
-            "service": self.keeper.guarding(optional_service(self.service.perform, lambda: self.config)),
+            "service": self.keeper.guarding(self._serve),
             "config": self.config_file.perform,
             "settings": self.shared.perform,
             "store": self.vms.storing(self.memory.perform),
@@ -202,7 +206,7 @@ class Node:
             directories(settings.locks.directory, settings.paths.state),
             settings.address.device if settings.address is not None else "",
             settings.hooks(),
-            settings.service.unit or "",
+            settings.service.systemd_unit(),
             settings.paths.state,
         )
 

@@ -5,11 +5,9 @@ import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from corolistener.core.model.config import Config
 from corolistener.core.model.xapi import Checkpoint, ExitCode, Pool
-from corolistener.core.protocol.actions import AccessStateFile, BeatDisk, CheckXapi, StoreCheckpoint, TicketedAction
+from corolistener.core.protocol.actions import AccessStateFile, BeatDisk, CheckXapi, StoreCheckpoint
 from corolistener.core.protocol.events import Outcome, Result, XapiRecalled
-from corolistener.daemon.node.async_effect import Perform
 from corolistener.daemon.process.log import Log
 from corolistener.effects.disk.heartbeat import Heartbeat
 from corolistener.effects.xapi import snapshot, state_file, xhad_conf
@@ -23,17 +21,6 @@ from corolistener.settings.schema import Settings
 
 CLOSE_S = 2.0
 """How long a stop waits for an access in flight. xapi detaches the device next."""
-
-
-def optional_service(perform: Perform, config: Callable[[], Config]) -> Perform:
-    """Return the effect of the lane `service`. In xapi mode, a node need not have a service."""
-
-    async def optional(action: TicketedAction) -> Outcome:
-        serving = config().serving
-        absent = config().xapi is not None and serving.hook is None and not serving.promotes
-        return Outcome(Result.DONE) if absent else await perform(action)
-
-    return optional
 
 
 class XapiEffects:

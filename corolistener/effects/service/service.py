@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Mapping
 from typing import Protocol
 
+from corolistener.core.model.config import NO_SERVICE
 from corolistener.core.protocol.actions import (
     BackgroundAction,
     FollowDatabase,
@@ -231,7 +232,7 @@ class Service:
     @property
     def unit(self) -> str:
         """The systemd unit of the service, or ''."""
-        return self._programs.unit or ""
+        return "" if self._programs.unit in (None, NO_SERVICE) else self._programs.unit
 
     @property
     def database(self) -> Mapping[str, str]:
