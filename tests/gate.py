@@ -22,7 +22,7 @@ STORIES = {
     "command line": ["cli list status check_on_healthy_nodes misuse"],
     "corosync.conf": ["config push show_diff_log_revert a_node_is_lost_after_a_push", "pull with_pull_it_joins"],
     "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good"],
-    "installation": ["init three_fresh_machines", "import"],
+    "installation": ["init three_fresh_machines", "init a_cluster_for_vms_alone", "import"],
     "key rotation": ["rotate a_node_that_dies_with_the_new_key_comes_back_and_continues_the_rotation"],
     "ledger": [
         "ledger the_ledger_outlives_a_killed_daemon_and_a_loss_of_all_power",

@@ -16,6 +16,7 @@ SYSTEMD = Path("/run/systemd/system")
 UNITS = ("corosync.service", "corolistener.service")
 DAEMON = UNITS[1:]
 """Only the daemon's systemd unit, for commands that must not affect corosync."""
+UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
 COROSYNC_PID = Path("/run/corosync.pid")
 ALONE = "--job-mode=ignore-dependencies"
 LIMIT_S = 200.0
@@ -27,6 +28,15 @@ LEAVE_S = 400.0
 def systemd() -> bool:
     """Return whether systemd runs on this machine."""
     return SYSTEMD.is_dir() and shutil.which("systemctl") is not None
+
+
+def knows(unit: str) -> bool:
+    """Return whether this machine has the unit. If systemd does not run, only files count. Raises EffectError."""
+    if systemd():
+        return _run("show", "--property=LoadState", "--", unit).stdout.strip() != "LoadState=not-found"
+    stem, at, _ = unit.partition("@")
+    names = (unit, f"{stem}@{Path(unit).suffix}") if at else (unit,)
+    return any(Path(directory, name).exists() for directory in UNIT_DIRECTORIES for name in names)
 
 
 def install(wanted: Mapping[Path, Path]) -> list[str]:

@@ -51,6 +51,7 @@ from corolistener.effects.service.probes import problems as problems_here
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import node_here
+from corolistener.host.systemd import UNIT_DIRECTORIES
 from corolistener.host.threads import started
 from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
@@ -58,7 +59,6 @@ from corolistener.settings import schema as settings_module
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
 FUTURE_S = 60
 """A file timestamp more than this many seconds in the future indicates a wrong clock."""
-UNIT_DIRECTORIES = ("/etc/systemd/system", "/run/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
 
 
 def arguments(parser: Parser) -> None:

@@ -170,7 +170,10 @@ def _all(names: set[str]) -> frozenset[object]:
 def _wait(args: argparse.Namespace, facts: Facts) -> int:
     me = node_here(facts.nodes)
     assert me is not None, "the file was installed for this node"
-    return steps.wait(args, facts.cluster_name, me, others=True, hopeless=lambda: _dropped(args, facts, me))
+    if status := steps.wait(args, facts.cluster_name, me, others=True, hopeless=lambda: _dropped(args, facts, me)):
+        return status
+    steps.tell_failover(args)
+    return 0
 
 
 def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:

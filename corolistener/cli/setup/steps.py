@@ -6,11 +6,13 @@ The steps detect an existing cluster, start the systemd units, roll back a faile
 import argparse
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 from corolistener.answers.changes import JoinToken
+from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.status import Status
 from corolistener.cli.checks import check, ownership, ports
 from corolistener.cli.checks.findings import ERROR, WARNING
@@ -18,16 +20,18 @@ from corolistener.cli.common import session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.hooks import hooks
+from corolistener.cli.setup import verdict
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
+from corolistener.diagnosis.problems import diagnosed
 from corolistener.effects.config import corosync_check
 from corolistener.effects.keys import certificates, keys
 from corolistener.effects.peer import settings_files
 from corolistener.effects.vm.settings import QEMU, XEN, kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
-from corolistener.host import files, systemd
+from corolistener.host import files, systemd, weak_watchdog
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.undo import restorer
 from corolistener.settings import editing, shared
@@ -53,6 +57,8 @@ HINT = "`corolistener status` and `corolistener check` show details"
 VERSION_S = 30.0
 JOINING = 16
 """The number of nodes that can join with the same join token."""
+SETTLE_S, LOOK_S = 10.0, 0.2
+"""How long and how often the verdict waits for gaps that pass by themselves."""
 STAGES = 5
 """The stages on the progress bar: the files are written, the daemon runs, a quorum, a master, equal settings."""
 
@@ -307,10 +313,28 @@ def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless
 
     if status := until(args, judge, HINT):
         return status
+    _settled(args)
     # Findings do not change the exit status: the node runs, and some findings disappear when the other nodes have joined.
     wrong = [f"  {each}" for each in check.findings(args.config) if each.level in (WARNING, ERROR)]
     print("\n".join(["`corolistener check` finds:", *wrong]) if wrong else "`corolistener check` finds nothing wrong")
     return 0
+
+
+def _settled(args: argparse.Namespace) -> Diagnosed:
+    """Return the status once the gaps that follow a join have passed, or after SETTLE_S. Raises ClientError."""
+    end = time.monotonic() + SETTLE_S
+    with session.reader(args.config) as daemon:
+        while verdict.premature(status := diagnosed(daemon.request)) and time.monotonic() < end:
+            time.sleep(LOOK_S)
+    return status
+
+
+def tell_failover(args: argparse.Namespace) -> None:
+    """Print whether the VMs of a dead node would fail over. Raises ClientError."""
+    found = settings(args)
+    weak = weak_watchdog.weakness(weak_watchdog.identity(found.fencing.watchdog_device))
+    for line in verdict.lines(found, _settled(args), weak):
+        print(line, flush=True)
 
 
 def _silent_ring(args: argparse.Namespace) -> str:

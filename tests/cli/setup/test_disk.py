@@ -123,7 +123,11 @@ def test_init_refuses_before_it_changes_anything_and_formats_last(typed, root, d
         assert (contents(root), disk.file.read_bytes()) == before
         released(disk)
     assert typed(*words, "--force", "--yes").status == 0
-    assert (given, disk.cell(0), disk.cell(1)[:2]) == ({("disk", "device"): disk.path}, LAYOUT.header, b"1\0")
+    assert (given, disk.cell(0), disk.cell(1)[:2]) == (
+        {("disk", "device"): disk.path, ("service", "unit"): "none"},
+        LAYOUT.header,
+        b"1\0",
+    )
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems
 from corolistener.errors import RequestRefused
-from corolistener.host import storage_probe, storage_routes
+from corolistener.host import storage_probe, storage_routes, weak_watchdog
 from corolistener.host.local_node import devices_with
 from corolistener.settings import schema
 from corolistener.wire.pull import PORT
@@ -87,15 +87,49 @@ def test_a_terminal_is_asked_for_what_is_not_given(root: Path) -> None:
     with subprocess.Popen([*words, "--address", own_address()], stdin=theirs, stdout=theirs, stderr=theirs) as asked:
         assert asked.wait(60) == 0
     said = os.read(ours, 65536).decode()
-    assert "Name of the cluster [VMmanager]: " in said
-    assert "Cloud IP with its mask, e.g. 192.0.2.10/24 [none]: " in said
+    assert "Name of the cluster [cluster]: " in said
+    assert "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24 [none]: " in said
     assert "Ring address" not in said
     assert "cluster lab, this node at" in said
     with subprocess.Popen([*words, "--yes", "--address", own_address()], stdin=theirs, stdout=theirs, stderr=theirs) as asked:
         assert asked.wait(60) == 0
-    assert "[VMmanager]" not in os.read(ours, 65536).decode()
+    assert "[cluster]" not in os.read(ours, 65536).decode()
     os.close(ours)
     os.close(theirs)
+
+
+@pytest.mark.parametrize(("manager", "words", "unit"), [(False, [], True), (True, [], False), (True, ["--unit", "none"], True)])
+def test_there_is_no_service_unless_vmmanager_is_installed(typed, root, manager, words, unit):
+    file = root / "corolistener.toml"
+    file.write_text(f'{file.read_text()}mgrctl = "{root}/mgrctl"\n')
+    if manager:
+        (root / "mgrctl").touch()
+    got = typed("init", "--dry-run", "--address", own_address(), *words)
+    assert (got.status, "unit none" in got.out) == (0, unit)
+
+
+@pytest.mark.parametrize(
+    ("virtual", "device", "answer", "offered", "used"),
+    [
+        (False, False, "y", True, True),
+        (False, False, "", True, False),
+        (True, False, "y", False, False),
+        (False, True, "y", False, False),
+    ],
+)
+def test_softdog_is_offered_on_hardware_without_a_watchdog(typed, root, monkeypatch, virtual, device, answer, offered, used):
+    file = root / "corolistener.toml"
+    file.write_text(f'{file.read_text()}\n[fencing]\nwatchdog_device = "{root}/watchdog"\n')
+    if device:
+        (root / "watchdog").touch()
+    monkeypatch.setattr(weak_watchdog, "virtual", lambda: virtual)
+    monkeypatch.setattr(steps, "terminal", lambda: True)
+    monkeypatch.setattr(steps, "prompt", lambda question: answer if "softdog" in question else "")
+    words = ("init", "--dry-run", "--address", own_address(), "--vms", "test:///default")
+    said = typed(*words).out
+    assert ("Proxmox uses softdog" in said, "watchdog_module softdog, weak_watchdogs true" in said) == (offered, used)
+    assert "watchdog_module" not in typed(*words, "--yes").out
+    assert "a VM can run twice" in typed(*words, "--yes", "--softdog").out
 
 
 def test_a_failure_half_way_is_undone(typed: Type, root: Path) -> None:
@@ -140,6 +174,9 @@ def test_a_cluster_without_corolistener_is_for_an_import(typed: Type, root: Path
         (["--address", "OWN", "--cloud-ip", "10.0.0.5/24", "--device", "none0"], "there is no device none0"),
         (["--address", "OWN", "--cloud-ip", "OWN/24", "--device", "lo"], "remove it from the network settings"),
         (["--address", "OWN", "--shared-storage", "/srv"], "--shared-storage needs --vms"),
+        (["--address", "OWN", "--softdog"], "--softdog needs --vms"),
+        (["--address", "OWN", "--unit", "no-such-unit"], "this machine has no unit no-such-unit.service"),
+        (["--address", "OWN", "--unit", "../a"], "--unit: expected a systemd unit"),
         (["--address", "OWN", "--name", "two\nlines"], "cannot write"),
     ],
 )

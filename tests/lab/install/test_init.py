@@ -11,8 +11,8 @@ from pathlib import Path
 from corolistener.cli.common.waiting import EX_NOT_YET
 from lab.cluster import CLOUD_IP, Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.machine import LIMIT_S
-from lab.stories import CONF, holds, master_is, status
+from lab.machine import LIMIT_S, SHARED
+from lab.stories import CONF, holds, master_is, noted, status
 
 KEY, AUTHKEY, SETTINGS = "/etc/corolistener/key", "/etc/corosync/authkey", "/etc/corolistener/corolistener.toml"
 INIT = ("init", "--yes", "--name", "lab", "--cloud-ip", f"{CLOUD_IP}/24", "--hook", "/etc/corolistener/service")
@@ -127,6 +127,44 @@ def test_three_fresh_machines(make_cluster: MakeCluster) -> None:
     assert "corolistener join" in again.stdout
 
 
+def test_a_cluster_for_vms_alone(make_cluster: MakeCluster) -> None:
+    """Each command that the verdict names is typed. No node has a watchdog, so the last verdict stays no."""
+
+    def start(node: Node) -> None:  # libvirtd runs already
+        node.start_corosync()
+        node.start_daemon()
+
+    def restart(node: Node) -> None:
+        node.stop_daemon()
+        node.start_daemon()
+
+    n1, n2 = fresh(make_cluster, 2, hypervisor=True)
+    with typed(n1, "init", "--yes", start=start) as running:
+        said = ended(n1, running)
+    missing = re.search(
+        r"^Failover: no, because the cluster manages no VMs.\nMissing: `corolistener (.+)`$", said, re.MULTILINE
+    )
+    assert missing, said
+    words = missing[1].replace("DIRECTORY", SHARED).replace("qemu:///system", "test:///default").split()
+    with typed(n1, *words, start=restart, asks="restart corolistener") as running:
+        said = ended(n1, running)
+    assert "Failover: no, because nothing could prove that a dead node is off: no watchdog is used.\n" in said
+    with typed(n2, "join", n1.address, token=said.split()[-1], start=start) as running:
+        assert "Failover: no, if any node were lost, the failover would wait for an operator" in ended(n2, running)
+
+    n1.power_off()
+    wait_for(lambda: status(n2)["acting"], "the other node is master")
+    seen = status(n2)
+    assert (seen["phase"], seen["waits_for"], seen["service"], seen["address"]) == ("settled", [], {"state": "none"}, None)
+    assert "service" not in " ".join(each["text"] for each in seen["problems"])
+    assert not [
+        line
+        for node in (n1, n2)
+        for code in ("effect-failed", "service-started", "service-waits")
+        for line in noted(node, code)
+    ]
+
+
 def on_terminal(node: Node, keys: str, *words: str) -> tuple[int, str]:
     """Run a command on a terminal on which these keys are typed. Return its exit status and its stderr."""
     keyboard, terminal = os.openpty()
@@ -139,7 +177,7 @@ def on_terminal(node: Node, keys: str, *words: str) -> tuple[int, str]:
 
 def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
     (node,) = fresh(make_cluster, 1)
-    answers, ctrl_d = f"asked\n\n\n{CLOUD_IP}/24\nweb.service\ntuned\n\n", "\x04"
+    answers, ctrl_d = f"asked\n\nnone\n{CLOUD_IP}/24\n\nsystemd-timedated.service\ntuned\n", "\x04"
     for keys in (ctrl_d, answers + ctrl_d):
         code, said = on_terminal(node, keys, "init")
         assert (code, said.rpartition("corolistener: ")[2]) == (1, "cancelled; nothing was changed\n")
@@ -149,4 +187,6 @@ def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
     code, said = on_terminal(node, answers + "\n", "init", "--timeout", "0")
     assert code == EX_NOT_YET, said
     assert all(each in node.corosync_conf for each in ("cluster_name: asked", f"ring0_addr: {node.address}", "token: 80"))
-    assert all(each in node.cli("settings", "show").stdout for each in (f'ip = "{CLOUD_IP}"', 'unit = "web.service"'))
+    assert all(
+        each in node.cli("settings", "show").stdout for each in (f'ip = "{CLOUD_IP}"', 'unit = "systemd-timedated.service"')
+    )

@@ -38,7 +38,9 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 
 def commands() -> list[str]:
     """Return the commands of the installation with the package, in order and without their comments."""
-    return [each for heading in ("The package", "A new cluster", "With VMs") for each in manual.commands("install", heading)]
+    return [
+        each for heading in ("The package", "A new cluster", "With a service") for each in manual.commands("install", heading)
+    ]
 
 
 def status(host: Host) -> dict[str, Any]:
@@ -84,7 +86,8 @@ def invitation(said: str) -> tuple[list[str], str]:
 
 def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
     """Type the commands of install.md. Return what `init` has said."""
-    build, _, _, join, init, libvirt, init_vms = commands()  # the first form of `init` asks questions on a terminal
+    build, _, libvirt, _, join, init_vms = commands()  # test_readme.py types the form without a service
+    init = f"{init_vms.partition(' --vms')[0]} --name web"
     assert (build, join) == ("scripts/package", "corolistener join ADDRESS")
     for each in hosts:
         install(each, package)

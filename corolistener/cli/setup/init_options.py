@@ -1,0 +1,192 @@
+"""The options of `init`, and the questions that it asks on a terminal for those that are missing."""
+
+import argparse
+import ipaddress
+import os
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from corolistener.cli.common.parser import Parser
+from corolistener.cli.setup import disk, steps
+from corolistener.core.model.config import NO_SERVICE
+from corolistener.coroconf.addresses import is_loopback
+from corolistener.effects.service.probes import exists
+from corolistener.errors import RequestRefused
+from corolistener.host import systemd, weak_watchdog
+from corolistener.host.local_node import answered, devices_with, own_addresses
+from corolistener.host.resolver import resolved
+from corolistener.settings import types as kinds
+from corolistener.settings.schema import Settings
+
+TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
+CLUSTER, BRIDGE, MANAGER = "VMmanager", "vmbr0", "VMmanager's"
+LIBVIRT = Path("/etc/libvirt/qemu.conf")
+SOFTDOG = {("fencing", "watchdog_module"): "softdog", ("fencing", "weak_watchdogs"): True}
+CAVEAT = "softdog is a timer of the kernel: if the kernel hangs and later goes on, a VM can run twice"
+
+
+def arguments(parser: Parser) -> None:
+    """Add an option for each interactive prompt of `init`, and the options --dry-run, --yes and --timeout."""
+    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER})")
+    parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
+    parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
+    parser.add_argument("--device", metavar="DEV", help="the bridge that gets the cloud IP (default: vmbr0)")
+    service = parser.add_mutually_exclusive_group()
+    service.add_argument(
+        "--unit", help="the systemd unit that runs only on the master (default: VMmanager if it is installed, else 'none')"
+    )
+    service.add_argument("--hook", metavar="PROGRAM", help="a program that controls the service, instead of a unit")
+    parser.add_argument("--timers", choices=tuple(TIMERS), help="tuned: detect a lost node in 0.2 s, not 2 s; see fencing.md")
+    parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
+    parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
+    parser.add_argument("--softdog", action="store_true", help=f"with --vms, on nodes without a watchdog; {CAVEAT}")
+    heartbeat = "format this device or file as the heartbeat disk, or 'none' (default: a file on the shared storage)"
+    parser.add_argument("--disk", metavar="DEVICE", type=disk.device_or_none, help=heartbeat)
+    parser.add_argument("--force", action="store_true", help="with --disk: also overwrite a file system or another signature")
+    steps.arguments(parser)
+
+
+class Wanted(NamedTuple):
+    """The values that the user has given to `init`. `settings` maps (table, key) to a shared setting."""
+
+    cluster: str
+    addresses: tuple[str, ...]
+    timers: str
+    settings: Mapping[tuple[str, str], Any]
+
+
+def asked(args: argparse.Namespace, found: Settings) -> Wanted:
+    """Read the options. On a terminal, prompt for missing values. Raises RequestRefused for an unusable value."""
+    asks = steps.terminal() and not args.yes
+
+    def answer(name: str, question: str, usual: str) -> str:
+        given = getattr(args, name)
+        if given is None and asks:
+            given = steps.prompt(f"{question} [{usual}]: ")
+        return str(given or usual)
+
+    manager = os.path.exists(found.vmmgr.mgrctl)
+    cluster = answer("name", "Name of the cluster", "cluster" if asks and not manager else CLUSTER)
+    usual = _usual(args.device or BRIDGE)
+    addresses = _ring(answer("address", "Ring address of this node, or a comma-separated list, one per link", usual))
+    vms = _vms(args, answer, "qemu:///system" if asks and LIBVIRT.exists() else "none")
+    softdog = _softdog(args, found, vms, asks)
+    ip = answer("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
+    cloud = {} if ip == "none" else _cloud(ip, answer("device", "Bridge for the cloud IP", BRIDGE))
+    if args.hook is not None:
+        service = {("service", "hook"): str(Path(args.hook).absolute())}
+    elif args.unit is None and (found.service.unit or "service.hook" in found.lines):
+        service = {}
+    else:
+        service = _unit(answer("unit", "systemd unit that runs only on the master", MANAGER if manager else NO_SERVICE))
+    timers = answer("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
+    if timers not in TIMERS:
+        raise RequestRefused("bad-request", f"timers: expected one of {', '.join(TIMERS)}, found {timers!r}")
+    return Wanted(cluster, addresses, timers, {**cloud, **service, **vms, **softdog})
+
+
+def _unit(text: str) -> dict[tuple[str, str], Any]:
+    """Return the setting for the service. Raises RequestRefused if this machine has no such unit."""
+    if text == MANAGER:
+        return {}
+    try:
+        unit = str(kinds.SERVICE_UNIT.accept(text))
+    except ValueError:
+        raise RequestRefused("bad-request", f"--unit: expected {kinds.SERVICE_UNIT.expected}, found {text!r}") from None
+    if unit != NO_SERVICE and not systemd.knows(unit):
+        raise RequestRefused("no-unit", f"this machine has no unit {unit}: install it on every node, or give --unit none")
+    return {("service", "unit"): text}
+
+
+def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str], usual: str = "none") -> dict[tuple[str, str], Any]:
+    uri = answer("vms", "Hypervisor whose VMs the cluster manages, e.g. qemu:///system, or none", usual)
+    if uri == "none":
+        if args.shared_storage:
+            raise RequestRefused("bad-request", "--shared-storage needs --vms, the hypervisor")
+        return {}
+    storage = answer("shared_storage", "Storage shared by all nodes, e.g. /srv/vms, comma-separated", "none")
+    listed = [] if storage == "none" else [each.strip() for each in storage.split(",")]
+    return {("vms", "uri"): uri, ("vms", "shared_storage"): listed, ("vms", "return_after_maintenance"): True}
+
+
+def _softdog(
+    args: argparse.Namespace, found: Settings, vms: Mapping[tuple[str, str], Any], asks: bool
+) -> dict[tuple[str, str], Any]:
+    """Return the settings for softdog if the user wants it. It is offered only on real hardware without a watchdog."""
+    if not vms and found.vms.uri is None:
+        if args.softdog:
+            raise RequestRefused("bad-request", "--softdog needs --vms, the hypervisor")
+        return {}
+    lacks = found.fencing.watchdog != "off" and not os.path.exists(found.fencing.watchdog_device)
+    if args.softdog or not (asks and lacks) or weak_watchdog.virtual():
+        return dict(SOFTDOG) if args.softdog else {}
+    print("This machine has no watchdog. Without a watchdog or fence agents, the VMs of a dead node wait for an operator.")
+    print(f"Proxmox uses softdog in that case. But {CAVEAT}.")
+    return dict(SOFTDOG) if steps.prompt("Use softdog? [y/N] ").lower() in ("y", "yes") else {}
+
+
+def _usual(device: str) -> str:
+    """Return the default ring address: the first address of the bridge `device`, or else this machine's first address.
+
+    Return "" if there is no address.
+    """
+    own = sorted(
+        (each for each in own_addresses() if not (each.is_loopback or each.is_link_local)),
+        key=lambda each: (each.version, each),
+    )
+    return str(next((each for each in own if device in devices_with(str(each))), own[0] if own else ""))
+
+
+def _ring(text: str) -> tuple[str, ...]:
+    """Parse and check a comma-separated list of this machine's ring addresses. Raises RequestRefused.
+
+    Host names are resolved to IP addresses, so that corosync needs no name server.
+    """
+    given = [each.strip() for each in text.split(",")]
+    found, own = resolved(given), own_addresses()
+    for name in given:
+        shown = ", ".join(sorted(map(str, found[name]))) or "no address"
+        if not found[name] & own:
+            here = ", ".join(sorted(str(each) for each in own if not (each.is_loopback or each.is_link_local)))
+            raise RequestRefused(
+                "bad-address",
+                f"{name!r} is {shown}, which is not an address of this machine; its addresses are {here or 'none'}",
+            )
+        if any(is_loopback(str(each)) for each in found[name]):
+            raise RequestRefused("bad-address", f"{name!r} is {shown}, which other nodes cannot reach: give --address")
+    return tuple(str(min(found[name] & own, key=str)) for name in given)
+
+
+def _cloud(text: str, device: str) -> dict[tuple[str, str], Any]:
+    """Return the settings for the cloud IP. Raises RequestRefused if the address is invalid or in use, or
+    `device` is missing."""
+    try:
+        interface = ipaddress.ip_interface(text)
+    except ValueError:
+        interface = None
+    if interface is None or "/" not in text:
+        raise RequestRefused("bad-request", f"cloud IP: expected an address with its mask, e.g. 192.0.2.10/24, found {text!r}")
+    ip = str(interface.ip)
+    if not exists(device):
+        raise RequestRefused(
+            "no-device", f"there is no device {device} here for the cloud IP: create it, or choose another with --device"
+        )
+    if taken := devices_with(ip):
+        raise RequestRefused(
+            "address-in-use", f"{ip} is on {taken[0]}: remove it from the network settings; corolistener will assign it"
+        )
+    if answered(ip):
+        raise RequestRefused(
+            "address-in-use", f"another machine has {ip}: choose a free address, or remove it from that machine"
+        )
+    return {("cloud", "ip"): ip, ("cloud", "device"): device, ("cloud", "mask"): str(interface.network.prefixlen)}
+
+
+def added(args: argparse.Namespace, found: Settings) -> dict[tuple[str, str], Any]:
+    """Return the settings for VMs that the options give and the cluster lacks."""
+    lacks = found.vms.uri is None or not found.vms.shared_storage
+    vms = _vms(args, lambda name, *_: getattr(args, name) or "none") if lacks else {}
+    if found.vms.uri is not None and not vms.get(("vms", "shared_storage")):
+        vms = {}
+    return vms | (_softdog(args, found, vms, asks=False) if found.fencing.watchdog_module is None else {})

@@ -1,0 +1,59 @@
+"""The last words of `init` and `join`: whether the VMs of a dead node would fail over, and else what is missing."""
+
+import shlex
+from collections.abc import Iterator
+
+from corolistener.answers.diagnosis import Diagnosed
+from corolistener.core.fencing import kinds
+from corolistener.core.model.config import ProofKind
+from corolistener.settings.schema import Settings
+from corolistener.text.failover_time import restarted
+
+YES, NO = "Failover: yes", "Failover: no"
+PASSING = ("not-in-sync", "no-arbiter")
+AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
+
+
+def lines(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
+    """Yield the verdict. `weak` says why this node's watchdog is weak, and is '' if it is not."""
+    vms, alone = found.vms, len(status["nodes"]) == 1
+    if vms.uri is None or (vms.manage == "shared" and not vms.shared_storage):
+        yield f"{NO}, because the cluster {'manages no VMs' if vms.uri is None else 'knows no shared storage'}."
+        if alone:
+            yield _missing(f"corolistener init --vms {shlex.quote(vms.uri or 'qemu:///system')} --shared-storage DIRECTORY")
+    elif alone:
+        yield from _forecast(found, status, weak)
+    elif blocked := [each for each in status["problems"] if each["code"] == "failover-blocked"]:
+        yield f"{NO}, {blocked[0]['text'].partition(': ')[2]}."
+        yield f"Missing: {blocked[0]['remedy']}"
+    elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
+        yield f"{YES}. The VMs of a dead node are restarted {restarted(figures)}."
+
+
+def premature(status: Diagnosed) -> bool:
+    """Return whether the cluster has a gap that passes by itself, a moment after a node has joined."""
+    if "arbiter" in status and status["arbiter"]["state"] == "off":
+        return True
+    losses = status["failover"]["losses"] if "failover" in status else []
+    return any(gap["why"] in PASSING for loss in losses for gap in loss["gaps"])
+
+
+def _forecast(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
+    """Yield the verdict for the first node, on the assumption that the other nodes have the same hardware."""
+    fencing, armed = found.fencing, bool(status["nodes"][0]["watchdog_ms"])
+    watchdog = armed and ProofKind.WATCHDOG in kinds.accepted(found.vm_config(watched=False), weak)
+    if not watchdog and not found.agents:
+        yield f"{NO}, because nothing could prove that a dead node is off: {weak if armed and weak else 'no watchdog is used'}."
+        if fencing.watchdog_module is None and fencing.watchdog != "off" and not armed and not weak:
+            yield f"{_missing('corolistener init --softdog')} (or, safer, a hardware watchdog or fence agents)"
+        else:
+            yield f"{_missing(AGENT)} (after the nodes have joined)"
+    elif found.agents or found.disk.device is not None:
+        yield f"{YES}, as soon as a second node{'' if found.agents else ' with a watchdog'} has joined."
+    else:
+        yield f"{YES} with three nodes that have a watchdog, but not with two."
+        yield f"{_missing('corolistener disk format DEVICE')} (only for two nodes)"
+
+
+def _missing(command: str) -> str:
+    return f"Missing: `{command}`"
