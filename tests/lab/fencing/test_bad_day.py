@@ -1,4 +1,4 @@
-"""An ordinary bad day costs no VM: the table of docs/fencing.md on real nodes, with the default durations."""
+"""An ordinary bad day costs no VM: the ordinary events of docs/fencing.md on real nodes, with default durations."""
 
 import contextlib
 import re
