@@ -54,6 +54,8 @@ def begin(cluster: Cluster) -> Node:
     addresses = ", ".join(f"{node.name} {node.address}" for node in cluster.nodes)
     print(f"  nodes: {addresses}; cloud IP {CLOUD_IP}")
     with step("libvirtd answers on every node"):
+        for node in cluster.nodes:
+            node.cli("hooks", "install")
         cluster.start_hypervisors()
     with step("corosync forms a ring and is quorate"):
         cluster.start_corosync()
@@ -122,7 +124,6 @@ class Story:
         self.cluster, self.victim, self.sight, self.began, self.vms = cluster, victim, sight, began, vms
         self.survivors = cluster.others(victim)
         self.printed = set[tuple[str, str]]()
-        self.explained = False
         self.quorum: int | None = None
 
     def moments(self) -> list[Moment]:
@@ -148,16 +149,6 @@ class Story:
         for text in timeline.rows(new, self.began, self.quorum):
             print(text, flush=True)
         self.printed |= {(moment.node, moment.what) for moment in new}
-        if not self.explained and any(moment.by == "bridge" for moment in old):
-            self.explained = True
-            self.explain()
-
-    def explain(self) -> None:
-        """Print why nothing happens for a while."""
-        for node in self.survivors:
-            if wait_ms := timeline.waits(stamps.lines(node.log_text(), self.began)):
-                why = f"without a proof {self.victim.name} may serve until its lease and grace end"
-                print(f"{'':24}    the service waits {wait_ms} ms: {why}", flush=True)
 
     def over(self) -> bool:
         """Return whether every survivor has the new corosync.conf, every lost VM runs, and every moment is printed."""
@@ -239,6 +230,7 @@ def run(keep: bool, token: int | None) -> None:
         print(f"  scripts/lab exec {survivor.nodeid} corolistener status    runs a command on {survivor.name}")
         print(f"  scripts/lab start {master.nodeid}                       powers {master.name} on again")
         print("  scripts/lab down                          ends the cluster and the page")
+        print("docs/tutorial.md goes on from here.")
 
 
 def parser() -> argparse.ArgumentParser:

@@ -31,8 +31,6 @@ def test_lines_of_the_log() -> None:
     assert lines[1] == Line(CALLBACK, "INFO", "view", {"ring": "2.17", "members": "2,8"})
     assert lines[4].fields == {"moved": 'no moved = "hook"'}
     assert [line.code for line in stamps.lines(LOG, CALLBACK + 5800 * MS)] == ["config-committed", "view"]
-    assert timeline.waits(lines) == 5700
-    assert timeline.waits(lines[:3]) is None
 
 
 def test_the_story_in_its_order() -> None:
@@ -45,6 +43,7 @@ def test_the_story_in_its_order() -> None:
     assert [(moment.what, moment.by) for moment in story] == [
         (timeline.QUORUM, "probe"),
         ("becomes master", "log"),
+        ("the service waits for a proof, at most 5700 ms", "log"),
         ("172.31.223.100/24 on vmbr0", "netlink"),
         ("first gratuitous ARP on the wire", "bridge"),
         ("lock file .lock.vmmgr.service", "log"),
@@ -52,7 +51,7 @@ def test_the_story_in_its_order() -> None:
     ]
     rows = list(timeline.rows(story, CALLBACK - 2000 * MS, story[0].wall))
     assert rows[0].split()[:3] == ["2000.0", "+0.0", "n2"]
-    assert rows[3].split()[:3] == ["2003.0", "+3.0", "n2"]
+    assert rows[4].split()[:3] == ["2003.0", "+3.0", "n2"]
 
 
 def test_what_is_no_part_of_it() -> None:

@@ -28,6 +28,7 @@ def told(node: str, line: Line) -> Moment | None:
         ("view", ""): QUORUM,  # after a loss of nodes, the first one comes with the callback
         ("lock-taken", "service"): "lock file .lock.vmmgr.service",
         ("lock-taken", "relocated"): "lock file .lock.vmmgr.relocated",
+        ("service-waits", ""): f"the service waits for a proof, at most {line.fields.get('ms', '?')} ms",
         ("role", "master"): "becomes master",
         ("config-offered", ""): f"{version} offered to the others",
         ("config-stored", ""): f"{version} stored",
@@ -66,11 +67,6 @@ def first_each(moments: Iterable[Moment]) -> list[Moment]:
     for moment in sorted(moments, key=lambda moment: (moment.wall, moment.what != QUORUM, moment.node, moment.what)):
         found.setdefault((moment.node, moment.what), moment)
     return list(found.values())
-
-
-def waits(lines: Iterable[Line]) -> int | None:
-    """Return how long (ms) the new master delays the service, or None."""
-    return next((int(line.fields["ms"]) for line in lines if line.code == "service-waits" and "ms" in line.fields), None)
 
 
 def rows(moments: Sequence[Moment], began: int, quorum: int | None) -> Iterator[str]:
