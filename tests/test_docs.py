@@ -53,7 +53,7 @@ def exists(path: str) -> bool:
 @each_page
 def test_links_resolve_and_stay_in_the_package(page: Path) -> None:
     assert manual.broken_links(page) == []
-    installed = {*PAGES, *TOP.glob("docs/examples/*"), *TOP.glob("docs/*.png")}
+    installed = {*PAGES, *TOP.glob("docs/examples/*"), *TOP.glob("docs/*.png"), *TOP.glob("docs/*.svg")}
     assert [file for file, _ in manual.links(page) if file not in installed] == []
 
 
@@ -113,12 +113,10 @@ def test_examples_of_settings_are_valid(page: Path, tmp_path: Path) -> None:
 
 def test_the_figures_of_the_readme_are_from_the_measured_run() -> None:
     readme, measured = ((TOP / name).read_text(encoding="utf-8") for name in ("README.md", "docs/performance.md"))
-    rows = re.findall(r"(?m)^\| ([^|]+) \| ([\d.]+) [^|]+ \|$", readme)
-    assert len(rows) == 4
     peers = re.findall(r"(?m)^\|  \| (.+) \|$", readme)[0].split(" | ")
     compared = re.findall(r"(?m)^\| ([^|]+) \([^|]+\) \| (\d.+) \|$", readme)
     assert compared
     for name, cells in compared:
-        rows += [(f"{name}: {peer}", cell) for peer, cell in zip(peers, cells.split(" | "), strict=True) if cell]
-    for name, median in rows:
-        assert re.search(rf"(?m)^\| {re.escape(name)} \|( \d+ \|)? {re.escape(median)} \|", measured), name
+        for peer, median in zip(peers, cells.split(" | "), strict=True):
+            row = rf"(?m)^\| {re.escape(name)}(: {re.escape(peer)})? \|( \d+ \|)? {re.escape(median)} \|"
+            assert not median or re.search(row, measured), (name, peer)

@@ -6,6 +6,7 @@ import re
 import statistics
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from lab.machine import CHECKOUT
@@ -18,12 +19,9 @@ TITLE = "## Figures"
 PAGE = "docs/performance.md"
 HEADLINES = (
     "node killed, token 1000: SIGKILL → its VM runs elsewhere",
-    "node killed: quorum callback → address on the device",
     "master killed: quorum callback → database writable",
-    "idle daemon, three nodes: proportional memory",
-    "idle daemon, three nodes: CPU over 60 s",
 )
-"""README.md shows the first four of these figures that the run has measured."""
+"""README.md shows these figures below the comparison with the peers, in the same table."""
 PEERS = (
     "corolistener and Pacemaker have the same [tuned timers](docs/fencing.md#tuned-timers). keepalived is shown with two\n"
     "intervals of its adverts. It has no quorum, and runs no VMs."
@@ -80,23 +78,21 @@ STORAGE = """The VMs' disks are in a local directory, whose locks end with their
 
 def headlines(figures: Sequence[Figure]) -> str:
     """Return the section for README.md."""
-    measured = {figure.name: figure for figure in figures}
-    shown = [measured[name] for name in HEADLINES if name in measured][:4]
-    rows = [f"| {each.name} | {number(statistics.median(each.values))} {each.unit} |" for each in shown]
+    own = [replace(each, cell=(each.name, "corolistener")) for name in HEADLINES for each in figures if each.name == name]
     intro = f"Medians from the run in [{PAGE}]({PAGE}), which has the machine, the method and all other figures."
-    own = ["", "| figure | median |", "| --- | ---: |", *rows] if rows else []
-    return "\n".join([TITLE, "", intro, STORAGE, *comparison(figures), *own]) + "\n"
+    peers = [PEERS] if any(each.cell for each in figures) else []
+    return "\n".join([TITLE, "", intro, STORAGE, *peers, *comparison([*figures, *own])]) + "\n"
 
 
 def comparison(figures: Sequence[Figure]) -> list[str]:
-    """Return the lines of a table with a column for each peer, if the run has measured the peers."""
+    """Return the lines of a table with a column for each program that the run has measured."""
     cells = {each.cell: each for each in figures if each.cell}
     units = {row: each.unit for (row, _), each in cells.items()}
     columns = list(dict.fromkeys(column for _, column in cells))
     shown = {cell: number(statistics.median(each.values)) for cell, each in cells.items()}
     rows = [["", *columns], ["---", *["---:"] * len(columns)]]
     rows += [[f"{row} ({unit})", *(shown.get((row, column), "") for column in columns)] for row, unit in units.items()]
-    return [PEERS, "", *(f"| {' | '.join(row)} |" for row in rows)] if cells else []
+    return ["", *(f"| {' | '.join(row)} |" for row in rows)] if cells else []
 
 
 def write_pages(figures: Sequence[Figure], where: str, command: str, top: Path = CHECKOUT) -> None:

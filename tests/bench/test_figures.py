@@ -51,7 +51,8 @@ def test_both_pages_get_the_same_run(tmp_path: Path) -> None:
     figures = [Figure(name, "ms", (1.0, 7.0, 9.0)) for name in ("other", *place.HEADLINES)]
     place.write_pages(figures, "a machine", "scripts/bench --readme", tmp_path)
     readme, page = ((tmp_path / name).read_text() for name in ("README.md", place.PAGE))
-    assert [name for name in ("other", *place.HEADLINES) if f"| {name} | 7.00 ms |" in readme] == list(place.HEADLINES[:4])
+    assert [name for name in ("other", *place.HEADLINES) if f"| {name} (ms) | 7.00 |" in readme] == list(place.HEADLINES)
+    assert readme.count("| ---: |\n") == 1, "the README has one table of figures"
     assert page.count("| 3 | 7.00 | 1.00 | 9.00 |") == len(figures)
     assert "\n## Pages\n" in readme
     assert "\n## Method\n" in page
