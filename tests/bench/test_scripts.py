@@ -1,15 +1,21 @@
-"""scripts/bench and scripts/demo, run like a user would on real nodes. The measured times are not checked."""
+"""scripts/bench, scripts/demo and the tutorial, run like a user would on real nodes. The measured times are not checked."""
 
 import json
 import re
+import shlex
 import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
-from lab import hypervisor
-from lab.cluster import CHECKOUT, CLOUD_IP, cannot
+from lab import hypervisor, manual
+from lab.cluster import CHECKOUT, CLOUD_IP, cannot, wait_for
 
 pytestmark = pytest.mark.lab
 LIMIT_S = 600
+QUESTION = re.compile(r"corolistener (status|why|incident|vm list)")
 WITHOUT_VMS = ("takeover", "clean-stop", "list", "import", "idle", "planner", "events")
 
 
@@ -81,10 +87,41 @@ def test_every_peer_is_measured() -> None:
     have_shape(("peers",), ("  corolistener : keepalived 0.1 s", "false takeovers in 5 s of full load: corolistener"))
 
 
-def test_the_demonstration_tells_the_whole_takeover() -> None:
-    done = script("demo", "--token", "300")
-    assert done.returncode == 0, done.stderr
-    before, _, after = done.stdout.partition("loses power")
+def play(command: str, shown: list[str]) -> str:
+    """Run a command of the tutorial, and return its output. Like the reader, repeat a question until the answer is the page's."""
+    script_name, *words = shlex.split(command.removeprefix("scripts/"))
+    said = ""
+
+    def as_shown() -> bool:
+        nonlocal said
+        done = script(script_name, *words)
+        assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
+        said = done.stdout
+        return not manual.lacking(shown, said)
+
+    if not as_shown() and QUESTION.search(command):
+        with suppress(AssertionError):
+            wait_for(as_shown, command, 60, 0.5)
+    assert manual.lacking(shown, said) == [], f"{command}:\n{said}"
+    return said
+
+
+@pytest.fixture
+def _own_kept_lab(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """Leave a developer's own lab alone, and end the test's lab after a failure. Paths of sockets must be short."""
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory).chmod(0o755)
+        monkeypatch.setenv("TMPDIR", directory)
+        yield
+        script("lab", "down")
+
+
+@pytest.mark.usefixtures("_own_kept_lab")
+def test_the_tutorial_shows_what_happens() -> None:
+    said = {command: play(command, shown) for command, shown in manual.session("tutorial")}
+    assert "no lab is up" in script("lab", "status").stderr
+    assert "warning" not in said["scripts/lab exec 2 corolistener status"]
+    before, _, after = said["scripts/demo --keep"].partition("loses power")
     assert re.search(r" 4 +172\.31\.223\.47 +joined +M +100\n", before)
     story = [
         "SIGKILL of everything", "n2   quorum callback", f"n2   {CLOUD_IP}/24 on vmbr0", "lock file .lock.vmmgr.service",
@@ -95,6 +132,7 @@ def test_the_demonstration_tells_the_whole_takeover() -> None:
     assert -1 not in places, dict(zip(story, places, strict=True))
     assert places == sorted(places)
     assert "first gratuitous ARP on the wire" in after
+    assert after.index("the service waits") < after.index("proof by agent") < after.index("service started")
 
 
 def test_mistakes_cost_one_line() -> None:

@@ -47,6 +47,24 @@ def commands(page: str, heading: str) -> list[str]:
     return [line.partition(" # ")[0].strip() for line in section(page, heading).splitlines() if line.startswith("    ")]
 
 
+def session(page: str) -> list[tuple[str, list[str]]]:
+    """Return each command of the console blocks of docs/PAGE.md, with the lines of output that the page shows."""
+    blocks = re.findall(r"(?ms)^```console\n(.*?)^```$", (TOP / f"docs/{page}.md").read_text(encoding="utf-8"))
+    steps = [step.splitlines() for step in re.split(r"(?m)^\$ ", "".join(blocks))[1:]]
+    return [(command, shown) for command, *shown in steps]
+
+
+def lacking(shown: list[str], output: str) -> list[str]:
+    """Return the shown lines that an output lacks. `...` stands for any text, and a decimal fraction for any other."""
+
+    def plain(line: str) -> str:
+        return re.sub(r"\d+\.\d+", "N", " ".join(line.split()))
+
+    lines = [plain(line) for line in output.splitlines()]
+    patterns = {line: ".*".join(map(re.escape, plain(line).split("..."))) for line in shown}
+    return [line for line, pattern in patterns.items() if not any(re.fullmatch(pattern, each) for each in lines)]
+
+
 def settings(text: str) -> list[str]:
     """Return the examples of corolistener.toml in a text."""
     return re.findall(r"(?ms)^```toml\n(.*?)^```$", text)
