@@ -57,10 +57,6 @@ def test_links_resolve_and_stay_in_the_package(page: Path) -> None:
     assert [file for file, _ in manual.links(page) if file not in installed] == []
 
 
-def test_the_readme_lists_every_page() -> None:
-    assert set(PAGES) - {file for file, _ in manual.links(TOP / "README.md")} == {TOP / "README.md"}
-
-
 def test_paths_exist() -> None:
     texts = {name: text for name, text in sources().items() if name.startswith("corolistener/")}
     texts |= {page.name: page.read_text(encoding="utf-8") for page in PAGES}

@@ -1,0 +1,43 @@
+"""The manual builds as a site, and a page with a mistake does not."""
+
+import json
+import re
+import shutil
+from pathlib import Path
+
+import pytest
+from lab import manual
+from lab.manual import TOP
+from site_pages import SiteError, build
+
+
+def test_the_site_has_every_page_and_needs_no_other_server(tmp_path: Path) -> None:
+    build(tmp_path)
+    site = tmp_path / "site"
+    searched = {item["location"].partition("#")[0] for item in json.loads((site / "search.json").read_text())["items"]}
+    assert len(searched) == len([*manual.pages(), *TOP.glob("docs/man/*")])
+    assert {"docs/concepts/", "GLOSSARY/", "docs/man/corolistener-8/"} <= searched
+    for page in site.rglob("*.html"):
+        assert re.findall(r'<(?:script|link|img)\b[^>]*="(?:https?:)?//[^"]*', page.read_text()) == [], page
+
+
+@pytest.fixture
+def top(tmp_path: Path) -> Path:
+    """Return a checkout with one page beside its README."""
+    (tmp_path / "docs").mkdir()
+    shutil.copy(TOP / "docs/zensical.toml", tmp_path / "docs")
+    (tmp_path / "README.md").write_text("# Start\n\n## Pages\n\n| part | page |\n|---|---|\n| Tasks | [One](docs/one.md) |\n")
+    (tmp_path / "docs/one.md").write_text("# One\n")
+    return tmp_path
+
+
+def test_a_broken_link_and_a_broken_anchor_are_errors(top: Path) -> None:
+    (top / "docs/one.md").write_text("# One\n\n[a](gone.md)\n\n[b](../README.md#nowhere)\n")
+    with pytest.raises(SiteError, match=r"(?s)page does not exist.*anchor does not exist"):
+        build(top / "build", top)
+
+
+def test_a_page_outside_the_navigation_is_an_error(top: Path) -> None:
+    (top / "docs/two.md").write_text("# Two\n")
+    with pytest.raises(SiteError, match=r"add or remove docs/two\.md$"):
+        build(top / "build", top)
