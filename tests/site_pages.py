@@ -22,7 +22,7 @@ class SiteError(Exception):
 
 
 def navigation(top: Path) -> dict[str, Entries]:
-    """Return title and path of each page, by part, from the README's table. Raise SiteError unless it lists exactly the pages."""
+    """Return title and path of each page, by part, from the README's table. Raise SiteError if the pages differ."""
     parts: dict[str, Entries] = {}
     listed = {"README.md"}
     current = ""

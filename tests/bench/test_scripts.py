@@ -88,7 +88,7 @@ def test_every_peer_is_measured() -> None:
 
 
 def play(command: str, shown: list[str]) -> str:
-    """Run a command of the tutorial, and return its output. Like the reader, repeat a question until the answer is the page's."""
+    """Run a command of the tutorial, and return its output. Like the reader, repeat a question until the page is right."""
     script_name, *words = shlex.split(command.removeprefix("scripts/"))
     said = ""
 
