@@ -26,18 +26,18 @@ def top(tmp_path: Path) -> Path:
     """Return a checkout with one page beside its README."""
     (tmp_path / "docs").mkdir()
     shutil.copy(TOP / "docs/zensical.toml", tmp_path / "docs")
-    (tmp_path / "README.md").write_text("# Start\n\n## Pages\n\n| part | page |\n|---|---|\n| Tasks | [One](docs/one.md) |\n")
-    (tmp_path / "docs/one.md").write_text("# One\n")
+    (tmp_path / "README.md").write_text("# Start\n\n## Pages\n\n| part | page |\n|---|---|\n| Tasks | [One](docs/vms.md) |\n")
+    (tmp_path / "docs/vms.md").write_text("# One\n")
     return tmp_path
 
 
 def test_a_broken_link_and_a_broken_anchor_are_errors(top: Path) -> None:
-    (top / "docs/one.md").write_text("# One\n\n[a](gone.md)\n\n[b](../README.md#nowhere)\n")
+    (top / "docs/vms.md").write_text("# One\n\n[a](PAGE.md)\n\n[b](#nowhere)\n")
     with pytest.raises(SiteError, match=r"(?s)page does not exist.*anchor does not exist"):
         build(top / "build", top)
 
 
 def test_a_page_outside_the_navigation_is_an_error(top: Path) -> None:
-    (top / "docs/two.md").write_text("# Two\n")
-    with pytest.raises(SiteError, match=r"add or remove docs/two\.md$"):
+    (top / "docs/xen.md").write_text("# Two\n")
+    with pytest.raises(SiteError, match=r"add or remove docs/xen\.md$"):
         build(top / "build", top)
