@@ -31,7 +31,7 @@ NO_SERVER, CONNECT_S = "no monitor answers", 5.0
 NO_DEVICE = "there is no such device"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
-MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)+)-((?:[^-/]|--)+)")
+MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)++)-((?:[^-/]|--)+)")
 
 
 class Failed(Exception):

@@ -89,7 +89,7 @@ def _debians_unit(data: Directory) -> str:
 
 def _debians_only() -> str:
     texts = (read(str(path)) for path in sorted(Path(CONFIGURATIONS).glob("*/*/postgresql.conf")))
-    found = [named[1] for text in texts if (named := re.search(r"(?m)^\s*data_directory\s*=?\s*'(.*?)'", text))]
+    found = [named[1] for text in texts if (named := re.search(r"(?m)^[ \t]*data_directory\s*+=?\s*+'(.*?)'", text))]
     if len(found) != 1:
         many = f"PostgreSQL has several clusters here: choose one with --directory ({', '.join(found)})"
         raise RequestRefused("refused", many if found else "PostgreSQL has no cluster here: apt-get install postgresql")

@@ -84,7 +84,8 @@ def ask(mgrctl: str, function: str, *values: str) -> list[dict[str, str]]:
     if done.returncode or done.stdout.startswith("ERROR"):
         why = (done.stdout + done.stderr).strip().partition("\n")[0] or f"exit {done.returncode}"
         raise RequestRefused("no-manager", f"{' '.join(words)}: {why}")
-    lines = (dict(re.findall(r"(\w+)=(.*?)(?=\s+\w+=|\s*$)", line)) for line in done.stdout.splitlines())
+    parts = (re.split(r"(?<!\S)(\w+)=", line) for line in done.stdout.splitlines())
+    lines = (dict(zip(each[1::2], map(str.rstrip, each[2::2]), strict=True)) for each in parts)
     return [node for node in lines if "id" in node]
 
 

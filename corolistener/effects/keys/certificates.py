@@ -187,7 +187,7 @@ def _for_qemu() -> files.Owner:
     """Return the mode and owner for a private key that QEMU must read. QEMU does not run as root."""
     named: list[str] = []
     with contextlib.suppress(OSError):
-        named = re.findall(r'(?m)^\s*group\s*=\s*"\+?([^"]+)"', QEMU_CONF.read_text(errors="replace"))
+        named = re.findall(r'(?m)^[ \t]*group\s*=\s*"\+?([^"]+)"', QEMU_CONF.read_text(errors="replace"))
     for name in (*named, *QEMU_GROUPS):
         with contextlib.suppress(KeyError):
             return files.Owner(0o640, 0, int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid)

@@ -32,13 +32,14 @@ VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
 """Namespace of `<corovm:vm manage="yes" priority="5" start-order="2" failback="yes">`. It may contain any number of
 `<corovm:together>GROUP`, `<corovm:apart>GROUP`, `<corovm:node>ID` and `<corovm:prefer score="100">ID`. Everything is
 optional."""
+POLICY_NAMES = ("manage", "priority", "start-order", "failback", "together", "apart", "node", "prefer")
 NUMBER = re.compile("[0-9]{1,18}")
 FINGERPRINTS = re.compile("[0-9a-f ]*")
-CONTROLLER = re.compile("<controller .*?</controller>")
-MEDIUM = re.compile(r"""<disk\b[^>]*\bdevice=["'](?:cdrom|floppy)["'].*?</disk>""", re.DOTALL)
-OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^>]*\stype=["']network""")
+CONTROLLER = re.compile("<controller (?:(?!<controller ).)*?</controller>")
+MEDIUM = re.compile(r"""<disk\b(?=[^<>]*\bdevice=["'](?:cdrom|floppy)["'])(?:(?!<disk\b).)*?</disk>""", re.DOTALL)
+OPTIONAL = re.compile(r"""\sstartupPolicy=["']optional|<disk\b[^<>]*\stype=["']network""")
 """Matches drives to which we add no startupPolicy: drives that are already optional, and network drives (unsupported)."""
-POLICY = re.compile(r"""\s+startupPolicy=["'][a-z]*["']""")
+POLICY = re.compile(r"""(?<!\s)\s+startupPolicy=["'][a-z]*["']""")
 PASSED = {
     "tpm": "devices/tpm/backend[@type='passthrough']",
     "network card": "devices/interface[@type='hostdev']",
@@ -260,9 +261,24 @@ def merged(old: Policy, new: Policy) -> Policy:
     return replace(old, **said)
 
 
-def vm_element(policy: Policy) -> str | None:
-    """Return the XML metadata element that stores the policy in a definition, or None if it would be empty."""
-    top = Element("vm")
+def _unknown(xml: str) -> Element:
+    """Return our metadata element of a domain, with only the attributes and children that this release does not know."""
+    old = ElementTree.fromstring(xml).find(f"metadata/{{{VM}}}vm")
+    if old is None:
+        return Element("vm")
+    for each in old.iter():
+        each.tag = each.tag.removeprefix(f"{{{VM}}}")  # libvirt adds the namespace
+    top = Element("vm", {key: text for key, text in old.items() if key not in POLICY_NAMES})
+    top.extend(each for each in old if each.tag.rpartition("}")[2] not in POLICY_NAMES)
+    return top
+
+
+def vm_element(policy: Policy, xml: str = "<domain/>") -> str | None:
+    """Return the XML metadata element that stores the policy in a definition, or None if it would be empty.
+
+    The element keeps what a later release has written into the definition `xml`.
+    """
+    top = _unknown(xml)
     if policy.managed is not None:
         top.set("manage", "yes" if policy.managed else "no")
     for key, number in (("priority", policy.priority), ("start-order", policy.start_order)):

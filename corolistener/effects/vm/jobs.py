@@ -13,8 +13,8 @@ from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.ids import VmName
 
 STATUS = "/run/libvirt/qemu"
-JOB = re.compile(r"<job [^>]*async='(?!none|start|migration in)([^']+)'")
-BLOCK_JOB = re.compile(r"<blockjob [^>]*>\s*<disk dst='([^']+)'")
+JOB = re.compile(r"<job [^<>]*async='(?!none|start|migration in)([^'<]+)'")
+BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
 MIGRATION, DISK = "migration out", "disk "
 
 

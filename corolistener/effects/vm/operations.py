@@ -453,8 +453,8 @@ def edit(call: Call, action: EditVm) -> Outcome:
         domain = find(connection, action.name)
         if domain is None or is_other(domain, action.uuid):
             raise EffectError("EditVm", "it is not defined here")
-        old = domain_xml.content(domain.XMLDesc(DEFINITION)).policy
-        element = domain_xml.vm_element(domain_xml.merged(old, action.policy))
+        xml = domain.XMLDesc(DEFINITION)
+        element = domain_xml.vm_element(domain_xml.merged(domain_xml.content(xml).policy, action.policy), xml)
         where = (CONFIG if domain.isPersistent() else 0) | (LIVE if domain.isActive() else 0)
         with contextlib.suppress(libvirt.libvirtError) if element is None else contextlib.nullcontext():
             domain.setMetadata(ELEMENT, element, domain_xml.VM_KEY if element else None, domain_xml.VM, where)

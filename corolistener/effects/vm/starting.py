@@ -16,10 +16,10 @@ from corolistener.effects.vm.needs import can_listen
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
-GRAPHICS = re.compile(r"<graphics\b[^>]*\sautoport='no'[^>]*>")
+GRAPHICS = re.compile(r"<graphics\b(?=[^<>]*\sautoport='no')[^<>]*>")
 PORT = re.compile(r"\s(?:port|tlsPort)='([0-9]{1,5})'")
 LISTEN = re.compile(r"\slisten='([^']+)'")
-ADDRESS = re.compile(r"(<graphics\s[^>]*?\blisten='|<listen\s[^>]*?\baddress=')([^']+)")
+ADDRESS = re.compile(r"(<graphics\s[^<>]*?\blisten='|<listen\s[^<>]*?\baddress=')([^']+)")
 
 Text = Callable[[VmName, str], bytes]
 

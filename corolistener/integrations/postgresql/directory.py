@@ -228,11 +228,13 @@ class Directory:
         versions = [self.version] if self.version else entries(CONFIGURATIONS)
         places = [f"{CONFIGURATIONS}/{each}/{name}" for each in versions for name in entries(f"{CONFIGURATIONS}/{each}")]
         for place in places:
-            named = re.findall(r"^\s*data_directory\s*=?\s*'(.*?)'", read(f"{place}/postgresql.conf"), re.MULTILINE)
+            named = re.findall(r"^[ \t]*data_directory\s*+=?\s*+'(.*?)'", read(f"{place}/postgresql.conf"), re.MULTILINE)
             if named and os.path.realpath(named[-1]) == os.path.realpath(self.path):
                 return place
         usual = f"{CONFIGURATIONS}/{self.version}/{os.path.basename(self.path)}"
-        return usual if usual in places and not re.search(r"(?m)^\s*data_directory", read(f"{usual}/postgresql.conf")) else ""
+        return (
+            usual if usual in places and not re.search(r"(?m)^[ \t]*data_directory", read(f"{usual}/postgresql.conf")) else ""
+        )
 
     def config(self) -> str:
         """Return the path of postgresql.conf."""

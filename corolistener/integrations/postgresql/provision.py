@@ -85,7 +85,7 @@ def _manual(data: Directory) -> Iterator[Step]:
         if data.unit:
             programs.systemctl("daemon-reload", within_s=None)
 
-    if data.debian() and not re.search(r"(?m)^\s*manual\b", read(path)):
+    if data.debian() and not re.search(r"(?m)^[ \t]*manual\b", read(path)):
         yield Step(f"write `manual` into {path}, because only corolistener may start the server", do)
 
 
@@ -132,7 +132,7 @@ def _settings(data: Directory, synchronous: str) -> dict[str, str]:
 
 def _own_file(data: Directory) -> str:
     """Return the file for our settings in Debian's conf.d; '' if the server does not read that directory."""
-    included = re.search(r"(?m)^\s*include_dir\s*=?\s*'conf\.d'", read(data.config()))
+    included = re.search(r"(?m)^[ \t]*include_dir\s*+=?\s*+'conf\.d'", read(data.config()))
     return os.path.join(os.path.dirname(data.config()), "conf.d/corolistener.conf") if included else ""
 
 

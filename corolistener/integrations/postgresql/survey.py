@@ -70,7 +70,7 @@ def confirmations(names: str, commit: str) -> int:
     """Return how many standbys confirm a commit, given synchronous_standby_names and synchronous_commit."""
     if not names.strip() or commit in ("off", "local"):
         return 0
-    counted = re.match(r"\s*(?:any|first)?\s*(\d+)\s*\(", names, re.IGNORECASE)
+    counted = re.match(r"\s*+(?:any|first)?\s*(\d+)\s*\(", names, re.IGNORECASE)
     return int(counted[1]) if counted else 1
 
 

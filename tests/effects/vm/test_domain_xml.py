@@ -286,3 +286,9 @@ def test_a_medium_may_be_missing_and_the_definition_stays_the_same() -> None:
     assert optional_media(eased.replace("optional", "mandatory")) == eased
     network = frame(disk("network", "protocol='rbd' name='a'", "cdrom"))
     assert optional_media(network) == network
+
+
+def test_an_edit_keeps_what_a_later_release_has_written() -> None:
+    ours = '<c:vm xmlns:c="urn:corolistener:vm:1" priority="1" weight="3"><c:apart>x</c:apart><c:zone a="b">z</c:zone></c:vm>'
+    element = vm_element(Policy(priority=2), f"<domain><metadata>{ours}</metadata></domain>")
+    assert element == '<vm weight="3" priority="2"><zone a="b">z</zone></vm>'
