@@ -32,7 +32,7 @@ CAUSES = (
     (r"^\s*+(?:;|//)", "a comment begins with #"),
     (r"^\s*+[\w.-]++(?:\s*+:|\s++[^=\s])", "write it as `key = value`"),
     (r"=\s*+\d++,\d", "a number has a decimal point, and no commas"),
-    (r"=\s*+\d++\s*+(?:ms|s|m|min|h)\s*+$", "write the number without a unit; the name of the key ends with its unit"),
+    (r"=\s*+[\d.]++\s*+(?:ms|s|m|min|h|d)\s*+$", "write the number without a unit; the name of the key ends with its unit"),
     (r'=[\s\[]*+(?!(?:true|false|[\d_]++(?:\.\d++)?)\s*+(?:$|[],}]))[^\s"{\]]', 'text needs quotes: key = "text"'),
 )
 """Patterns for a line without its strings and comment, each with the advice for that mistake."""

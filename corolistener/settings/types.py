@@ -227,6 +227,11 @@ def _storage(value: object) -> str:
     return _path(name)
 
 
+def is_storage(word: str) -> bool:
+    """Return whether a word can be a whole entry of `shared_storage`."""
+    return word in NETWORK_STORAGES or word.startswith(("/", "pool:"))
+
+
 def _timeout_or_never(value: object) -> int:
     if type(value) is not int or not (value == 0 or 15 <= value <= 86_400):
         raise ValueError

@@ -10,25 +10,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 
+from corolistener.settings.words import duration
+
 EXAMPLES = "2026-01-31T17:30, 17:30, today (all in UTC), 1h30m or '2 hours ago'"
 LENGTH_MOST = 100
-DAY_S = 86_400
-SECONDS = {
-    name: seconds
-    for names, seconds in (
-        ("us usec \u00b5s \u03bcs", 1e-6),
-        ("ms msec", 1e-3),
-        ("s sec secs second seconds", 1),
-        ("m min mins minute minutes", 60),
-        ("h hr hrs hour hours", 3600),
-        ("d day days", DAY_S),
-        ("w week weeks", 7 * DAY_S),
-        ("M month months", 365.25 / 12 * DAY_S),
-        ("y year years", 365.25 * DAY_S),
-    )
-    for name in names.split()
-}
-TERM = re.compile(r"([0-9]++(?:\.[0-9]++)?|\.[0-9]++) ?([^\W\d]*+) ?")
 SPAN = re.compile(r"([-+@]?) ?([0-9.].*?)( ago| left)?", re.IGNORECASE)
 DAYS = {"yesterday": -1, "today": 0, "tomorrow": 1}
 WEEKDAYS = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
@@ -65,12 +50,11 @@ def _relative(text: str, now: datetime) -> datetime:
     if text.lower() == "now":
         return now
     found = SPAN.fullmatch(text)
-    if not found or (found[1] and found[3]) or TERM.sub("", found[2]):
+    if not found or (found[1] and found[3]):
         raise ValueError
     direction = found[1] or (found[3] or "").lower()
     bare = "s" if direction else ""  # a number alone could also be a year or an hour
-    terms = TERM.findall(found[2])
-    span = timedelta(seconds=sum(float(n) * SECONDS[unit if unit == "M" else unit.lower() or bare] for n, unit in terms))
+    span = timedelta(seconds=float(duration(found[2], "s", bare)))
     if direction == "@":
         return datetime.fromtimestamp(0, UTC) + span
     return now + span if direction in ("+", " left") else now - span

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from corolistener.cli.common.outputs import StackChoice
-from corolistener.cli.common.parser import Parser, complain, exclude
+from corolistener.cli.common.parser import Parser, complain, exclude, optional
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host import files
 from corolistener.integrations.xapi import choice, programs
@@ -47,7 +47,7 @@ def _name(text: str) -> str:
 
 
 def _optional(text: str) -> str:
-    return text and _name(text)
+    return optional(text) and _name(text)
 
 
 def _pair(text: str) -> tuple[str, str]:

@@ -140,7 +140,7 @@ def _operator(world: World, node: NodeId, words: Sequence[str]) -> None:
         case ["edit", other, priority]:
             world.ask(node, EditNode(NodeId(int(other.removeprefix("n"))), priority=int(priority)))
         case _:
-            pass
+            raise ValueError(f"no change is named {' '.join(words)!r}")
 
 
 def _operator_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from corolistener.ids import NodeId
+from corolistener.settings.words import milliseconds
 from corolistener.sim.faults.basic import BASIC_FAULTS
 from corolistener.sim.faults.clocks import TIME_FAULTS
 from corolistener.sim.faults.conditions import ARBITER_CONDITIONS, CONDITIONS, acting
@@ -31,6 +32,7 @@ from corolistener.sim.faults.user import USER_FAULTS
 from corolistener.sim.faults.vm_conditions import ARMING_CONDITIONS, VM_CONDITIONS
 from corolistener.sim.faults.vms import ARMING_FAULTS, PLACEMENT_FAULTS, STORAGE_FAULTS, TRANSFER_FAULTS, VM_FAULTS
 from corolistener.sim.faults.votes import VOTES_FAULTS
+from corolistener.sim.world import vocabulary
 from corolistener.sim.world.world import World
 from corolistener.wire import former
 
@@ -50,7 +52,7 @@ ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS | ARBITER_CONDITIONS | AR
 """All conditions by name."""
 
 MASTER, IT = "master", "it"
-LINE = re.compile(r"at (\d+)ms (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d*|it)((?: [^\s]+)*?)(?: for (\d+)ms)?")
+LINE = re.compile(r"at (\d\S*) (?:when (\S+) )?(\S+) (n[1-9]\d*|master\|n[1-9]\d*|it)((?: [^\s]+)*?)(?: for (\d\S*))?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +91,8 @@ def entry(line: str) -> Entry:
         raise ValueError(f"no condition named {when!r}; one of {', '.join(ALL_CONDITIONS)}")
     if target == IT and when is None:
         raise ValueError("the target `it` requires a condition, but there is no `when`")
-    return Entry(int(at), fault, target, tuple(words.split()), None if lasts is None else int(lasts), when)
+    vocabulary.check(words.split(), vocabulary.FAULTS.get(fault, ""))
+    return Entry(milliseconds(at), fault, target, tuple(words.split()), None if lasts is None else milliseconds(lasts), when)
 
 
 def inject(world: World, fault: Entry) -> None:

@@ -20,6 +20,7 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.protocol.reasons import Reason
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
+from corolistener.settings.words import clears, listed, milliseconds
 from corolistener.sim.checkers import checker
 from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import read_quorum
@@ -30,7 +31,7 @@ from corolistener.sim.runs.script_faults import FaultVerbs
 from corolistener.sim.runs.script_settings import SettingsVerbs
 from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, VmVerbs, shown_vm
 from corolistener.sim.runs.script_xapi import XapiVerbs
-from corolistener.sim.world import corosync_lane
+from corolistener.sim.world import corosync_lane, vocabulary
 from corolistener.sim.world.options import Options
 from corolistener.sim.world.world import World
 
@@ -77,7 +78,7 @@ class Story:
 
 def cluster_options(count: str, words: Sequence[str], named: Mapping[str, str]) -> Options:
     """Return the options for `count` nodes. `named` holds the arguments of the form name=value. Raises ValueError."""
-    timing = {name: int(value) for name, value in named.items() if name.endswith("_ms")}
+    timing = {name: milliseconds(value, bare="ms") for name, value in named.items() if name.endswith("_ms")}
     if unknown := sorted(timing.keys() - {each.name for each in fields(Timing)}):
         raise ValueError(f"no timing value named {unknown[0]!r}")
     options = Options(
@@ -178,6 +179,7 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
             )
             raise ConfigError(self.path, number, f"the command reads: {verb} {usage}".rstrip()) from None
         try:
+            vocabulary.check(rest, vocabulary.COMMANDS.get(verb, "ANY"))
             do(*rest)
         except (ValueError, IndexError) as error:
             raise ConfigError(self.path, number, f"{verb}: {error}") from error
@@ -202,13 +204,13 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
     def do_nodes(self, count: str, *words: str) -> None:
         named = dict(word.split("=", 1) for word in words if "=" in word)
-        priorities = [int(text) if text != "-" else None for text in named.get("priority", "50,40,30,20,10").split(",")]
+        priorities = [int(text) if text != "-" else None for text in listed(named.get("priority", "50,40,30,20,10"))]
         if not 1 <= int(count) <= len(priorities):
             raise ValueError(f"{count} nodes need as many priorities, and there are {len(priorities)}: priority=50,40,...")
         options = cluster_options(count, words, named)
         replication = named["replication"].split(",") if "replication" in named else ()
         seed = int(named["seed"]) if "seed" in named else None
-        later = [NodeId(int(each.removeprefix("n"))) for each in named.get("later", "").split(",") if each]
+        later = [NodeId(int(each.removeprefix("n"))) for each in listed(named.get("later", ""))]
         self.world = cluster.world(priorities[: int(count)], options, replication, seed, later)
         self.heard = 0
 
@@ -229,12 +231,12 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         raise checker.Violated(f"did not settle: {why}")
 
     def do_advance(self, duration: str) -> None:
-        self.w.pass_time(_ms(duration))
+        self.w.pass_time(milliseconds(duration))
 
     def do_power_at(self, duration: str, name: str) -> None:
         """Switch the node on at this simulated time."""
         node = self._node(name)
-        self.w.heap.at(_ms(duration), lambda: self.w.power_on(node))
+        self.w.heap.at(milliseconds(duration), lambda: self.w.power_on(node))
 
     def do_at(self, *words: str) -> None:
         """Inject a fault at a given time, or when a condition holds. See sim/faults/registry for the syntax."""
@@ -242,7 +244,7 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
 
     def do_until(self, duration: str) -> None:
         """Run the simulation until the given simulated time."""
-        self.w.heap.run(_ms(duration))
+        self.w.heap.run(milliseconds(duration))
 
     def do_heal_everything(self, *absent: str) -> None:
         """Clear all network, disk, device, machine and daemon faults."""
@@ -386,9 +388,9 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
             key, _, value = word.partition("=")
             if key == "lease":
                 timing = self.w.daemons[self._node(name)].config.timing
-                changes["timing"] = replace(timing, lease_ms=_ms(value))
+                changes["timing"] = replace(timing, lease_ms=milliseconds(value))
             else:
-                changes[key] = CloudAddress(value, 32, "vmbr0") if key == "cloud" else value == "on"
+                changes[key] = _cloud(value) if key == "cloud" else value == "on"
         self.w.configure(self._node(name), **changes)
 
     # Operators
@@ -454,15 +456,11 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         return NodeId(int(name.removeprefix("n")))
 
     def _nodes(self, names: tuple[str, ...] | list[str]) -> list[NodeId]:
-        return [self._node(name) for name in names]
+        return [self._node(name) for name in listed(" ".join(names))]
 
 
-def _ms(duration: str) -> int:
-    """Parse a duration such as 300ms or 5s into milliseconds. Raises ValueError."""
-    number = duration.removesuffix("ms").removesuffix("s")
-    if not number.isdigit() or number == duration:
-        raise ValueError(f"{duration!r} is no duration: they are like 300ms or 5s")
-    return int(number) * (1 if duration.endswith("ms") else 1000)
+def _cloud(text: str) -> CloudAddress | None:
+    return None if clears(text) else CloudAddress(text, 32, "vmbr0")
 
 
 def _parameters(do: Callable[..., None]) -> list[Parameter]:

@@ -4,6 +4,7 @@ from corolistener.core.protocol.events import Departure
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.faults import registry
 from corolistener.sim.faults.fault import Undo
+from corolistener.sim.world import vocabulary
 from corolistener.sim.world.world import World
 
 
@@ -24,6 +25,7 @@ class FaultVerbs:
 
     def do_fault(self, fault: str, name: str, *words: str) -> None:
         """Inject a fault now. The command `fault-ends` clears it."""
+        vocabulary.check(words, vocabulary.FAULTS.get(fault, "") if fault in registry.ALL_FAULTS else "ANY")
         self.undo[fault, name] = registry.ALL_FAULTS[fault].strike(self.w, NodeId(int(name.removeprefix("n"))), words)
         self.w.changed()
 

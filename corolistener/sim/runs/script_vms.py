@@ -41,12 +41,13 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.ids import Instant, NodeId, VmName
+from corolistener.settings.words import listed
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
 from corolistener.sim.faults.site import cold_start
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.runs import cluster
-from corolistener.sim.world import serving
+from corolistener.sim.world import serving, vocabulary
 from corolistener.sim.world.options import STORAGE, read_options, read_policy, read_vm, span_ms
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
@@ -111,7 +112,8 @@ class VmVerbs:
 
         `vms [watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N]`
         """
-        assert self.world is not None
+        if self.world is None:
+            raise ValueError("a story begins with `nodes`")
         cluster.plug_in(self.world, read_options(words))
 
     def do_vm(self, verb: str, *words: str) -> None:
@@ -127,9 +129,11 @@ class VmVerbs:
         plain = [word for word in words if "=" not in word]
         at = plain.index("on") if "on" in plain else len(plain)
         node = _node(plain[at + 1]) if at < len(plain) else None
-        for name in map(VmName, plain[:at]):
-            if verb == "create":
-                assert node is not None
+        vocabulary.check([*plain[at + 2 :], *(options if verb != "create" else ())], "")
+        if not plain[:at] or (verb == "create" and node is None):
+            raise ValueError(f"vm {verb} NAME on NODE")
+        for name in map(VmName, listed(" ".join(plain[:at]))):
+            if verb == "create" and node is not None:
                 self.vm_world.create(read_vm(name, options), node)
             else:
                 self._by_hand(verb, name, node)
@@ -165,6 +169,8 @@ class VmVerbs:
     def do_agent(self, name: str, *words: str) -> None:
         """Set how the fence agent for a node behaves: `agent n3 works|fails|hangs|times-out [3s]`."""
         agent = self.vm_world.nodes[_node(name)].agent
+        vocabulary.check(words[:1], " ".join(each.value for each in Manner))
+        vocabulary.check(words, "_ _")
         agent.manner = Manner(words[0])
         agent.latency_ms = span_ms(words[1]) if len(words) > 1 else None
 
@@ -250,6 +256,7 @@ class VmVerbs:
         verb = former.ORDERS.get(verb, verb)
         if verb not in requests:
             raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
+        vocabulary.check(words, f"wait= {vocabulary.ORDERS.get(verb, '')}")
         wait_ms = next((span_ms(word.removeprefix("wait=")) for word in words if word.startswith("wait=")), None)
         self.vm_world.request(_node(name), requests[verb](), wait_ms)
 
@@ -263,6 +270,7 @@ class VmVerbs:
     def do_identity(self, fault: str, name: str, *words: str) -> None:
         """Change the identity of a VM permanently: `identity vm-hidden n3 VM` and so on (sim/faults/identity)."""
         assert self.world is not None
+        vocabulary.check(words, "_")
         IDENTITY_FAULTS[fault].strike(self.world, _node(name), words)
 
     def do_panic(self, name: str, *reason: str) -> None:
@@ -286,6 +294,7 @@ class VmVerbs:
         elif words[:1] == ("without",):
             self.vm_world.recover(_node(name), tuple(sorted(map(_node, words[1:]))))
         else:
+            vocabulary.check(words, "ledger without" if len(words) == 1 else "without")
             self.vm_world.alarm(_node(name), calm=True)
 
     def do_store(self, name: str, *words: str) -> None:

@@ -23,8 +23,10 @@ from corolistener.core.model.needs import stored
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.requests import Policy
 from corolistener.ids import NodeId, VmName
+from corolistener.settings.words import NONE, listed, milliseconds
 from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.machine.instances import uuid_of
+from corolistener.sim.world import vocabulary
 
 CLOUD = CloudAddress("192.0.2.10", 32, "vmbr0")
 GIB = 1024 * 1024
@@ -135,18 +137,14 @@ def read_options(words: Sequence[str]) -> VmOptions:
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
     [balance=rules|memory] [hold-off=60s] [overcommit=150]`
     """
+    vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
-    known = {"watchdog", "agents", "proofs", "boots", "memory", "limit", "parallel", "shutdown", "disallowed", "locks", "weak"}
-    known |= {"witness", "lvm", "storage-timeout", "two-storages", "disk-on-storage", "tolerate", "only-warn", "progress"}
-    known |= {"return", "balance", "hold-off", "overcommit", "release"}
-    if unknown := sorted(named.keys() - known):
-        raise ValueError(f"no option named {unknown[0]!r}")
     usual = VmOptions()
-    memory = [gib_kib(text) for text in named.get("memory", "64G").split(",")]
+    memory = [gib_kib(text) for text in listed(named.get("memory", "64G"))]
     return VmOptions(
         watchdog_ms=(span_ms(named["watchdog"]) or 0) if "watchdog" in named else usual.watchdog_ms,
         agents="agents" in named,
-        proofs=tuple(map(ProofKind, named["proofs"].split(","))) if "proofs" in named else usual.proofs,
+        proofs=tuple(map(ProofKind, listed(named["proofs"]))) if "proofs" in named else usual.proofs,
         boots_after_ms=span_ms(named["boots"]) if "boots" in named else usual.boots_after_ms,
         memory_kib=memory[0],
         memories=tuple((NodeId(number), kib) for number, kib in enumerate(memory, 1)),
@@ -164,7 +162,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         tolerate=int(named.get("tolerate", 0)),
         refuses_overcommit="only-warn" not in named,
         voluntary=VoluntaryConfig(
-            "return" in named, named.get("balance", "off"), hold_off_ms=int(named.get("hold-off", "60s")[:-1]) * 1000
+            "return" in named, named.get("balance", "off"), hold_off_ms=milliseconds(named.get("hold-off", "60s"))
         ),
         memory_overcommit_percent=int(named.get("overcommit", 100)),
         storage_ms=(span_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
@@ -187,7 +185,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
     options = dict(word.split("=", 1) for word in words)
 
     def names(key: str) -> frozenset[str]:
-        return frozenset(options[key].split(",")) if key in options else frozenset()
+        return frozenset(listed(options.get(key, "")))
 
     policy = read_policy(words)
     needs = stored(each.replace(":", " ") for each in names("needs")) if "needs" in options else ()
@@ -200,36 +198,39 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
         storages=frozenset({options.get("storage", STORAGE)}),
         together=names("together"),
         apart=names("apart"),
-        nodes=frozenset(NodeId(int(each.removeprefix("n"))) for each in names("nodes")) or None,
+        nodes=policy.nodes or None,
         uuid=uuid_of(options.get("uuid", name)),
         later=preferences.stamped(needs, policy.prefer or (), bool(policy.failback)),
     )
 
 
 def read_policy(words: Sequence[str]) -> Policy:
-    """Parse a change of a VM's policy. An empty value clears a list. Raises ValueError.
+    """Parse a change of a VM's policy. `none` clears a list. Raises ValueError.
 
     `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no]`
     """
-    given = {key: [each for each in text.split(",") if each] for key, _, text in (word.partition("=") for word in words)}
-    scores = (each.removeprefix("n").split(":") for each in given.get("prefer", ()))
+    given = {key: listed(text) for key, _, text in (word.partition("=") for word in words)}
+    scores = (each.removeprefix("n").replace("=", ":").partition(":") for each in given.get("prefer", ()))
+    vocabulary.check(given.get("failback", ()), "yes no")
     values: dict[str, Any] = {
-        "priority": int(given.get("priority", "0")[0]),
+        "priority": int(",".join(given.get("priority", ())) or 0),
         "together": frozenset(given.get("together", ())),
         "apart": frozenset(given.get("apart", ())),
-        "nodes": frozenset(int(each.removeprefix("n")) for each in given.get("nodes", ())),
-        "prefer": tuple(sorted((int(node), int(score)) for node, score in scores)),
+        "nodes": frozenset(int(each.removeprefix("n")) for each in given.get("nodes", ()) if each != "any"),
+        "prefer": tuple(sorted((int(node), int(score or 100)) for node, _, score in scores)),
         "failback": given.get("failback") == ["yes"],
     }
     return Policy(**{key: value for key, value in values.items() if key in given})
 
 
 def span_ms(text: str) -> int | None:
-    """Parse a duration such as 300ms or 5s. Returns ms, or None for `off` and `never`. Raises ValueError."""
-    if text in ("off", "never"):
+    """Parse a duration such as 300ms or 5s. Returns ms, or None for `none`, `off` and `never`. Raises ValueError."""
+    if text in (NONE, "off", "never"):
         return None
-    return int(text.removesuffix("ms").removesuffix("s")) * (1 if text.endswith("ms") else 1000)
+    return milliseconds(text, bare="s")
 
 
 def gib_kib(text: str) -> int:
+    if not text.removesuffix("G").isdecimal():
+        raise ValueError(f"expected gibibytes such as 4G, found {text!r}")
     return int(text.removesuffix("G")) * GIB

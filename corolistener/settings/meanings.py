@@ -1,0 +1,49 @@
+"""Finds the value of a setting that a typed text means: `10s` is 10000 for a key that ends in `_ms`.
+
+Only plain values are stored, because nodes of earlier releases read the same shared settings.
+"""
+
+import contextlib
+import tomllib
+from collections.abc import Iterator
+
+from corolistener.settings import types as kinds
+from corolistener.settings import words
+from corolistener.settings.types import Kind
+
+UNITS = ("ms", "s", "days")
+"""The last word of a key that is a duration."""
+FLAGS = {"true": True, "yes": True, "on": True, "false": False, "no": False, "off": False}
+NEVER = (words.NONE, "never", "off")
+
+
+def meant(key: str, kind: Kind, text: str) -> object | None:
+    """Return the first reading of the text that is valid for the key, or None."""
+    for value in _nothing(kind) if words.clears(text) else _readings(key, kind, text):
+        with contextlib.suppress(ValueError, OverflowError):
+            kind.accept(value)
+            return value
+    return None
+
+
+def _nothing(kind: Kind) -> Iterator[object]:
+    """Yield the values by which a type expresses `none`. A type of names accepts any word, so its description decides."""
+    yield from (word for word in (words.NONE, "off") if f"'{word}'" in kind.expected)
+    yield 0 if kind is kinds.TIMEOUT_OR_NEVER else []
+
+
+def _readings(key: str, kind: Kind, text: str) -> Iterator[object]:
+    with contextlib.suppress(ValueError, RecursionError):
+        yield tomllib.loads(f"value = {text}")["value"] if text.isprintable() else None
+    yield text
+    yield FLAGS.get(text.lower())
+    if kind is kinds.TIMEOUT_OR_NEVER and text.lower() in NEVER:
+        yield 0
+    with contextlib.suppress(ValueError):
+        if kind is kinds.LAG and not text.endswith("M"):
+            yield f"{words.duration(text, 's', '')}s"
+        elif (unit := key.rpartition("_")[2]) in UNITS:
+            number = words.duration(text, unit)
+            yield int(number) if number.denominator == 1 else float(number)
+    with contextlib.suppress(ValueError):
+        yield words.listed(text, kinds.is_storage if kind is kinds.STORAGES else bool)
