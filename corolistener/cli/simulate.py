@@ -7,13 +7,12 @@ scenario expects, or if a safety rule is violated.
 
 import argparse
 import json
-import math
 from collections import deque
 from collections.abc import Callable, Iterator
 from itertools import groupby
 
 from corolistener.cli.common.outputs import Simulated
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude, redaction
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude, redaction, seconds
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.log_codes import Note
 from corolistener.errors import ConfigError
@@ -106,10 +105,7 @@ def _vms(text: str) -> int:
 
 
 def _hours(text: str) -> float:
-    try:
-        hours = float(text)
-    except ValueError:
-        hours = math.nan
+    hours = seconds(text, "h")
     if not 0 < hours <= HOURS_MOST:
         raise argparse.ArgumentTypeError(f"expected hours, more than 0 and at most {HOURS_MOST:g}, found {text!r}")
     return hours

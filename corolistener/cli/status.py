@@ -10,6 +10,7 @@ from corolistener.answers.status import Address, Ledger, Status
 from corolistener.cli.common import session
 from corolistener.cli.common.colour import RED, YELLOW, coloured
 from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.diagnosis.problems import diagnosed, well_duties
 from corolistener.text import database_text, render, vm_text
@@ -32,7 +33,7 @@ def run(args: argparse.Namespace) -> int:
         session.tell_state(status, True)
         print(json.dumps(status, indent=2))
     else:
-        print("\n".join(lines(status)))
+        print_lines(lines(status))
     return 0
 
 

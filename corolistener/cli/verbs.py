@@ -16,6 +16,7 @@ from types import ModuleType
 import corolistener
 from corolistener.cli.common import listing, watch
 from corolistener.cli.common.parser import EX_CONFIG, EX_USAGE, PROGRAM, Parser, _complaints, complain, interruptible, nearest
+from corolistener.cli.common.printing import filtered
 from corolistener.errors import ConfigError, CorolistenerError
 
 GROUPS = {
@@ -141,7 +142,10 @@ def _verb(verb: str, words: Sequence[str], config: str | None) -> int:
     module.arguments(own)
     watch.offer(own, verb)
     args = own.parse_all(words)
-    return _run(lambda: module.run(args), args)
+    if verb == "run":  # the daemon's log does its own quoting
+        return _run(lambda: module.run(args), args)
+    with filtered():
+        return _run(lambda: module.run(args), args)
 
 
 def resolved(verb: str, words: Sequence[str]) -> tuple[str, Sequence[str]]:

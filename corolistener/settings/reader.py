@@ -12,10 +12,11 @@ from typing import Any, NamedTuple, TypeVar
 
 from corolistener.errors import ConfigError
 from corolistener.host import text_files, trust
-from corolistener.settings import toml_text
+from corolistener.settings import meanings, toml_text
 from corolistener.settings.toml_lines import line_of, lines_of
 from corolistener.settings.types import Kind, Trait, having, kinds_of
 from corolistener.settings.vmmgr import Given
+from corolistener.wire import redact
 
 Values = dict[str, Given]
 Item = TypeVar("Item")
@@ -182,7 +183,7 @@ class Reading:
         try:
             value = kind.accept(given.value)
         except (ValueError, OverflowError):
-            found = "something else" if kind.secret else _found(given.value) + _unquoted(kind, given.value)
+            found = "something else" if kind.secret else _found(given.value) + _hint(key, kind, given.value)
             why = f"{shown}: expected {kind.expected}, found {found}"
             self.problems.append(ConfigError(given.path, int(given.line), why))
         else:
@@ -213,21 +214,20 @@ class Reading:
 
 
 def _found(value: object) -> str:
+    if isinstance(value, dict) or (isinstance(value, list) and any(isinstance(each, dict) for each in value)):
+        return "a table"  # it may contain passwords
     try:
-        return repr(value)[:SHOWN_MOST]
+        return redact.message(repr(value))[:SHOWN_MOST]
     except ValueError:  # Python refuses to write a very long number in decimal digits
         return "a number with too many digits"
 
 
-def _unquoted(kind: Kind, value: object) -> str:
-    """Return a hint if the value is a valid number or flag, but in quotes; otherwise ""."""
-    bare = value.lower()[:SHOWN_MOST] if isinstance(value, str) else ""
-    try:
-        meant = json.loads(bare)
-        kind.accept(meant)
-    except (ValueError, OverflowError):
-        return ""
-    return f"; write {bare} without quotes" if isinstance(meant, int | float) else ""
+def _hint(key: str, kind: Kind, value: object) -> str:
+    """Return how to write the number, flag or list that a text means; otherwise ""."""
+    meant = meanings.meant(key, kind, value) if isinstance(value, str) and len(value) <= SHOWN_MOST else None
+    if isinstance(meant, int | float):
+        return f"; write {json.dumps(meant)} without quotes"
+    return "" if meant is None else redact.message(f"; write {json.dumps(meant, ensure_ascii=False)}")
 
 
 def _plain(values: Values) -> dict[str, Any]:

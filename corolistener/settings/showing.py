@@ -9,15 +9,20 @@ from typing import Any
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import TABLES
 from corolistener.settings.types import Kind, kinds_of
+from corolistener.wire.redact import MASK
 
-MASK = "***"
 AGENTS = "fencing.agent"
 PLAIN_OPTION = re.compile(r"ip|ipaddr|ipport|port|plug|username|login|lanplus|method|ssl|ssl_\w+|\w+_timeout|\w+_wait|delay")
 """The options of fence agents that are shown. Any other option may be a password."""
 SECRET_OPTION = re.compile(r"(?!.*(?:_script|_file|_path)$).*(?:pass|pwd|secret|token|key|community|credential)")
 """The options of fence agents that are refused as arguments of a command."""
-USERINFO = re.compile(r"[^\s:/@]*:[^\s/@]*@")
-"""Matches the password in a URL."""
+
+
+def has_password(text: str) -> bool:
+    """Return whether the text is a URL with a password, or has the form USER:PASSWORD@HOST."""
+    login = text.rpartition("@")[0]
+    user, colon, _ = login.partition("://")[2 if "://" in login else 0].partition(":")
+    return bool(colon) and "/" not in user
 
 
 def keys() -> dict[str, Kind]:
@@ -32,7 +37,7 @@ def is_secret(kind: Kind | None) -> bool:
 
 def is_secret_option(name: str, value: str) -> bool:
     """Return whether this option of a fence agent is, or contains, a password."""
-    return bool(SECRET_OPTION.match(name.lower().replace("-", "_")) or USERINFO.search(value))
+    return bool(SECRET_OPTION.match(name.lower().replace("-", "_")) or has_password(value))
 
 
 def flat(tables: Mapping[str, Any]) -> dict[str, Any]:
@@ -49,7 +54,7 @@ def agents(tables: Mapping[str, Any]) -> list[dict[str, Any]]:
 def masked(values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values, by `table.key`, with MASK in place of each secret."""
     known = keys()
-    return {name: MASK if is_secret(known.get(name)) or USERINFO.search(str(each)) else each for name, each in values.items()}
+    return {name: MASK if is_secret(known.get(name)) or has_password(str(each)) else each for name, each in values.items()}
 
 
 def masked_options(options: Mapping[str, object]) -> dict[str, str]:

@@ -1,4 +1,4 @@
-"""Removes secrets from texts that people copy, mail and attach to reports: journals, and output made from journals.
+"""Removes secrets from texts that people copy, mail and attach to reports: error messages, the log and journals.
 
 A VM definition can contain console passwords, and is stored with its checksum. If only the password were masked, an attacker
 could try passwords until the checksum matches. So definitions and their fragments are masked completely. corosync.conf is not
@@ -27,12 +27,59 @@ TOKEN = re.compile(r"(?<![0-9A-Za-z])(?=[0-9A-Za-z]*[A-Za-z])(?![0-9a-f]+(?![0-9
 """Matches a join token: 32 letters and digits. Hexadecimal strings are excluded, because they are checksums."""
 DEFINITION = re.compile(r"<(?:domain|devices|graphics|secret|disk|qemu:)[\s>].*", re.S)
 NUMBER = re.compile(r"\d{1,9}")
+WORD = re.compile(r'[^\s"]+')
+WEB = re.compile(r"(?i)(https?://)([^\s/?#'\"]*+)([^\s'\"]*+)")
+QUOTED_OR_WORD = re.compile(r"""'(?:[^'\\]|\\.)*+'?|"(?:[^"\\]|\\.)*+"?|[^\s'"\[(][^\s]*+""")
+STARS = re.compile(r"\*+")
+MASK = "***"
+
+
+def urls(value: str) -> str:
+    """Return the text with MASK for the password of each URL."""
+    if "@" not in value or "://" not in value:
+        return value
+    return WORD.sub(lambda word: _short(word[0], _login(word[0])) if "://" in word[0] else word[0], value)
+
+
+def message(value: str) -> str:
+    """Return an error message with MASK for each secret. The path of a web address counts, because a webhook has its token
+    there. A text in quotes is the user's input, so a password in it may contain blanks."""
+    return QUOTED_OR_WORD.sub(lambda found: _short(found[0], _typed(found[0])), value)
+
+
+def _typed(part: str) -> str:
+    quote = part[0] if part[0] in "'\"" and part[-1] == part[0] and len(part) > 1 else ""
+    inner = part[1:-1] if quote else part
+    if quote or ("=" in inner and "=-" not in inner and "=@" not in inner):  # KEY=- and KEY=@FILE are advice
+        inner = SECRET.sub(_starred, inner)
+    inner = WEB.sub(_webhook, _login(inner))
+    return quote + TOKEN.sub(lambda found: "*" * len(found[0]), inner) + quote
+
+
+def _login(word: str) -> str:
+    """Mask the password in USER:PASSWORD@HOST. People type passwords with any character, so it ends at the last @."""
+    scheme, end = word.find("://"), word.rfind("@")
+    colon = word.find(":", scheme + 1 if 0 <= scheme < end else 0, max(end, 0))
+    return word if colon < 0 else word[: colon + 1] + "*" * (end - colon - 1) + word[end:]
+
+
+def _webhook(found: re.Match[str]) -> str:
+    scheme, server, path = found.groups()
+    user, at, host = server.rpartition("@")
+    return scheme + (user if ":" in user else "*" * len(user)) + at + host + path[:1] + "*" * len(path[1:])
+
+
+def _short(before: str, after: str) -> str:
+    """Return the masked text without the lengths of its secrets."""
+    return after if after == before else STARS.sub(MASK, after)
 
 
 def text(value: str) -> str:
     """Return the text with each character of a secret replaced by `*`."""
     value = DEFINITION.sub(lambda found: "*" * len(found[0]), value)
     value = SECRET.sub(_starred, value)
+    if "://" in value:
+        value = WORD.sub(lambda word: WEB.sub(_webhook, _login(word[0])) if "://" in word[0] else word[0], value)
     return TOKEN.sub(lambda found: "*" * len(found[0]), value)
 
 

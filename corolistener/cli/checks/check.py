@@ -37,6 +37,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Fi
 from corolistener.cli.checks.patience import awaited, local_s, remote_s, silent
 from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.printing import print_lines
 from corolistener.client import ClientError, connect_to_read
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.problems import Severity
@@ -77,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
         ]
         print(json.dumps(shown, indent=2))
     else:
-        print("\n".join(map(str, found)))
+        print_lines(map(str, found))
     return int(any(finding.level == ERROR for finding in found))
 
 

@@ -6,6 +6,8 @@ import time
 from concurrent.futures import Future, wait
 from typing import TypeVar
 
+from corolistener.cli.common.printing import printable, unfiltered
+
 IDLE_S, MOST_S = 10.0, 300.0
 SPIN_S = 0.04
 """The processor time that measures the load. It spans several time slices."""
@@ -41,8 +43,8 @@ def awaited(result: Future[T], what: str, began: float) -> T:
     end, shown = began + local_s(), False
     while not wait([result], min(PROGRESS_S, max(0.0, end - time.monotonic()))).done and time.monotonic() < end:
         if shown := sys.stderr is not None and sys.stderr.isatty():
-            line = f"waiting for {what:.50}, at most {end - time.monotonic():.0f} s more"
-            print(f"\r\033[K{line}", end="", file=sys.stderr, flush=True)
+            line = f"waiting for {printable(what):.50}, at most {end - time.monotonic():.0f} s more"
+            print(f"\r\033[K{line}", end="", file=unfiltered(sys.stderr), flush=True)
     if shown:
-        print("\r\033[K", end="", file=sys.stderr, flush=True)
+        print("\r\033[K", end="", file=unfiltered(sys.stderr), flush=True)
     return result.result(0)

@@ -9,7 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 from corolistener.answers.members import Member, Members
 from corolistener.cli.common import session
 from corolistener.cli.common.colour import GREEN, RED, YELLOW, coloured
-from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.parser import Parser, items
+from corolistener.cli.common.printing import print_lines
 from corolistener.wire.control.arguments import one_line
 
 HEAD = "Node  Sts   Inc   Joined               Name"
@@ -37,7 +38,7 @@ def arguments(parser: Parser) -> None:
 
 
 def _fields(text: str) -> list[str]:
-    fields = text.split(",")
+    fields = items(text) or [text]
     for name in fields:
         if name not in FIELDS:
             raise argparse.ArgumentTypeError(f"unknown field {name!r}; one of {', '.join(FIELDS)}")
@@ -56,7 +57,7 @@ def run(args: argparse.Namespace) -> int:
         for node in nodes:
             print(*(FIELDS[name](node) for name in args.fields))
     else:
-        print("\n".join(lines(nodes, args.addresses)))
+        print_lines(lines(nodes, args.addresses))
     return 0
 
 

@@ -6,6 +6,7 @@ import json
 from corolistener.answers.programs import Programs
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.printing import print_lines
 from corolistener.text import render
 
 
@@ -27,5 +28,5 @@ def run(args: argparse.Namespace) -> int:
     for each in services:
         ports = ",".join(map(str, each["ports"]))
         rows.append((each["name"] or "-", str(each["pid"]), ports or "-", "yes" if each["voter"] else "no"))
-    print("\n".join(render.table(rows)))
+    print_lines(render.table(rows))
     return 0

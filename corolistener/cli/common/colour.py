@@ -4,9 +4,11 @@ import os
 import sys
 
 RED, GREEN, YELLOW = 31, 32, 33
+ESCAPE = "\ud81b"
+"""Stands for ESC until the text has passed the filter in `printing`. No decoded text contains this surrogate."""
 
 
 def coloured(text: str, colour: int) -> str:
     """Return the text with colour codes, if stdout is a colour terminal and NO_COLOR is not set."""
     wanted = sys.stdout.isatty() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
-    return f"\033[{colour}m{text}\033[0m" if wanted else text
+    return f"{ESCAPE}[{colour}m{text}{ESCAPE}[0m" if wanted else text

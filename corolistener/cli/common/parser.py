@@ -7,10 +7,13 @@ import re
 import signal
 import sys
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, NoReturn
 
+from corolistener.cli.common.printing import printable
 from corolistener.cli.common.run_directory import PATH
+from corolistener.settings.words import clears, duration, listed
+from corolistener.wire import redact
 
 EX_USAGE, EX_CONFIG = 2, 78
 PROGRAM = "corolistener"
@@ -81,12 +84,35 @@ def exclude(parser: argparse.ArgumentParser, one: argparse.Action, *others: argp
         parser.add_mutually_exclusive_group()._group_actions += [one, other]
 
 
+def items(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
+    """Parse a list, as `settings.words.listed` does."""
+    try:
+        return listed(text, is_item)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
 def some_nodes(text: str) -> list[str]:
-    """Parse a list of nodes that are separated by commas."""
-    nodes = [each.strip() for each in text.split(",") if each.strip()]
+    """Parse a list of nodes. Only `session.node_ids` can split at blanks, because the name of a node may contain them."""
+    nodes = items(text, lambda word: False)
     if not nodes:
         raise argparse.ArgumentTypeError(f"expected nodes, found {text!r}")
     return nodes
+
+
+def seconds(text: str, unit: str = "s") -> float:
+    """Parse a number of seconds, or of another `unit`, or a duration such as 2min."""
+    with contextlib.suppress(ValueError):
+        return float(text)
+    try:
+        return float(duration(text, unit))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from None
+
+
+def optional(text: str) -> str:
+    """Parse a name that `none` clears; return "" then."""
+    return "" if clears(text) else text
 
 
 def redaction(parser: Parser) -> None:
@@ -114,7 +140,7 @@ def complain(message: object) -> None:
     """Print one line on stderr, unless the same line was already printed."""
     if str(message) not in _complaints:
         _complaints.add(str(message))
-        print(f"{PROGRAM}: {message}", file=sys.stderr)
+        print(f"{PROGRAM}: {printable(redact.message(str(message)))}", file=sys.stderr)
 
 
 @contextlib.contextmanager

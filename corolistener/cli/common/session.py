@@ -15,7 +15,7 @@ from corolistener.cli.common.parser import complain, nearest
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
 from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
-from corolistener.settings import last_good, schema
+from corolistener.settings import last_good, schema, words
 from corolistener.settings.schema import Settings
 from corolistener.text import render, vm_text
 from corolistener.wire.control import older
@@ -184,7 +184,10 @@ def vouch(question: str) -> None:
 
 def node_id(config: str | None, node: str, lost: bool = False) -> int:
     """Convert a node argument of the command line to a node id. See `node_ids`."""
-    return node_ids(config, [node], lost)[0]
+    found = node_ids(config, [node], lost)
+    if len(found) > 1:
+        raise RequestRefused("no-such-node", f"expected one node, found {node!r}")
+    return found[0]
 
 
 def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> list[int]:
@@ -204,7 +207,15 @@ def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> li
             }
             remembered.update(each["id"] for each in summary(daemon)["nodes"])
             listed += [(node, "") for node in sorted(remembered - dict(listed).keys())]
-    return list(dict.fromkeys(meant(node, listed) for node in nodes))
+    return list(dict.fromkeys(meant(node, listed) for text in nodes for node in _split(text, listed)))
+
+
+def _split(text: str, nodes: Sequence[tuple[int, str]]) -> list[str]:
+    """Return the nodes in one argument: "n1,n2" and "n1 n2" are two, and "node 4" is one."""
+    if not _matching(text, nodes):
+        with contextlib.suppress(ValueError):
+            return words.listed(text, lambda word: _matching(word, nodes)) or [text]
+    return [text]
 
 
 def meant(node: str, listed: Sequence[tuple[int, str]]) -> int:

@@ -11,6 +11,8 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
+from corolistener.cli.common.printing import unfiltered
+from corolistener.wire import redact
 from corolistener.wire.control.arguments import one_line
 
 MAIL_COLUMNS = 78
@@ -29,6 +31,7 @@ def console() -> Console:
     terminal = sys.stdout.isatty()
     coloured = terminal and not os.environ.get("NO_COLOR")
     return Console(
+        file=unfiltered(sys.stdout),
         force_terminal=terminal,
         color_system="auto" if coloured else None,
         width=None if terminal or "COLUMNS" in os.environ else MAIL_COLUMNS,
@@ -40,7 +43,7 @@ def console() -> Console:
 
 def plain(text: str, style: str = "") -> Text:
     """Return text from a user or a daemon, without its control characters."""
-    return Text(one_line(text), style)
+    return Text(one_line(redact.urls(text)), style)
 
 
 class Bar:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from corolistener.answers.vms import Accepted
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import complain, exclude
+from corolistener.cli.common.parser import complain, exclude, seconds
 from corolistener.client import Client
 from corolistener.wire.control.arguments import one_line
 
@@ -78,15 +78,12 @@ def warn(answer: Mapping[str, object]) -> None:
 
 def limit(parser: argparse.ArgumentParser) -> argparse.Action:
     """Add the argument --timeout."""
-    words = f"timeout in seconds (default: {LIMIT_S:g})"
+    words = f"timeout: seconds, or a duration such as 2min (default: {LIMIT_S:g})"
     return parser.add_argument("--timeout", type=_seconds, default=LIMIT_S, metavar="S", help=words)
 
 
 def _seconds(text: str) -> float:
-    try:
-        value = float(text)
-    except ValueError:
-        value = -1.0
+    value = seconds(text)
     if not 0 <= value <= 1e6:
         raise argparse.ArgumentTypeError(f"expected seconds, found {text!r}")
     return value

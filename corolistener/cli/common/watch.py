@@ -8,6 +8,7 @@ import sys
 import time
 from collections.abc import Callable
 
+from corolistener.cli.common.printing import unfiltered
 from corolistener.errors import CorolistenerError
 
 LISTINGS = frozenset(
@@ -80,6 +81,6 @@ def _show(out: str, err: str, as_json: bool, first: bool) -> None:
     if as_json:
         out = out and json.dumps(json.loads(out)) + "\n"
     else:
-        print(CLEAR if sys.stdout.isatty() else "" if first else "\n", end="", flush=True)
+        print(CLEAR if sys.stdout.isatty() else "" if first else "\n", end="", file=unfiltered(sys.stdout), flush=True)
     print(err, end="", file=sys.stderr, flush=True)
     print(out, end="", flush=True)

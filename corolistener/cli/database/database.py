@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from corolistener.answers.status import Database, Status
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, nearest
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
 from corolistener.core.model.databases import size
 from corolistener.errors import RequestRefused
@@ -87,7 +88,7 @@ def _status(args: argparse.Namespace) -> int:
 
 def _promote(args: argparse.Namespace) -> int:
     status, database = _ask(args)
-    print("\n".join(database_text.lines(status)))
+    print_lines(database_text.lines(status))
     if not database["overrulable"]:
         raise RequestRefused("refused", "there is no loss to accept: no promotion is waiting for an operator")
     if not args.force:

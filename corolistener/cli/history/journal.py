@@ -11,6 +11,7 @@ from corolistener.answers.changes import Dumped
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import Journal, Journals
 from corolistener.cli.common.parser import Parser, complain, redaction
+from corolistener.cli.common.printing import print_lines
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.text import render
@@ -44,7 +45,7 @@ def run(args: argparse.Namespace) -> int:
         print(json.dumps(Journals(journals=found)))
     elif found:
         rows = [(j["time"], render.word(WHY, j["why"]), "no" if j["redacted"] else "yes", j["path"]) for j in found]
-        print("\n".join(render.table([("saved", "because", "secrets", "file"), *rows])))
+        print_lines(render.table([("saved", "because", "secrets", "file"), *rows]))
     else:
         print("no journal is saved; `corolistener journal save` saves one")
     return 0

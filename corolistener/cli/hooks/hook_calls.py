@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from corolistener.answers.status import Status
 from corolistener.cli.common import outputs, session
 from corolistener.cli.common.parser import EX_USAGE, complain, nearest
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.hooks import vmmanager
 from corolistener.client import ClientError
 from corolistener.core.model.config import NodeEntry
@@ -87,7 +88,7 @@ def _list(args: argparse.Namespace) -> int:
         for name, hook in hooks.items():
             state = problems[name] or ("ready" if hook.program else "not used")
             rows.append((name, state, " ".join(hook.verbs), hook.program or f"see {hook.setting}"))
-        print("\n".join(render.table(rows)))
+        print_lines(render.table(rows))
     return int(any(problems.values()))
 
 

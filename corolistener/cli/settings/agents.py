@@ -6,7 +6,8 @@ from typing import Any
 
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedAgent
-from corolistener.cli.common.parser import Parser, some_nodes
+from corolistener.cli.common.parser import Parser, optional, seconds, some_nodes
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.settings import changing
 from corolistener.cli.settings.changing import Version
 from corolistener.core.protocol import commands
@@ -29,9 +30,9 @@ def arguments(parser: Parser) -> None:
     words = "its options, with {node} or {name} for the node; a password is given as NAME=- (prompt or stdin) or NAME=@FILE"
     # With nargs="*", argparse would refuse these words after an option.
     add.add_argument("options", metavar="NAME=VALUE", nargs="+", default=[], help=words).required = False
-    add.add_argument("--timeout", type=float, metavar="SECONDS", help="how long one call may take (default: 60)")
+    add.add_argument("--timeout", type=seconds, metavar="SECONDS", help="how long one call may take (default: 60)")
     add.add_argument("--then", choices=("on", "off"), help="whether the node is switched on again (default: on)")
-    add.add_argument("--group", metavar="NAME", help="agents of one group switch a node off only together")
+    add.add_argument("--group", type=optional, metavar="NAME", help="agents of one group switch a node off only together")
     listed = verbs.add_parser("list", help="list this node's fence agents in the order in which they are tried")
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     remove = verbs.add_parser("remove", help="remove a fence agent on all nodes")
@@ -47,7 +48,8 @@ def _add(args: argparse.Namespace) -> int:
     if "=" in args.program:
         raise RequestRefused("bad-request", "the program is missing: `fence agent add NODE,... PROGRAM NAME=VALUE ...`")
     nodes = session.node_ids(args.config, args.nodes)
-    given = {"timeout_s": args.timeout, "then": args.then, "group": args.group, "options": _options(args.options) or None}
+    given = {"timeout_s": args.timeout, "then": args.then, "group": args.group or None}
+    given["options"] = _options(args.options) or None
     agent = {"nodes": nodes, "program": args.program} | {key: value for key, value in given.items() if value is not None}
     for problem in schema.read_alone(editing.with_agents("", [agent]).encode(errors="replace"), "").problems:
         raise RequestRefused("bad-request", problem.why)
@@ -100,7 +102,7 @@ def _list(args: argparse.Namespace) -> int:
     else:
         names = {str(node.id): node.name for node in Versions(settings.cluster.corosync_conf).load()[0].nodes}
         head = ("number", "nodes", "program", "timeout", "then", "group", "options")
-        print("\n".join(render.table([head, *(_row(each, names) for each in rows)])))
+        print_lines(render.table([head, *(_row(each, names) for each in rows)]))
     return 0
 
 

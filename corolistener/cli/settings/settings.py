@@ -1,15 +1,12 @@
 """Show or change the settings that all nodes share. A change is checked on every member first, and applies to all or none."""
 
 import argparse
-import contextlib
 import json
 import os
 import shlex
 import shutil
 import subprocess
 import tempfile
-import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 
 from corolistener.answers.changes import SharedSettings
@@ -21,9 +18,11 @@ from corolistener.cli.settings.changing import Version
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host import text_files
-from corolistener.settings import editing, schema, shared, showing
+from corolistener.settings import editing, meanings, schema, shared, showing
 from corolistener.settings.types import LOCAL, Kind
+from corolistener.settings.words import NONE, clears
 from corolistener.text import settings_text
+from corolistener.wire import redact
 
 ACTIONS = ("show", "get", "set", "unset", "edit", "diff")
 EMPTY = "# The settings of all nodes. corolistener.toml(5) explains the keys.\n"
@@ -39,7 +38,8 @@ def arguments(parser: Parser) -> None:
     get = verbs.add_parser("get", help="print the value that this node has for a key")
     get.add_argument("key", metavar="KEY", help="such as vms.tolerate")
     put = verbs.add_parser("set", help="set keys on all nodes")
-    put.add_argument("words", metavar="KEY=VALUE", nargs="+", help="a secret is given as KEY=- (prompt or stdin) or KEY=@FILE")
+    words = "KEY=none clears a value; a secret is given as KEY=- (prompt or stdin) or KEY=@FILE"
+    put.add_argument("words", metavar="KEY=VALUE", nargs="+", help=words)
     unset = verbs.add_parser("unset", help="remove keys from the shared settings, so that their defaults apply")
     unset.add_argument("keys", metavar="KEY", nargs="+")
     edit = verbs.add_parser("edit", help="change the shared settings with $VISUAL or $EDITOR")
@@ -147,7 +147,7 @@ def _kind(key: str) -> Kind:
     if key not in known:
         short = next((f"; did you mean {each!r}?" for each in known if each.partition(".")[2] == key), "")
         hint = short or nearest(key, known) or "; corolistener.toml(5) lists them, and they are written as TABLE.KEY"
-        raise RequestRefused("bad-request", f"there is no setting {key[:80]!r}{hint}")
+        raise RequestRefused("bad-request", f"there is no setting {redact.message(repr(key))[:82]}{hint}")
     return known[key]
 
 
@@ -155,6 +155,8 @@ def _set(args: argparse.Namespace) -> int:
     words = args.words
     if len(words) == 2 and "=" not in words[0]:
         words = ["=".join(words)]
+    if {word for word in words[1:] if "=" not in word}.difference(showing.keys()):  # it may be a part of a password
+        raise RequestRefused("bad-request", "expected KEY=VALUE in each argument: put a value with blanks in quotes")
     values: dict[str, object] = {}
     for key, equals, given in (word.partition("=") for word in words):
         kind = _kind(key)
@@ -167,24 +169,27 @@ def _set(args: argparse.Namespace) -> int:
 
 
 def _value(key: str, kind: Kind, given: str) -> object:
-    """Return the first reading of an argument that is valid for the key. Raises RequestRefused."""
+    """Return the value that an argument means for the key; None removes the key. Raises RequestRefused."""
+    if clears(given):
+        return _cleared(key, kind)
     read = changing.indirect(key, given)
-    if read is None and (showing.is_secret(kind) or showing.USERINFO.search(given)):
+    if read is None and (showing.is_secret(kind) or showing.has_password(given)):
         raise changing.exposed(key)
-    for value in [read] if showing.is_secret(kind) else _readings(read or given):
-        with contextlib.suppress(ValueError, OverflowError):
-            kind.accept(value)
-            return value
-    found = "something else" if kind.secret or read else repr(given[:200])
-    raise RequestRefused("bad-request", f"{key}: expected {kind.expected}, found {found}")
+    value = meanings.meant(key, kind, json.dumps(read, ensure_ascii=False) if showing.is_secret(kind) else read or given)
+    if value is None:
+        found = "something else" if kind.secret or read else redact.message(repr(given))[:200]
+        raise RequestRefused("bad-request", f"{key}: expected {kind.expected}, found {found}")
+    return value
 
 
-def _readings(text: str) -> Iterator[object]:
-    """Yield what an argument can mean: a value of TOML, a text without quotes, or a list with commas."""
-    with contextlib.suppress(ValueError, RecursionError):
-        yield tomllib.loads(f"value = {text}")["value"] if text.isprintable() else None
-    yield text
-    yield [each.strip() for each in text.split(",")]
+def _cleared(key: str, kind: Kind) -> object:
+    """Return the value of KEY=none. Raises RequestRefused if the key always has a value."""
+    table, name = key.split(".")
+    value = meanings.meant(key, kind, NONE)
+    if value is None and getattr(schema.TABLES[table](), name) is not None:
+        default = f"`corolistener settings unset {key}` restores the default"
+        raise RequestRefused("bad-request", f"{key} cannot be {NONE}: expected {kind.expected}; {default}")
+    return value
 
 
 def _unset(args: argparse.Namespace) -> int:

@@ -94,7 +94,11 @@ def _show(args: argparse.Namespace) -> int:
     from corolistener.host.corosync_conf import Versions
 
     versions = Versions(session.load(args.config).cluster.corosync_conf)
-    sys.stdout.buffer.write(versions.read() if args.version is None else versions.kept(args.version))
+    text = versions.read() if args.version is None else versions.kept(args.version)
+    if sys.stdout.isatty():
+        print(text.decode(errors="replace").replace("\r\n", "\n"), end="")
+    else:
+        sys.stdout.buffer.write(text)
     return 0
 
 

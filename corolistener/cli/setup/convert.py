@@ -6,9 +6,11 @@ It changes nothing and needs no daemon.
 import argparse
 import codecs
 import json
+import sys
 
 from corolistener.cli.common.outputs import Converted
 from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.printing import unfiltered
 from corolistener.cli.common.run_directory import PATH
 from corolistener.coroconf.cman import convert
 from corolistener.host import text_files
@@ -28,16 +30,17 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Print the converted files and return 0. Raises ConfigError if the file cannot be read or converted."""
     converted = convert(_read(args.file), args.file)
+    exact = unfiltered(sys.stdout)  # the settings must keep their passwords
     if args.json:
         shown = Converted(corosync=converted.corosync, settings=converted.settings, notes=list(converted.notes))
-        print(json.dumps(shown, indent=2))
+        print(json.dumps(shown, indent=2), file=exact)
     elif args.only:
-        print(getattr(converted, args.only), end="")
+        print(getattr(converted, args.only), end="", file=exact)
         for note in converted.notes:
             complain(one_line(note))
     else:
         print(f"# ---- /etc/corosync/corosync.conf\n{converted.corosync}")
-        print(f"# ---- {PATH} (give it mode 0600 if it has passwords)\n{converted.settings}")
+        print(f"# ---- {PATH} (give it mode 0600 if it has passwords)\n{converted.settings}", file=exact)
         print("\n# ".join(["# ---- notes", *map(one_line, converted.notes)]))
     return 0
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from corolistener.cli.checks import disk as disk_checks
 from corolistener.cli.common import outputs, session
 from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.setup import steps
 from corolistener.core.model.disk import holders
 from corolistener.effects.disk import survey
@@ -188,7 +189,7 @@ def _status(args: argparse.Namespace, settings: Settings) -> int:
         names = {slot["id"]: slot["name"] for slot in nodes if slot["name"]}
         rows = [_row(slot, names) for slot in nodes]
         print(one_line(f"{path}: heartbeat disk of {table.name}, {len(nodes)} of {found.layout.slots} slots in use"))
-        print("\n".join(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *rows])))
+        print_lines(render.table([("slot", "id", "name", "heartbeat", "written", "says"), *rows]))
         if any(cell.claim is not None for cell in cells):
             won, lost = (", ".join(vm_text.called(names, node) for node in half) for half in (winners, without))
             print(one_line(f"arbiter: held by {won}, without {lost}") if winners else "arbiter: no half has the vote")
@@ -248,5 +249,5 @@ def _dump(args: argparse.Namespace, settings: Settings) -> int:
     else:
         words = {None: "-", True: "ok", False: "BAD"}
         rows = [(str(each["offset"]), each["purpose"], words[each["intact"]], each["text"]) for each in cells]
-        print("\n".join(render.table([("offset", "cell", "checksum", "content"), *rows])))
+        print_lines(render.table([("offset", "cell", "checksum", "content"), *rows]))
     return 0

@@ -9,8 +9,10 @@ from corolistener.answers.changes import JoinToken
 from corolistener.answers.vms import Carrier
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedNode
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, items, optional
+from corolistener.cli.common.printing import print_lines
 from corolistener.errors import CorolistenerError, RequestRefused
+from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
 
 ACTIONS = ("list", "add", "edit", "remove")
@@ -40,14 +42,14 @@ def arguments(parser: Parser) -> None:
 
 
 def _facts(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--name")
+    parser.add_argument("--name", type=optional, help="the name of the node, or none")
     parser.add_argument("--priority", type=_priority, metavar="N", help="the member with the highest priority is master")
     parser.add_argument("--replication", choices=("on", "off"), help="whether the node has a database replica")
 
 
 def _addresses(text: str) -> str:
     """Validate and normalize the comma-separated IP addresses of one node."""
-    return ",".join(_address(each.strip()) for each in text.split(","))
+    return ",".join(map(_address, items(text) or [text]))
 
 
 def _address(text: str) -> str:
@@ -68,7 +70,7 @@ def _id(text: str) -> int:
 
 
 def _priority(text: str) -> int:
-    return _whole(text, 0, PRIORITY_MOST)
+    return 0 if text.lower() == NONE else _whole(text, 0, PRIORITY_MOST)
 
 
 def run(args: argparse.Namespace) -> int:
@@ -87,7 +89,7 @@ def _list(args: argparse.Namespace) -> int:
     if args.json:
         print(json.dumps(nodes, indent=2))
     else:
-        print("\n".join(render.table([(*LISTED, "memory", "free", "VMs", "gets VMs"), *map(_row, nodes)])))
+        print_lines(render.table([(*LISTED, "memory", "free", "VMs", "gets VMs"), *map(_row, nodes)]))
     return 0
 
 

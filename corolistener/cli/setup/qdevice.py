@@ -10,6 +10,7 @@ from corolistener.cli.setup import edits, steps
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.rewrite import with_device, without_device
 from corolistener.errors import RequestRefused
+from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
 
 PROGRAM = "corosync-qdevice"
@@ -22,6 +23,7 @@ STOP = (f"systemctl disable --now {PROGRAM}",)
 
 def run(args: argparse.Namespace) -> int:
     """Change corosync.conf on all nodes, and print what to type there. Raises RequestRefused, ConfigError, ClientError."""
+    args.remove = args.remove or args.host.lower() == NONE
     facts = read_facts(steps.corosync_conf(args))
     if args.remove and not facts.qdevice:
         print("the cluster has no quorum device: no file is changed")

@@ -6,6 +6,7 @@ import json
 from corolistener.answers.vms import Balance
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser, exclude
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
@@ -48,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
         return broken
     only_shows = args.dry_run or not planned["moves"]
     if only_shows or not (planned["by"] or planned["waits"]):  # else the master refuses, and says why
-        print("\n".join(vm_text.balance(planned, names)), flush=True)
+        print_lines(vm_text.balance(planned, names))
     if only_shows:
         return broken
     return waiting.request(args, "balance", {"most": most, "overcommit": args.overcommit}, Balancing(names), hint) or broken

@@ -6,6 +6,7 @@ import argparse
 from corolistener.answers.changes import Followed
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.printing import print_lines
 from corolistener.text import arming_text
 
 
@@ -21,5 +22,5 @@ def run(args: argparse.Namespace) -> int:
     with session.admin(args.config) as daemon:
         session.tell_panic(before := daemon.status())
         answer: Followed = daemon.request("disarm", {"reason": args.reason})
-        print("\n".join(arming_text.disarmed(answer, before, daemon.status())))
+        print_lines(arming_text.disarmed(answer, before, daemon.status()))
     return 0 if answer["in_force"] and not answer["late"] else 1

@@ -4,6 +4,7 @@ import argparse
 
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.core.protocol import commands
 from corolistener.text import vm_text
@@ -29,7 +30,7 @@ def run(args: argparse.Namespace) -> int:
         if args.dry_run:
             session.tell_panic(daemon.status())
             planned = session.plan(daemon, drain=node)
-            print("\n".join(vm_text.plan(planned, names, f"if {name} were drained")))
+            print_lines(vm_text.plan(planned, names, f"if {name} were drained"))
             for vm in session.vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:
                     print(f"{vm['name']} is already moving: {'; '.join(vm_text.reasons(vm, names))}")

@@ -9,6 +9,7 @@ from typing import TypeVar
 from corolistener.answers.vms import Layout, Plan
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, some_nodes
+from corolistener.cli.common.printing import print_lines
 from corolistener.text import failover_time, vm_text
 
 ANY_MOST = 64
@@ -66,7 +67,7 @@ def _lose(args: argparse.Namespace) -> int:
         print(json.dumps(planned, indent=2))
     else:
         which = " and ".join(vm_text.called(names, node) for node in lost)
-        print("\n".join(vm_text.plan(planned, names, f"if {which} were lost")))
+        print_lines(vm_text.plan(planned, names, f"if {which} were lost"))
         if planned["placements"] and (times := planned.get("endurance")):  # an older daemon lacks the key
             when = failover_time.restarted(times)
             print(f"the VMs of a dead node are restarted {when}")

@@ -7,11 +7,13 @@ from typing import Any
 
 from corolistener.answers.vms import Vm, VmList
 from corolistener.cli.common import session, waiting
-from corolistener.cli.common.parser import Parser, exclude, some_nodes
+from corolistener.cli.common.parser import Parser, exclude, items
+from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.core.model.preferences import SCORE_MOST
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
+from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
 
 ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
@@ -63,13 +65,9 @@ def _policy(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("names", metavar="NAME", nargs="+")
     parser.add_argument("--priority", type=_rank, metavar="N", help="VMs with a higher priority are placed first")
     parser.add_argument("--order", type=_rank, metavar="N", help="VMs with a lower order are started first")
-    parser.add_argument(
-        "--together", type=_groups, metavar="GROUP,...", help="groups whose VMs must run on the same node; '' for none"
-    )
-    parser.add_argument(
-        "--apart", type=_groups, metavar="GROUP,...", help="groups whose VMs must run on different nodes; '' for none"
-    )
-    parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|any", help="nodes on which the VM may run")
+    parser.add_argument("--together", type=_groups, metavar="GROUP,...|none", help="groups whose VMs must run on the same node")
+    parser.add_argument("--apart", type=_groups, metavar="GROUP,...|none", help="groups whose VMs must run on different nodes")
+    parser.add_argument("--nodes", type=_nodes, metavar="NODE,...|none", help="nodes on which the VM may run; none allows all")
     parser.add_argument(
         "--prefer",
         type=_scores,
@@ -81,14 +79,16 @@ def _policy(parser: argparse.ArgumentParser) -> None:
 
 
 def _rank(text: str) -> int:
+    if text.lower() == NONE:
+        return 0
     if not re.fullmatch(r"-?[0-9]{1,9}", text):
         raise argparse.ArgumentTypeError(f"expected a whole number, found {text!r}")
     return int(text)
 
 
 def _nodes(text: str) -> list[str]:
-    """Parse a list of nodes. Return an empty list for `any`."""
-    nodes = some_nodes(text)
+    """Parse a list of nodes. Return an empty list for `none` and for `any`."""
+    nodes = items(text, lambda word: False)
     if "any" in nodes and len(nodes) > 1:
         raise argparse.ArgumentTypeError(f"expected either a list of nodes or 'any', found {text!r}")
     return [] if nodes == ["any"] else nodes
@@ -97,7 +97,7 @@ def _nodes(text: str) -> list[str]:
 def _scores(text: str) -> list[tuple[str, int]]:
     """Parse a list of nodes, each with an optional score. Return an empty list for `none`."""
     found = []
-    for each in some_nodes(text) if text not in ("none", "") else ():
+    for each in items(text, lambda word: word == word.strip("=") and word.lower() != "node"):
         node, given, score = (word.strip() for word in each.partition("="))
         if not node or (given and score not in map(str, range(1, SCORE_MOST + 1))):
             raise argparse.ArgumentTypeError(f"expected NODE or NODE=SCORE with a score from 1 to {SCORE_MOST}, found {each!r}")
@@ -106,7 +106,7 @@ def _scores(text: str) -> list[tuple[str, int]]:
 
 
 def _groups(text: str) -> list[str]:
-    groups = [each for each in text.split(",") if each]
+    groups = items(text)
     if strange := next((each for each in groups if not GROUP.fullmatch(each)), None):
         raise argparse.ArgumentTypeError(f"a group name may contain only letters, digits and .:_- , found {strange!r}")
     return groups
@@ -130,7 +130,7 @@ def _list(args: argparse.Namespace) -> int:
     elif args.names:
         print("".join(f"{each['name']}\n" for each in answer["vms"] + answer["unmanaged"]), end="")
     else:
-        print("\n".join(vm_text.table(answer)))
+        print_lines(vm_text.table(answer))
     return 0
 
 
@@ -142,7 +142,7 @@ def _show(args: argparse.Namespace) -> int:
     else:
         with session.reader(args.config) as daemon:
             waits = [("waits", line) for line in render.alone(daemon.status())]
-        print("\n".join(vm_text.lines([*vm_text.facts(found, names), *waits])))
+        print_lines(vm_text.lines([*vm_text.facts(found, names), *waits]))
     return 0
 
 

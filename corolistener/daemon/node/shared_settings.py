@@ -7,6 +7,7 @@ from corolistener import __version__
 from corolistener.core.model.config import SharedUse
 from corolistener.settings.schema import KNOWN, TABLES, Settings
 from corolistener.settings.types import ALL_OR_NONE, RESTART, SAME, STOP, having
+from corolistener.wire import redact
 
 ANNOUNCED_AS = {"disk.device": "disk", "xapi.config": "xapi"}
 """The keys that have another name in the Hello."""
@@ -49,7 +50,7 @@ def relied_on(settings: Settings) -> tuple[tuple[str, str], ...]:
     said, usual = {"version": __version__}, Settings()
     for key in KNOWN.keys(SAME):
         if (value := attrgetter(key)(settings)) != attrgetter(key)(usual):
-            said[key] = _text(value)
+            said[key] = redact.urls(_text(value))
     said |= {ANNOUNCED_AS.get(key, key): "yes" for key in KNOWN.keys(ALL_OR_NONE) if attrgetter(key)(settings) is not None}
     said.pop("cloud.mask", None)  # it has several spellings, so the prefix length is sent with the IP
     if settings.address is not None:

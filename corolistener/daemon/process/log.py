@@ -29,7 +29,7 @@ from corolistener.effects.store.record import Moment, Record
 from corolistener.host import trust
 from corolistener.logs.catalogue import CATALOGUE, HISTORY, severity_of
 from corolistener.logs.line import fields_of_nodes, line_of, nodes_in
-from corolistener.wire import former
+from corolistener.wire import former, redact
 
 MOST_WAITING = 10_000
 STDERR = 2
@@ -136,7 +136,7 @@ class Log:
     def write(self, code: str, fields: tuple[tuple[str, str], ...], moment: Moment | None = None) -> None:
         """Log a line. The event store gets the line first, so that the store misses no logged line if the daemon is killed."""
         severity, moment = severity_of(code), moment or self.stamp or Moment(time.time(), now())
-        fields = former.with_former_fields(code, fields)
+        fields = former.with_former_fields(code, tuple((name, redact.urls(value)) for name, value in fields))
         if severity > logging.DEBUG or code in HISTORY:
             self.keep(Record(moment, logging.getLevelName(severity), code, fields, nodes_in(code, fields)))
         if self.shows(code, severity):

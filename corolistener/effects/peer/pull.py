@@ -17,7 +17,7 @@ import socket
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
 
@@ -98,7 +98,7 @@ class Pull:
     key_paths: Sequence[Path] = KEY_PATHS
     port: int = wire.PORT
     source: str = ""
-    token: str = ""
+    token: str = field(default="", repr=False)
     force: bool = False
     timeout_s: float = TIMEOUT_S
     me: NodeId | None = None
@@ -188,7 +188,7 @@ class Asker:
     """A pull, and the secret that authenticates it. An empty `cluster` accepts any cluster. `old`: may use the old protocol."""
 
     wanted: Pull
-    secret: bytes
+    secret: bytes = field(repr=False)
     cluster: bytes
     old: bool
 

@@ -10,7 +10,7 @@ import contextlib
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import msgspec
@@ -52,7 +52,7 @@ class Token:
     - `old`: True if the operator allows the old protocol for this token.
     """
 
-    secret: bytes
+    secret: bytes = field(repr=False)
     end_s: float
     uses: int
     adds: bool

@@ -5,6 +5,7 @@ from typing import Any
 
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
+from corolistener.wire import redact
 
 WHOLE_MOST = 2**53 - 1
 """The largest integer that JSON, ring messages and files can represent exactly."""
@@ -21,7 +22,7 @@ Frame = dict[str, Any]
 
 def shown(value: object) -> str:
     """Format a value for an error message. The result is one short, printable line."""
-    text = repr(value)
+    text = redact.message(repr(value))
     return text if len(text) <= SHOWN_MOST else f"{text[:SHOWN_MOST]}…"
 
 

@@ -188,3 +188,40 @@ def test_a_node_keeps_its_last_versions_and_a_manual_edit(here):
     assert store.find(shared.identity(text).sha256) == text
     assert store.install(text).read_bytes() == edited
     assert tomllib.loads(store.combined(b"[vms]\nmanage = 'all'\n").decode()) == {"vms": {"tolerate": 1, "manage": "all"}}
+
+
+@pytest.mark.parametrize(
+    ("word", "stored"),
+    [
+        ("vms.shared_storage=/a /b", ["/a", "/b"]),
+        ("vms.shared_storage=/a, rbd pool:x,", ["/a", "rbd", "pool:x"]),
+        ("vms.shared_storage=/mnt/my disk", ["/mnt/my disk"]),
+        ("vms.shared_storage=none", []),
+        ("fencing.proofs=agent operator", ["agent", "operator"]),
+        ("notify.mail=a@example.org b@example.org", ["a@example.org", "b@example.org"]),
+        ("notify.mail=None", []),
+        ("fencing.grace_ms=1.5s", 1500),
+        ("service.timeout_s=2 min", 120),
+        ("service.check_interval_s=500ms", 0.5),
+        ("store.retention_days=2w", 14),
+        ("database.max_lag=2m", "120s"),
+        ("vms.migrate_timeout_s=none", 0),
+        ("vms.balance=none", "off"),
+        ("vms.activation=none", "none"),
+        ("vms.migrate_tls=no", False),
+    ],
+)
+def test_a_value_is_stored_as_earlier_releases_read_it(typed, here, word, stored):
+    assert typed("settings", "set", word).status == 0
+    table, key = word.partition("=")[0].split(".")
+    assert tomllib.loads(shared.read(here.load().shared.path).decode())[table][key] == stored
+
+
+def test_none_removes_an_optional_value_and_is_never_a_name(typed, here, monkeypatch):
+    monkeypatch.setattr("sys.stdin", io.StringIO(HOOK))
+    assert typed("settings", "set", "notify.webhook=-", "vms.max_per_node=3", "notify.mail_from=a@b").status == 0
+    assert typed("settings", "set", "notify.webhook=none", "vms.max_per_node=none", "notify.mail_from=none").status == 0
+    assert (here.load().notify.webhook, here.load().vms.max_per_node, here.load().notify.mail_from) == (None, None, None)
+    assert "cloud.device cannot be none" in typed("settings", "set", "cloud.device=none").err
+    assert typed("settings", "set", "vms.shared_storage=none,/a").status == 1
+    assert typed("settings", "set", "fencing.grace_ms=1 000").status == 1

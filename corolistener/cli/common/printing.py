@@ -1,0 +1,47 @@
+"""The filter through which all text of a command passes: no control character and no password of a URL reaches the reader."""
+
+import contextlib
+import sys
+from collections.abc import Iterable, Iterator
+from typing import Any, TextIO, cast
+
+from corolistener.cli.common.colour import ESCAPE
+from corolistener.wire import redact
+
+
+class _Filter:
+    """A text stream that replaces unprintable characters by `?`, except line ends and tabs."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self.unfiltered = stream
+
+    def write(self, text: str) -> int:
+        self.unfiltered.write(printable(redact.urls(text), "\n\t").replace(ESCAPE, "\033"))
+        return len(text)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.unfiltered, name)
+
+
+@contextlib.contextmanager
+def filtered() -> Iterator[None]:
+    """Filter stdout and stderr."""
+    out, err = cast(TextIO, _Filter(sys.stdout)), cast(TextIO, _Filter(sys.stderr))
+    with contextlib.redirect_stdout(out), contextlib.redirect_stderr(err):
+        yield
+
+
+def unfiltered(stream: TextIO) -> TextIO:
+    """Return the stream behind the filter: to move the cursor, or to print the exact content of a file."""
+    return getattr(stream, "unfiltered", stream)
+
+
+def printable(text: str, kept: str = "") -> str:
+    """Return the text with `?` for each unprintable character that is not in `kept`."""
+    odd = (each for each in set(text) if not each.isprintable() and each not in kept + ESCAPE)
+    return text.translate(dict.fromkeys(map(ord, odd), "?"))
+
+
+def print_lines(lines: Iterable[str]) -> None:
+    """Print a listing. A line end in a name or a reason cannot forge a line."""
+    print("\n".join(map(printable, lines)), flush=True)
