@@ -4,8 +4,8 @@ import os
 import sys
 
 RED, GREEN, YELLOW = 31, 32, 33
-ESCAPE = "\ud81b"
-"""Stands for ESC until the text has passed the filter in `printing`. No decoded text contains this surrogate."""
+ESCAPE = "\ud81b\033"
+"""An ESC that the filter in `printing` lets pass. No decoded text contains the surrogate before it."""
 
 
 def coloured(text: str, colour: int) -> str:

@@ -38,8 +38,9 @@ def unfiltered(stream: TextIO) -> TextIO:
 
 def printable(text: str, kept: str = "") -> str:
     """Return the text with `?` for each unprintable character that is not in `kept`."""
-    odd = (each for each in set(text) if not each.isprintable() and each not in kept + ESCAPE)
-    return text.translate(dict.fromkeys(map(ord, odd), "?"))
+    odd = (each for each in set(text) if not each.isprintable() and each not in kept)
+    table = dict.fromkeys(map(ord, odd), "?")
+    return ESCAPE.join(part.translate(table) for part in text.split(ESCAPE))
 
 
 def print_lines(lines: Iterable[str]) -> None:
