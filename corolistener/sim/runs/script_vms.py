@@ -41,7 +41,6 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.settings.words import listed
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
 from corolistener.sim.faults.site import cold_start
@@ -132,7 +131,7 @@ class VmVerbs:
         vocabulary.check([*plain[at + 2 :], *(options if verb != "create" else ())], "")
         if not plain[:at] or (verb == "create" and node is None):
             raise ValueError(f"vm {verb} NAME on NODE")
-        for name in map(VmName, listed(" ".join(plain[:at]))):
+        for name in map(VmName, plain[:at]):
             if verb == "create" and node is not None:
                 self.vm_world.create(read_vm(name, options), node)
             else:

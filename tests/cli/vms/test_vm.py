@@ -344,7 +344,7 @@ def test_wishes_reach_the_node_that_has_the_vm(typed: Type, scene: Scene) -> Non
     assert (policy.together, policy.apart) == ({"shop", "mail"}, frozenset())
     assert typed("vm", "set", "db", "--nodes", "any").status == 0
     assert "nothing to change" in typed("vm", "set", "db").err
-    assert typed("vm", "set", "db", "--together", "a b").status == 2
+    assert typed("vm", "set", "db", "--together", "a/b").status == 2
     scene.play("hang n3 vm-edit-fails")
     assert typed("vm", "set", "db", "--priority", "1") == (1, "", "corolistener: n3: internal error\n"), "n3 has it"
 
