@@ -4,6 +4,7 @@ Only plain values are stored, because nodes of earlier releases read the same sh
 """
 
 import contextlib
+import os
 import tomllib
 from collections.abc import Iterator
 
@@ -28,13 +29,15 @@ def meant(key: str, kind: Kind, text: str) -> object | None:
 
 def _nothing(kind: Kind) -> Iterator[object]:
     """Yield the values by which a type expresses `none`. A type of names accepts any word, so its description decides."""
-    yield from (word for word in (words.NONE, "off") if f"'{word}'" in kind.expected)
+    yield from (word for word in (words.NONE, "off") if f"'{word}'" in kind.expected.replace('"', "'"))
     yield 0 if kind is kinds.TIMEOUT_OR_NEVER else []
 
 
 def _readings(key: str, kind: Kind, text: str) -> Iterator[object]:
     with contextlib.suppress(ValueError, RecursionError):
         yield tomllib.loads(f"value = {text}")["value"] if text.isprintable() else None
+    if kind is kinds.COMMAND and " " in text and not os.path.exists(text):
+        yield text.split()
     yield text
     yield FLAGS.get(text.lower())
     if kind is kinds.TIMEOUT_OR_NEVER and text.lower() in NEVER:
@@ -46,4 +49,4 @@ def _readings(key: str, kind: Kind, text: str) -> Iterator[object]:
             number = words.duration(text, unit)
             yield int(number) if number.denominator == 1 else float(number)
     with contextlib.suppress(ValueError):
-        yield words.listed(text, kinds.is_storage if kind is kinds.STORAGES else bool)
+        yield kinds.storages_in(text) if kind is kinds.STORAGES else words.listed(text)

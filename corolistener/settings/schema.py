@@ -586,7 +586,7 @@ class _Reading(FileReading):
             return
         first = min(each.line for each in given.values())
         for entry in self.made("vms").shared_storage:
-            if len(paths := re.split("[,; ]/", entry)) > 1:
+            if len(paths := kinds.JOINED.split(entry)) > 1:
                 self.warn(given["shared_storage"].line, f"vms.shared_storage: {entry!r} is one path, not {len(paths)}")
         if "uri" not in given:
             self.warn(first, "[vms] has no effect without vms.uri: there is no hypervisor")

@@ -12,6 +12,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from corolistener.core.model.config import NO_SERVICE, MaxLag, OnTakeover, ProofKind
 from corolistener.effects.fencing.agent_facts import Unset
+from corolistener.settings.words import listed
 
 SOCKET_DIRECTORY_MOST = 90
 """Maximum length of the run directory's path in bytes: the kernel allows less than 108 bytes for a socket's whole path."""
@@ -22,6 +23,8 @@ AGENTS = "/usr/sbin"
 NETWORK_STORAGES = ("rbd", "iscsi")
 OFF, SQLITE, POSTGRESQL = "off", "sqlite:///", ("postgresql://", "postgresql+psycopg2://")
 URI_FORM = re.compile(r"[a-z][a-z0-9+.-]*://\S*")
+JOINED = re.compile("[,; ]/")
+"""Matches the place in a path where a second path seems to begin."""
 OPTION_FORM = re.compile(r"[A-Za-z0-9_-]+")
 
 
@@ -227,9 +230,12 @@ def _storage(value: object) -> str:
     return _path(name)
 
 
-def is_storage(word: str) -> bool:
-    """Return whether a word can be a whole entry of `shared_storage`."""
-    return word in NETWORK_STORAGES or word.startswith(("/", "pool:"))
+def storages_in(text: str) -> list[str]:
+    """Split a typed list of storages. A path may contain blanks. Raises ValueError if the ends of the paths are not clear."""
+    found = listed(text, lambda word: word in NETWORK_STORAGES or word.startswith(("/", "pool:")))
+    if any(map(JOINED.search, found)):
+        raise ValueError(f"expected paths with commas between them, found {text!r}")
+    return found
 
 
 def _timeout_or_never(value: object) -> int:

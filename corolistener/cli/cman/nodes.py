@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Sequence
 from corolistener.answers.members import Member, Members
 from corolistener.cli.common import session
 from corolistener.cli.common.colour import GREEN, RED, YELLOW, coloured
-from corolistener.cli.common.parser import Parser, items
+from corolistener.cli.common.parser import Parser, some_words
 from corolistener.cli.common.printing import print_lines
 from corolistener.wire.control.arguments import one_line
 
@@ -38,7 +38,7 @@ def arguments(parser: Parser) -> None:
 
 
 def _fields(text: str) -> list[str]:
-    fields = items(text) or [text]
+    fields = some_words(text)
     for name in fields:
         if name not in FIELDS:
             raise argparse.ArgumentTypeError(f"unknown field {name!r}; one of {', '.join(FIELDS)}")

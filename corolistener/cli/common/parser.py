@@ -92,6 +92,13 @@ def items(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
         raise argparse.ArgumentTypeError(str(error)) from None
 
 
+def some_words(text: str) -> list[str]:
+    """Split a list that needs an item. Any other text is returned as the only item, for the caller to refuse."""
+    with contextlib.suppress(ValueError):
+        return listed(text) or [text]
+    return [text]
+
+
 def some_nodes(text: str) -> list[str]:
     """Parse a list of nodes. Only `session.node_ids` can split at blanks, because the name of a node may contain them."""
     nodes = items(text, lambda word: False)

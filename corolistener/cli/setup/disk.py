@@ -23,12 +23,12 @@ from corolistener.host import storage_probe
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.rawworker import CELL
 from corolistener.settings.schema import Settings
+from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
 from corolistener.wire.control.arguments import one_line
 
 BEATS = 3
 """For this number of beats, a command waits for a heartbeat to move."""
-NONE = "none"
 """The value of `init --disk` for a cluster without a heartbeat disk."""
 
 
@@ -61,7 +61,7 @@ def device(text: str) -> str:
 
 def device_or_none(text: str) -> str:
     """Return the value of `init --disk`."""
-    return text if text == NONE else device(text)
+    return NONE if text.lower() == NONE else device(text)
 
 
 def named(path: str, present: str | None) -> str:

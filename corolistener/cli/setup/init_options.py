@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from corolistener.cli.common.parser import Parser
+from corolistener.cli.common.parser import Parser, some_words
 from corolistener.cli.setup import disk, steps
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.coroconf.addresses import is_loopback
@@ -18,6 +18,7 @@ from corolistener.host.local_node import answered, devices_with, own_addresses
 from corolistener.host.resolver import resolved
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
+from corolistener.settings.words import NONE, clears
 
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
 CLUSTER, BRIDGE, MANAGER = "VMmanager", "vmbr0", "VMmanager's"
@@ -64,7 +65,7 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
         given = getattr(args, name)
         if given is None and asks:
             given = steps.prompt(f"{question} [{usual}]: ")
-        return str(given or usual)
+        return NONE if given and clears(given) and name != "name" else str(given or usual)
 
     manager = os.path.exists(found.vmmgr.mgrctl)
     cluster = answer("name", "Name of the cluster", "cluster" if asks and not manager else CLUSTER)
@@ -74,7 +75,7 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
     softdog = _softdog(args, found, vms, asks)
     ip = answer("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
     cloud = {} if ip == "none" else _cloud(ip, answer("device", "Bridge for the cloud IP", BRIDGE))
-    if args.hook is not None:
+    if args.hook is not None and not clears(args.hook):
         service = {("service", "hook"): str(Path(args.hook).absolute())}
     elif args.unit is None and (found.service.unit or "service.hook" in found.lines):
         service = {}
@@ -106,7 +107,10 @@ def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str], usual
             raise RequestRefused("bad-request", "--shared-storage needs --vms, the hypervisor")
         return {}
     storage = answer("shared_storage", "Storage shared by all nodes, e.g. /srv/vms, comma-separated", "none")
-    listed = [] if storage == "none" else [each.strip() for each in storage.split(",")]
+    try:
+        listed = kinds.storages_in(storage)
+    except ValueError as error:
+        raise RequestRefused("bad-request", f"--shared-storage: {error}") from None
     return {("vms", "uri"): uri, ("vms", "shared_storage"): listed, ("vms", "return_after_maintenance"): True}
 
 
@@ -143,7 +147,7 @@ def _ring(text: str) -> tuple[str, ...]:
 
     Host names are resolved to IP addresses, so that corosync needs no name server.
     """
-    given = [each.strip() for each in text.split(",")]
+    given = some_words(text)
     found, own = resolved(given), own_addresses()
     for name in given:
         shown = ", ".join(sorted(map(str, found[name]))) or "no address"

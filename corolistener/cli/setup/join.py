@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from corolistener.cli.checks.patience import remote_s
-from corolistener.cli.common.parser import Parser, complain
+from corolistener.cli.common.parser import Parser, complain, some_words
 from corolistener.cli.setup import config, import_, steps
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
@@ -189,7 +189,7 @@ def _dropped(args: argparse.Namespace, facts: Facts, me: NodeId) -> str:
 
 def _ring(text: str) -> tuple[str, ...]:
     """Parse the value of --address. Raises RequestRefused if any of the addresses does not belong to this machine."""
-    given, own = [each.strip() for each in text.split(",") if each.strip()], own_addresses()
+    given, own = some_words(text) if text.strip() else [], own_addresses()
     for each in given:
         if address_of(each) not in own:
             raise RequestRefused("bad-address", f"--address: this machine does not have {each!r}")

@@ -9,7 +9,7 @@ from corolistener.answers.changes import JoinToken
 from corolistener.answers.vms import Carrier
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedNode
-from corolistener.cli.common.parser import EX_USAGE, Parser, complain, items, optional
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain, optional, some_words
 from corolistener.cli.common.printing import print_lines
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.settings.words import NONE
@@ -49,7 +49,7 @@ def _facts(parser: argparse.ArgumentParser) -> None:
 
 def _addresses(text: str) -> str:
     """Validate and normalize the comma-separated IP addresses of one node."""
-    return ",".join(map(_address, items(text) or [text]))
+    return ",".join(map(_address, some_words(text)))
 
 
 def _address(text: str) -> str:

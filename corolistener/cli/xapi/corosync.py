@@ -4,7 +4,7 @@ import argparse
 from pathlib import Path
 
 from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, items
+from corolistener.cli.common.parser import Parser, some_words
 from corolistener.errors import RequestRefused
 from corolistener.host.resolver import address_of
 
@@ -20,7 +20,7 @@ def arguments(verbs: "argparse._SubParsersAction[Parser]") -> None:
 
 
 def _addresses(text: str) -> tuple[str, ...]:
-    found = [address_of(each) for each in items(text) or [text]]
+    found = [address_of(each) for each in some_words(text)]
     if None in found or len(set(found)) < len(found) or len(found) > 64:
         raise argparse.ArgumentTypeError(f"expected at most 64 different IP addresses, found {text[:200]!r}")
     return tuple(map(str, found))

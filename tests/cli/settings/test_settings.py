@@ -208,6 +208,8 @@ def test_a_node_keeps_its_last_versions_and_a_manual_edit(here):
         ("vms.migrate_timeout_s=none", 0),
         ("vms.balance=none", "off"),
         ("vms.activation=none", "none"),
+        ("service.unit=none", "none"),
+        ("xapi.restart=/usr/bin/systemctl restart xapi", ["/usr/bin/systemctl", "restart", "xapi"]),
         ("vms.migrate_tls=no", False),
     ],
 )
@@ -224,4 +226,5 @@ def test_none_removes_an_optional_value_and_is_never_a_name(typed, here, monkeyp
     assert (here.load().notify.webhook, here.load().vms.max_per_node, here.load().notify.mail_from) == (None, None, None)
     assert "cloud.device cannot be none" in typed("settings", "set", "cloud.device=none").err
     assert typed("settings", "set", "vms.shared_storage=none,/a").status == 1
+    assert typed("settings", "set", "vms.shared_storage=/a;/b").status == 1
     assert typed("settings", "set", "fencing.grace_ms=1 000").status == 1
