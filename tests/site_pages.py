@@ -37,6 +37,22 @@ def navigation(top: Path) -> dict[str, Entries]:
     return parts
 
 
+def nested_by_four(text: str) -> str:
+    """Indent the content of list items by four blanks, as the generator demands. Code hosts align it with the item's text."""
+    columns = [0]
+    lines = []
+    fenced = False
+    for line in text.splitlines():
+        fenced ^= line.startswith("```")
+        while line and len(line) - len(line.lstrip()) < columns[-1]:
+            columns.pop()
+        rest = line[columns[-1] :]
+        lines.append("    " * (len(columns) - 1) + rest)
+        if not fenced and (marker := re.match(r"- |\d+\. ", rest)):
+            columns.append(columns[-1] + marker.end())
+    return "\n".join(lines) + "\n"
+
+
 def manual_page(source: Path, title: str) -> str:
     """Return a page of docs/man as Markdown: a heading and a block of plain text for each section."""
     if not shutil.which("groff"):
@@ -58,8 +74,8 @@ def build(target: Path, top: Path = manual.TOP) -> None:
     pages = target / "pages"
     shutil.rmtree(pages, ignore_errors=True)
     shutil.copytree(top / "docs", pages / "docs", ignore=shutil.ignore_patterns("*.toml", "__pycache__"))
-    for page in top.glob("*.md"):
-        shutil.copy(page, pages)
+    for page in manual.pages(top):
+        (pages / page.relative_to(top)).write_text(nested_by_four(page.read_text(encoding="utf-8")), encoding="utf-8")
     for source in sorted(pages.glob("docs/man/*"), key=lambda path: path.suffix, reverse=True):
         title, path = f"{source.stem}({source.suffix[1:]})", f"docs/man/{source.stem}-{source.suffix[1:]}.md"
         (pages / path).write_text(manual_page(source, title), encoding="utf-8")

@@ -8,12 +8,21 @@ from pathlib import Path
 import pytest
 from lab import manual
 from lab.manual import TOP
+from markdown_it import MarkdownIt
 from site_pages import SiteError, build
 
 
-def test_the_site_has_every_page_and_needs_no_other_server(tmp_path: Path) -> None:
+def blocks(html: str) -> list[str]:
+    return re.findall(r"<(h\d|ul|ol|li|pre|tr)\b", html)
+
+
+def test_the_site_shows_every_page_as_a_code_host_does_and_needs_no_other_server(tmp_path: Path) -> None:
     build(tmp_path)
     site = tmp_path / "site"
+    for page in manual.pages():
+        folder = site if page.name == "README.md" else site / page.relative_to(TOP).with_suffix("")
+        article = (folder / "index.html").read_text().partition("<article")[2].partition("</article>")[0]
+        assert blocks(article) == blocks(MarkdownIt("commonmark").enable("table").render(page.read_text())), page
     searched = {item["location"].partition("#")[0] for item in json.loads((site / "search.json").read_text())["items"]}
     assert len(searched) == len([*manual.pages(), *TOP.glob("docs/man/*")])
     assert {"docs/concepts/", "GLOSSARY/", "docs/man/corolistener-8/"} <= searched
