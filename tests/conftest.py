@@ -6,6 +6,7 @@ The umask, the locale, the terminal and the systemd unit of the caller do not re
 Adds `pytest --rewrite`, which writes the present output into the stories and truth tables. A human must check the diff.
 """
 
+import gc
 import os
 import secrets
 import sys
@@ -15,12 +16,12 @@ from random import Random
 
 import gate
 import pytest
+from gate import FRESH
 from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
-FRESH = os.environ.get("FRESH_SEEDS") == "1"
 OF_THE_CALLER = (
     "LC_", "LANGUAGE", "COLUMNS", "LINES", "NO_COLOR",
     "NOTIFY_SOCKET", "WATCHDOG_", "LISTEN_", "INVOCATION_ID", "JOURNAL_STREAM",
@@ -28,6 +29,7 @@ OF_THE_CALLER = (
 
 settings.register_profile(
     "patient",
+    max_examples=gate.examples(100),
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
     derandomize=not FRESH,
@@ -56,6 +58,10 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     for item in items:
         if item.path.is_relative_to(Path(__file__).with_name("lab")):
             gate.mark(item)
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # or each full collection would walk through all modules and tests
 
 
 @pytest.fixture(autouse=True)

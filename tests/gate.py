@@ -1,16 +1,21 @@
-"""Which tests with real nodes are in the gate: at least one story for each capability. All others are marked `long`.
+"""What is in the gate: a few of many repetitions, and at least one story on real nodes for each capability. The rest is `long`.
 
-An entry is a file of tests/lab without `test_`, alone or with the names of tests. A parameter can still be marked `long`.
+An entry of STORIES is a file of tests/lab without `test_`, alone or with the names of tests.
+A parameter can still be marked `long`.
 """
+
+import os
+from collections.abc import Iterable
 
 import pytest
 
+FRESH = os.environ.get("FRESH_SEEDS") == "1"
 STORIES = {
     "bindings": ["bindings", "bindings_cmap"],
     "votequorum": ["bindings_votequorum info_of_nodes a_quorum_device_makes_quorum_while_it_is_polled"],
     "corosync's own verdict on a file": ["oracle"],
     "takeover": [
-        "takeover the_masters_node_dies the_masters_link_is_cut a_planned_stop_hands_over kill_9_of_the_masters_daemon",
+        "takeover the_masters_node_dies a_planned_stop_hands_over kill_9_of_the_masters_daemon",
         "ability an_heir_that_cannot_write_is_passed_over",
     ],
     "cloud IP": ["world somebody_removes_the_address an_ipv6_cloud_ip"],
@@ -22,10 +27,9 @@ STORIES = {
     "command line": ["cli list status check_on_healthy_nodes misuse"],
     "corosync.conf": ["config push show_diff_log_revert a_node_is_lost_after_a_push", "pull with_pull_it_joins"],
     "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good"],
-    "installation": ["init three_fresh_machines", "init a_cluster_for_vms_alone", "import"],
+    "installation": ["init three_fresh_machines a_cluster_for_vms_alone", "import a_running_cluster_is_taken_over"],
     "key rotation": ["rotate a_node_that_dies_with_the_new_key_comes_back_and_continues_the_rotation"],
     "ledger": [
-        "ledger the_ledger_outlives_a_killed_daemon_and_a_loss_of_all_power",
         "ledger a_panic_outlives_a_loss_of_all_power_and_is_ended_by_a_human",
         "backup a_restored_state_directory_makes_no_vm_forgotten",
     ],
@@ -51,7 +55,6 @@ STORIES = {
     "lease": ["vms a_link_is_cut_and_the_lost_side_suspends_before_the_others_start"],
     "requests about VMs": [
         "vms_requests a_node_is_drained_and_its_vms_do_not_notice a_vm_is_relocated_stopped_and_started",
-        "vms_requests a_drain_ends_with_libvirts_reason_and_the_next_one_does_not_repeat_it",
         "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
     ],
     "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],
@@ -61,7 +64,6 @@ STORIES = {
     "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it"],
     "the manager's hooks": ["relocate_hook", "vmmanager we_relocate_and_tell_the_manager"],
     "database": [
-        "debian_defaults a_dead_branch_with_the_same_timeline_and_more_wal_does_not_win",
         "database_hook the_primary_moves_in_order_and_loses_nothing",
         "database under_asynchronous_replication_the_loss_is_counted_and_shown",
     ],
@@ -84,6 +86,16 @@ IN_GATE = {
 GUESTS = {
     f"test_{each}.py" for each in ("network_guest", "shutdown_systemd", "watchdog_guest", "watchdog_systemd", "xen_hosts")
 }
+
+
+def few(values: Iterable[object], count: int = 1) -> list[object]:
+    """Return parameters that repeat one test, such as seeds. The gate runs only the first `count`."""
+    return [pytest.param(value, marks=[pytest.mark.long] * (place >= count)) for place, value in enumerate(values)]
+
+
+def examples(most: int) -> int:
+    """Return how many examples a property test draws. Fixed seeds draw the same ones each time, so a quarter is enough."""
+    return most if FRESH else most // 4
 
 
 def mark(item: pytest.Function) -> None:

@@ -1,19 +1,19 @@
 """The files in conf/: completion, units, and the examples of corosync.conf."""
 
 import contextlib
+import io
 import os
 import pty
 import re
 import shlex
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
 from lab.cluster import TUNED, cannot
 
-from corolistener.cli import verbs
+from corolistener.cli import main, verbs
 from corolistener.cli.hooks import hooks
 from corolistener.cli.setup import config, node
 from corolistener.cli.vms import vm
@@ -48,9 +48,9 @@ printf '%s\\n' "${{COMPREPLY[@]}}"
 
 def options(*words: str) -> set[str]:
     """Return the long options that the program names in its help."""
-    command = [sys.executable, "-c", "import sys; from corolistener.cli import main; main(sys.argv[1:])", *words, "--help"]
-    text = subprocess.run(command, capture_output=True, text=True, check=False).stdout
-    return set(re.findall(r"(?<![\w-])--[a-z]+(?:-[a-z]+)*", text))
+    with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.suppress(SystemExit):
+        main([*words, "--help"])
+    return set(re.findall(r"(?<![\w-])--[a-z]+(?:-[a-z]+)*", out.getvalue()))
 
 
 def test_every_verb_and_action_is_completed() -> None:

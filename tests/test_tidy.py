@@ -6,7 +6,7 @@ import re
 import subprocess
 import warnings
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -66,16 +66,31 @@ def tables(tree: ast.Module) -> list[ast.stmt]:
     return [node for node in [*tree.body, *(each for each in methods if isinstance(each, ast.FunctionDef))] if is_table(node)]
 
 
-@pytest.fixture(params=MODULES, ids=name)
-def module(request: pytest.FixtureRequest) -> tuple[Path, ast.Module]:
-    path: Path = request.param
-    return path, ast.parse(path.read_text(encoding="utf-8"))
+@pytest.fixture(scope="module")
+def trees() -> dict[Path, ast.Module]:
+    return {path: ast.parse(path.read_text(encoding="utf-8")) for path in MODULES}
 
 
-def test_functions_have_few_branches(module: tuple[Path, ast.Module]) -> None:
+def for_each_module(check: Callable[[Path, ast.Module], None]) -> Callable[..., None]:
+    """Make one test that reports all modules that fail the check. A test for each module would cost more than its check."""
+
+    def test(trees: dict[Path, ast.Module]) -> None:
+        failures = []
+        for path, tree in trees.items():
+            try:
+                check(path, tree)
+            except AssertionError as error:
+                failures.append(f"{name(path)}: {error}")
+        assert not failures, "\n".join(failures)
+
+    return test
+
+
+@for_each_module
+def test_functions_have_few_branches(path: Path, tree: ast.Module) -> None:
     """radon also counts `and`, `or`, conditional expressions and comprehensions. The McCabe check of ruff does not."""
-    functions = [each for each in add_inner_blocks(cc_visit_ast(module[1])) if isinstance(each, Function)]
-    exempt = {node.lineno for node in tables(module[1])}
+    functions = [each for each in add_inner_blocks(cc_visit_ast(tree)) if isinstance(each, Function)]
+    exempt = {node.lineno for node in tables(tree)}
     assert [each.name for each in functions if each.complexity > COMPLEXITY_MOST and each.lineno not in exempt] == []
 
 
@@ -84,38 +99,38 @@ def test_folders_are_narrow() -> None:
     assert {folder: width for folder, width in widths.items() if width > FOLDER_MOST} == {}
 
 
-def test_modules_are_small_and_have_a_caption(module: tuple[Path, ast.Module]) -> None:
-    path, tree = module
+@for_each_module
+def test_modules_are_small_and_have_a_caption(path: Path, tree: ast.Module) -> None:
     most = MODULE_MOST.get(room(path), MODULE_MOST_ELSEWHERE)
     lines = len(path.read_text(encoding="utf-8").splitlines()) - sum(node.end_lineno - node.lineno for node in tables(tree))
     assert lines <= most, f"{name(path)} has {lines} lines, at most {most} fit a reader's head"
     assert ast.get_docstring(tree), f"{name(path)} does not say what lives here"
 
 
-def test_functions_are_short(module: tuple[Path, ast.Module]) -> None:
-    path, tree = module
+@for_each_module
+def test_functions_are_short(path: Path, tree: ast.Module) -> None:
     for node in ast.walk(tree):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not is_table(node):
             lines = (node.end_lineno or node.lineno) - node.lineno + 1
             assert lines <= FUNCTION_MOST, f"{name(path)}:{node.lineno}: {node.name} has {lines} lines"
 
 
-def test_only_daemon_and_effects_wait(module: tuple[Path, ast.Module]) -> None:
-    path, tree = module
+@for_each_module
+def test_only_daemon_and_effects_wait(path: Path, tree: ast.Module) -> None:
     waiting = [node.lineno for node in ast.walk(tree) if isinstance(node, ast.AsyncFunctionDef)]
     assert not waiting or room(path) in ASYNCHRONOUS, f"{name(path)}:{waiting[0]}: async outside {sorted(ASYNCHRONOUS)}"
 
 
-def test_package_doors_import_nothing(module: tuple[Path, ast.Module]) -> None:
-    path, tree = module
+@for_each_module
+def test_package_doors_import_nothing(path: Path, tree: ast.Module) -> None:
     if path.name != "__init__.py" or room(path) in DOORS:
         return
     imports = [node.lineno for node in ast.walk(tree) if isinstance(node, ast.Import | ast.ImportFrom)]
     assert not imports, f"{name(path)}:{imports[0]}: the caption of a room imports nothing"
 
 
-def test_no_class_is_named_for_nothing(module: tuple[Path, ast.Module]) -> None:
-    path, tree = module
+@for_each_module
+def test_no_class_is_named_for_nothing(path: Path, tree: ast.Module) -> None:
     for node in ast.walk(tree):
         if isinstance(node, ast.ClassDef):
             bad = [word for word in FORBIDDEN_WORDS if node.name.endswith(word) and node.name != word]

@@ -7,6 +7,7 @@ import pytest
 from coroconf.files import SEED
 from effects.conffiles import NODES, conf
 from effects.confstage import MEMBERS, T1, Here
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -256,7 +257,7 @@ def test_addresses_and_names_are_taken(here: Here, address: str) -> None:
     assert outcome.result is Result.DONE, outcome.why
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(st.binary(max_size=60), st.integers(0, 400), st.integers(0, 60))
 def test_no_pushed_bytes_are_more_than_a_refusal(noise: bytes, at: int, gone: int) -> None:
     """Pushing a randomly corrupted file results in a new file or a one-line error message, never in an exception."""

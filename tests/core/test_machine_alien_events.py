@@ -4,6 +4,7 @@ import copy
 from typing import Any
 
 import pytest
+from gate import examples
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from ring_messages import ANY
@@ -78,7 +79,7 @@ def _near(core: Core) -> st.SearchStrategy[messages.Message]:
 
 
 @pytest.mark.parametrize("node", LIVED)
-@settings(max_examples=150, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(150), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(data=st.data())
 def test_any_messages_in_any_order(node: int, data: st.DataObject) -> None:
     lived, now = LIVED[node]

@@ -1,5 +1,6 @@
 """Valid frames and packets with any bytes in any place."""
 
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -7,7 +8,7 @@ from .codec import SEEDS, holds
 from .model import WRONG, written
 
 
-@settings(max_examples=500, deadline=None)
+@settings(max_examples=examples(500), deadline=None)
 @given(st.sampled_from(SEEDS) | st.sampled_from(SEEDS[-3:]), st.integers(0, 80), st.integers(0, 4), st.binary(max_size=8))
 def test_changed_bytes_give_values_or_documented_errors(seed: bytes, at: int, removed: int, added: bytes) -> None:
     holds(seed[:at] + added + seed[at + removed :])

@@ -369,10 +369,10 @@ def search(name: str, first: str | None = None, most: int = SEEDS_MOST) -> tuple
 
 def recorded() -> dict[str, str]:
     """Return the run or story that the table names for each sabotage."""
-    return {name: line.split("|")[2].strip() for name, line in _rows().items()}
+    return {name: line.split("|")[2].strip() for name, line in rows().items()}
 
 
-def _rows() -> dict[str, str]:
+def rows() -> dict[str, str]:
     """Return the line of each sabotage in the page's first table."""
     table = TABLE.read_text().partition("\n|---")[2].partition("\n\n")[0]
     return {line.split("|")[1].strip(): line for line in table.splitlines()[1:]}
@@ -392,11 +392,11 @@ def _row(name: str, first: str | None) -> str:
 
 def drawn(names: list[str], jobs: int) -> list[str]:
     """Return all rows of the table, with a new search for the sabotages in `names`. `jobs`: number of processes."""
-    old = _rows()
+    old = rows()
     with multiprocessing.get_context("fork").Pool(jobs) as pool:
         before = recorded()
-        rows = {name: pool.apply_async(_row, (name, before.get(name))) for name in names}
-        return [rows[name].get() if name in rows else old[name] for name in SABOTAGES]
+        new = {name: pool.apply_async(_row, (name, before.get(name))) for name in names}
+        return [new[name].get() if name in new else old[name] for name in SABOTAGES]
 
 
 def _arguments() -> argparse.Namespace:
@@ -413,5 +413,5 @@ if __name__ == "__main__":
     lines = TABLE.read_text().splitlines()
     first = next(number for number, line in enumerate(lines) if line.startswith("|---"))
     last = next((number for number in range(first + 1, len(lines)) if not lines[number].startswith("|")), len(lines))
-    rows = drawn(asked.names or list(SABOTAGES), asked.jobs)
-    TABLE.write_text("\n".join([*lines[: first + 1], *rows, *lines[last:]]) + "\n")
+    table = drawn(asked.names or list(SABOTAGES), asked.jobs)
+    TABLE.write_text("\n".join([*lines[: first + 1], *table, *lines[last:]]) + "\n")

@@ -3,6 +3,7 @@
 import os
 
 import pytest
+from gate import few
 from sim.runs import aimed
 
 from corolistener.sim.runs import script
@@ -14,12 +15,12 @@ ALWAYS, FRESH = range(5), 25
 
 
 @pytest.mark.parametrize("aim", aimed.AIMS)
-def test_always(aim: str) -> None:
-    for seed in ALWAYS:
-        passes_aimed(aim, seed, copies=seed == 0)
+@pytest.mark.parametrize("seed", few(ALWAYS))
+def test_always(aim: str, seed: int) -> None:
+    passes_aimed(aim, seed, copies=seed == 1)
 
 
-@pytest.mark.parametrize("aim", aimed.AIMS)
+@pytest.mark.parametrize("aim", few(aimed.AIMS, 2))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
     plan, teller = aimed.draw(aim, 1), script.Teller()
     for block in script.parse(plan.story(aim)).blocks:

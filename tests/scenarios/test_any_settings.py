@@ -5,6 +5,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from gate import few
 
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId, VmName
@@ -15,8 +16,8 @@ from corolistener.sim.runs import cluster
 from corolistener.sim.world.options import Options, VmOptions, read_vm
 from corolistener.sim.world.world import World
 
-SEEDS = (0, 1, 2, 3, 6, 15, 21, 24)
-"""The last four have found faults."""
+SEEDS = (6, 15, 21, 24, 0, 1, 2, 3)
+"""The first four have found faults."""
 TOKEN_MS, CONSENSUS_MS, SYNC_MS = 1650, 1980, 2000
 """The timers of the simulated corosync, and of its quorum device."""
 KEYS = [(table, key) for table in ("fencing", "disk") for key in kinds_of(schema.TABLES[table]) if key.endswith(("_ms", "_s"))]
@@ -56,7 +57,7 @@ def live(world: World, *heartbeats_ms: int) -> None:
     world.pass_time(6000 + min(max(heartbeats_ms), 10 * min(heartbeats_ms), 15_000))
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS, 4))
 def test_a_healthy_cluster_stays_unharmed(seed: int, tmp_path: Path) -> None:
     dice, (count, words) = Random(seed), list(CLUSTERS.values())[seed % len(CLUSTERS)]
     sync_ms = SYNC_MS if "arbiter" in words else 0

@@ -1,10 +1,11 @@
 """The table of fencing.md, "Ordinary events": each story is played on every kind of cluster, with every means of fencing.
 
-Beside the checkers, each test looks at the simulated machines. The gate plays each story once on every kind of cluster.
+Beside the checkers, each test looks at the simulated machines. The gate plays each story once, and the kinds of cluster and
+the means take turns. The stories in outages and the aim `site` play more.
 """
 
 import re
-from itertools import product
+from itertools import count, product
 
 import pytest
 
@@ -17,6 +18,7 @@ KINDS = {
     "disk": "nodes 2 device=1 disk arbiter lease_ms=7130",
 }
 MEANS = {"both": "agents", "agents": "agents watchdog=off", "watchdogs": ""}
+TURNS = count()
 
 
 class Site:
@@ -71,12 +73,12 @@ class Site:
 
 
 def clusters(kinds=tuple(KINDS), without=()):
-    """Parametrize over kinds and means. The gate takes one means for each kind, and a different one from kind to kind."""
-    found = []
-    for number, kind in enumerate(kinds):
-        usable = [means for means in MEANS if (kind, means) not in without]
-        for means in usable:
-            found.append(pytest.param(kind, means, marks=() if means == usable[number % len(usable)] else pytest.mark.long))
+    """Parametrize over kinds and means. The gate takes one pair, and another kind and means for the next story."""
+    turn = next(TURNS)
+    usable = [each for each in product(kinds, MEANS) if each not in without]
+    of_kind = [each for each in usable if each[0] == kinds[turn % len(kinds)]]
+    chosen = of_kind[turn % len(of_kind)]
+    found = [pytest.param(*each, marks=() if each == chosen else pytest.mark.long) for each in usable]
     return pytest.mark.parametrize(("kind", "means"), found)
 
 

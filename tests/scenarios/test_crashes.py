@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 import pytest
+from gate import few
 
 from corolistener.core.model.edits import EditNode, PushText
 from corolistener.ids import NodeId
@@ -70,10 +71,11 @@ SITUATIONS = [_starting, _taking_over, _rewriting, _storing, _leaving, _losing_q
 
 
 @pytest.mark.parametrize("situation", SITUATIONS, ids=lambda situation: situation.__name__.strip("_").replace("_", "-"))
-def test_crash_between_any_two_actions(situation: Callable[[World], NodeId]) -> None:
+@pytest.mark.parametrize("every", few((5, 1)))
+def test_crash_between_any_two_actions(situation: Callable[[World], NodeId], every: int) -> None:
     crashes = 0
     while _crashed(situation, crashes):
-        crashes += 1
+        crashes += every
         assert crashes < 200, "it never gets to the end"
     assert crashes > 0
 

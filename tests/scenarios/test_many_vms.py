@@ -4,6 +4,7 @@ from functools import partial
 
 import pytest
 from bench import swarm
+from gate import few
 
 from corolistener.core.membership import scope
 from corolistener.core.membership.group import Group
@@ -176,12 +177,12 @@ def eager(monkeypatch: pytest.MonkeyPatch):
 
 
 @pytest.mark.parametrize("aim", ["adoption", "migration", "restart"])
-def test_aimed_runs(aim: str, eager: None) -> None:
-    for seed in range(3):
-        passes_aimed(aim, seed)
+@pytest.mark.parametrize("seed", few(range(3)))
+def test_aimed_runs(aim: str, seed: int, eager: None) -> None:
+    passes_aimed(aim, seed)
 
 
-@pytest.mark.parametrize("seeds_", [range(2), pytest.param(range(2, 40), marks=pytest.mark.long)], ids=["few", "many"])
+@pytest.mark.parametrize("seeds_", [range(1), pytest.param(range(1, 40), marks=pytest.mark.long)], ids=["few", "many"])
 def test_random_runs(seeds_: range, eager: None) -> None:
     for seed in seeds_:
         passes(seed, vms=8)

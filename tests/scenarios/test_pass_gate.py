@@ -4,6 +4,7 @@ The core relies on this: between passes only heartbeats and watchdog feeding con
 """
 
 import pytest
+from gate import few
 
 from corolistener.core import pass_gate
 from corolistener.core.protocol.events import Finished
@@ -20,13 +21,14 @@ def repeated(seed: int, vms: int) -> Played:
 
 
 @pytest.mark.parametrize("vms", [0, 8])
-def test_a_skipped_pass_had_nothing_to_do(vms: int) -> None:
+@pytest.mark.parametrize("seeds", few((1, 4)))
+def test_a_skipped_pass_had_nothing_to_do(vms: int, seeds: int) -> None:
     found = 0
-    for seed in range(4):
+    for seed in range(seeds):
         played = repeated(seed, vms)
         assert played.violation is None
         found += next(each for each in played.world.checker.rules if isinstance(each, PassChecker)).skipped // EVERY
-    assert found > 100
+    assert found > 25 * seeds
 
 
 def test_a_gate_that_skips_too_much_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

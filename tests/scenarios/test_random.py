@@ -9,16 +9,17 @@ and the cluster must settle. `scripts/sim` plays many seeds; `corolistener simul
 import os
 
 import pytest
+from gate import few
 
 from .runs import passes
 
-ALWAYS = (*range(60), 600088, 600181, 2980212322)
+ALWAYS = (600088, 600181, 2980212322, *range(60))
 FRESH = 20
 
 
-def test_always() -> None:
-    for seed in ALWAYS:
-        passes(seed, copies=seed < 4)
+@pytest.mark.parametrize("seed", few(ALWAYS, 8))
+def test_always(seed: int) -> None:
+    passes(seed, copies=seed < 4)
 
 
 @pytest.mark.long

@@ -4,39 +4,40 @@ import os
 from dataclasses import replace
 
 import pytest
+from gate import few
 
 from corolistener.sim.runs.seeds import draw, play
 
 from .runs import passes
 
-ALWAYS = (*range(15), 500008)
+ALWAYS = (500008, *range(15))
 LARGE = range(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
 FRESH = 10
 VMS = 8
 
 
-def test_always() -> None:
-    for seed in ALWAYS:
-        passes(seed, VMS, copies=seed < 4)
+@pytest.mark.parametrize("seed", few(ALWAYS, 3))
+def test_always(seed: int) -> None:
+    passes(seed, VMS, copies=seed < 4)
 
 
-def test_with_a_disk() -> None:
-    for seed in [seed for seed in range(1_000_000, 1_000_010) if draw(seed, vms=VMS).options.disk][:2]:
-        passes(seed, VMS)
+@pytest.mark.parametrize("place", few(range(2)))
+def test_with_a_disk(place: int) -> None:
+    passes([seed for seed in range(1_000_000, 1_000_010) if draw(seed, vms=VMS).options.disk][place], VMS)
 
 
-def test_large() -> None:
-    for seed in LARGE:
-        passes(seed, 60, (3, 9))
+@pytest.mark.parametrize("seed", few(LARGE))
+def test_large(seed: int) -> None:
+    passes(seed, 60, (3, 9))
 
 
-def test_a_careless_manager_relocates() -> None:
-    for seed in (4, 5, 10):  # in these runs, nodes with VMs stay away until their proof
-        plan = draw(seed, (3, 5), vms=VMS)
-        plan.options.serving = replace(plan.options.serving, relocates=True)
-        violation = play(plan).violation
-        assert violation is None, plan.story(violation)
+@pytest.mark.parametrize("seed", few((5, 4, 10)))  # in these runs, nodes with VMs stay away until their proof
+def test_a_careless_manager_relocates(seed: int) -> None:
+    plan = draw(seed, (3, 5), vms=VMS)
+    plan.options.serving = replace(plan.options.serving, relocates=True)
+    violation = play(plan).violation
+    assert violation is None, plan.story(violation)
 
 
 @pytest.mark.parametrize("relocates", [False, True])

@@ -4,6 +4,7 @@ import os
 from random import Random
 
 import pytest
+from gate import few
 
 from corolistener.sim.runs.script import Teller
 
@@ -29,7 +30,7 @@ def commands(seed):
     yield from ("advance 15s", "xapi stop", "advance 16s", "xapi start", "advance 20s")
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS, 2))
 def test_random_calls_and_faults(seed):
     teller = Teller()
     teller.play(list(commands(seed)))

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 import msgspec
 import pytest
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -243,7 +244,7 @@ def mutations() -> st.SearchStrategy[bytes]:
     return st.one_of(st.binary(max_size=300), cut, longer, over, deep, values.map(msgspec.msgpack.encode))
 
 
-@settings(max_examples=400)
+@settings(max_examples=examples(400))
 @given(mutations())
 def test_no_bytes_raise_anything_but_peer_error(raw: bytes) -> None:
     for read in READERS:

@@ -5,6 +5,7 @@ from typing import Any, get_args
 
 import msgspec
 import pytest
+from gate import examples
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from ring_messages import ANY, MESSAGES
@@ -29,14 +30,14 @@ def test_every_message_has_a_number_and_a_strategy() -> None:
 
 
 @pytest.mark.parametrize("kind", MESSAGES, ids=lambda kind: kind.__name__)
-@settings(max_examples=40, deadline=None)
+@settings(max_examples=examples(40), deadline=None)
 @given(data=st.data())
 def test_round_trip(kind: type[Any], data: st.DataObject) -> None:
     message = data.draw(MESSAGES[kind])
     assert ring.decode(ring.encode(message), SENDER) == message
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(st.binary(max_size=300))
 @example(b"")
 @example(b"CL")
@@ -50,13 +51,13 @@ def test_arbitrary_bytes(data: bytes) -> None:
     _decoded_or_refused(data)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(st.integers(0, 20), st.binary(max_size=300))
 def test_arbitrary_bodies(number: int, body: bytes) -> None:
     _decoded_or_refused(ring.MAGIC + bytes((ring.VERSION, number)) + body)
 
 
-@settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(300), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(ANY, st.data())
 def test_mutated_messages(message: messages.Message, data: st.DataObject) -> None:
     raw = bytearray(ring.encode(message))
@@ -87,7 +88,7 @@ def _decoded_or_refused(data: bytes) -> None:
     assert blamed == (SENDER, True)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(ANY.filter(lambda message: not isinstance(message, messages.Proposed | messages.RequestForwarded)))
 def test_unknown_fields_of_a_newer_peer_are_ignored(message: messages.Message) -> None:
     raw = ring.encode(message)

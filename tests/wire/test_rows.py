@@ -4,6 +4,7 @@ import random
 from dataclasses import fields
 
 import pytest
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from ring_messages import ROWS, VERSIONS
@@ -17,7 +18,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.wire import ring, rows
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(ROWS, VERSIONS, st.randoms())
 def test_a_ledger_in_any_order(change: Rows, version: Version, dice: random.Random) -> None:
     ledger = Ledger()

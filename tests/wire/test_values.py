@@ -7,6 +7,7 @@ from enum import Enum
 from typing import Any, get_args
 
 import pytest
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from ring_messages import ANY
@@ -28,7 +29,7 @@ def _vocabulary() -> list[type[Any]]:
     return [*get_args(events.Event), *get_args(actions.Action), events.Outcome, State]
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(ANY, st.integers(1, 9))
 def test_messages(message: Any, sender: int) -> None:
     for value in (message, events.Delivered(NodeId(sender), message), actions.Multicast(message)):
@@ -99,7 +100,7 @@ _names = st.sampled_from([*values._types(), "set", "dict", "bytes"])
 _named = st.builds(lambda name, v: {"!": name, "v": v}, _names, _plain)
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(_plain | _named)
 def test_alien_lines_are_refused_or_values(data: Any) -> None:
     """A line that is not valid raises only a ConfigError with the number of the line."""

@@ -78,6 +78,7 @@ def test_the_corosync_that_is_installed(tmp_path: Path, monkeypatch: pytest.Monk
     (tmp_path / "changes.gz").write_bytes(b"no gzip")
     assert [level for level, _ in said(ring.program(found()))] == ["error"]
     (tmp_path / "corosync").write_text("#!/bin/sh\nexec sleep 60\n")
+    monkeypatch.setattr(ring, "local_s", lambda: 0.1)
     with pytest.raises(subprocess.TimeoutExpired):
         said(ring.program(found()))
 

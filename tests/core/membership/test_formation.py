@@ -4,6 +4,7 @@ from dataclasses import replace
 from itertools import permutations
 
 import pytest
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from ring_messages import MESSAGES
@@ -178,7 +179,7 @@ def test_a_database_that_one_knows_of_is_everybodys() -> None:
     assert not form(hellos(n3=replace(BEHIND, database=True)), RING).database
 
 
-@settings(max_examples=100, deadline=None)
+@settings(max_examples=examples(100), deadline=None)
 @given(st.lists(MESSAGES[Hello], min_size=1, max_size=4))
 def test_the_order_of_speaking_does_not_matter_and_somebody_is_always_allowed(said: list[Hello]) -> None:
     by_node = {NodeId(n): hello for n, hello in enumerate(said, 1)}

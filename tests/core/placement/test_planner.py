@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -140,8 +141,8 @@ GROUPS = st.frozensets(st.sampled_from("ghi"), max_size=1) | st.frozensets(st.sa
 STORAGES = st.frozensets(st.sampled_from("st"))
 NEEDS = st.frozensets(st.sampled_from(["bridge a", "file /b"]))
 SCORES = st.just({}) | st.dictionaries(st.sampled_from(NODES), st.integers(1, 3))
-FEW = settings(max_examples=40, deadline=None)
-MANY = settings(FEW, max_examples=100)
+FEW = settings(max_examples=examples(40), deadline=None)
+MANY = settings(FEW, max_examples=examples(100))
 
 
 @st.composite

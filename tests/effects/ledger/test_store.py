@@ -12,6 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from gate import examples, few
 from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 from ring_messages import ROWS, VERSIONS
@@ -91,7 +92,7 @@ def test_a_change_replaces_rows_of_the_same_name_and_takes_out_what_is_forgotten
 CHANGES = st.lists(st.tuples(ROWS, st.booleans(), VERSIONS, st.booleans()), min_size=1, max_size=6)
 
 
-@settings(max_examples=60, deadline=None, suppress_health_check=[HealthCheck.too_slow])
+@settings(max_examples=examples(60), deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(CHANGES)
 @example([(Rows(panic=Panic("a")), False, at(0), True), (Rows(panic=Panic("b"), calm=True), False, at(1), False)])
 @example([(FULL, False, at(0), False), (Rows(), True, at(1), True)])
@@ -151,9 +152,10 @@ def generation(index: int) -> Rows:
     return Rows(placed=rows, known=FULL.known, panic=Panic(str(index)))
 
 
-def test_a_process_killed_in_the_middle_of_writing_leaves_one_version_whole(tmp_path: Path) -> None:
+@pytest.mark.parametrize("kills", few((3, 12)))
+def test_a_process_killed_in_the_middle_of_writing_leaves_one_version_whole(tmp_path: Path, kills: int) -> None:
     dice, least = random.Random(7), 0
-    for _ in range(12):
+    for _ in range(kills):
         argv = [sys.executable, "-c", WRITER, str(tmp_path)]
         with subprocess.Popen(argv, stdout=subprocess.PIPE, cwd=Path(__file__).parents[2], text=True) as writer:
             assert writer.stdout is not None

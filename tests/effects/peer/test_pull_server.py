@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import pytest
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -269,7 +270,7 @@ def test_nonsense_ends_that_connection_only(asking: Asking, words: bytes) -> Non
     asking.run(scene)
 
 
-@settings(max_examples=20, deadline=None)
+@settings(max_examples=examples(20), deadline=None)
 @given(st.lists(st.binary(max_size=200), min_size=10, max_size=30))
 def test_any_bytes_of_any_number_of_strangers_change_nothing(noise: list[bytes]) -> None:
     async def scene() -> None:

@@ -1,6 +1,7 @@
 """A master or a next master that cannot write what a master must write is replaced by another node: safety rule 17."""
 
 import pytest
+from gate import few
 
 from lab import beats
 from lab.cluster import SEED, stays, wait_for
@@ -11,7 +12,7 @@ READ_ONLY = "mount --rbind {0} {0}; mount -o remount,ro,bind {0}"
 WRITABLE = "umount --lazy {0}"
 
 
-@pytest.mark.parametrize("directory", ["/tmp", "/var/lib/corolistener"], ids=["locks", "state"])
+@pytest.mark.parametrize("directory", few(("/tmp", "/var/lib/corolistener")), ids=["locks", "state"])
 def test_an_heir_that_cannot_write_is_passed_over(make_cluster: MakeCluster, directory: str) -> None:
     """n2 would be the next master, but its disk is read-only, so n8 takes over. n2 is eligible again once it can write."""
     cluster = make_cluster(settings=FENCING, **QUICK, **SEED)

@@ -6,6 +6,7 @@ import signal
 from pathlib import Path
 
 import pytest
+from gate import few
 
 from corolistener.client.session import Client
 from corolistener.errors import RequestRefused
@@ -72,7 +73,7 @@ def untouched(cluster: Cluster, before: bytes) -> None:
 # -- push
 
 
-@pytest.mark.parametrize("sender", [4, 8])
+@pytest.mark.parametrize("sender", few((8, 4)))
 def test_push(make_cluster: MakeCluster, sender: int) -> None:
     """Master and slave can push. Every node stores and reloads the file, and only its version differs from what was pushed."""
     cluster = up(make_cluster)

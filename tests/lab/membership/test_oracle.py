@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from coroconf.files import SEED, accepted, refused
 from coroconf.strategies import clusters, layouts, meanings, spoiled
+from gate import examples
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -141,7 +142,7 @@ def test_refused_cases_are_refused_by_corosync(oracle: Oracle, name: str) -> Non
     assert said.line == line or "Missing closing brace" in said.words
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(data=st.one_of(layouts(), spoiled(), st.binary(max_size=200)))
 def test_our_parser_refuses_what_corosyncs_does(oracle: Oracle, data: bytes) -> None:
     said, (line, why) = oracle.ask(data), refused_line(data)
@@ -149,7 +150,7 @@ def test_our_parser_refuses_what_corosyncs_does(oracle: Oracle, data: bytes) -> 
         assert said.parser_refused == bool(line), (said.words, line, why)
 
 
-@settings(max_examples=60, deadline=None)
+@settings(max_examples=examples(60), deadline=None)
 @given(data=clusters(), nodeid=st.integers(1, 65535), prio=st.integers(0, 100))
 def test_rewritten_files_are_taken(oracle: Oracle, data: bytes, nodeid: int, prio: int) -> None:
     assert oracle.ask(data).taken
@@ -244,7 +245,7 @@ def errors_of(data: bytes) -> list[Problem]:
     return [problem for problem in found if not (made_up and "without nodeid" in problem.text)]
 
 
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=examples(200), deadline=None)
 @given(data=meanings())
 def test_errors_are_what_corosync_does_not_start_with(oracle: Oracle, data: bytes) -> None:
     said, errors = oracle.ask(data), errors_of(data)

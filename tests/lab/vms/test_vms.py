@@ -7,6 +7,7 @@ import os
 import signal
 
 import pytest
+from gate import few
 
 from lab.agents import Manner
 from lab.node import Node
@@ -77,7 +78,7 @@ def test_without_a_proof_nothing_starts_until_an_operator_confirms() -> None:
 # -- cut links
 
 
-@pytest.mark.parametrize("kind", ["agent", "watchdog", "suspend"])
+@pytest.mark.parametrize("kind", few(("suspend", "agent", "watchdog")))
 def test_a_link_is_cut_and_the_lost_side_suspends_before_the_others_start(kind: str) -> None:
     fencing = {"agent": {}, "watchdog": NO_AGENT, "suspend": TRUSTING}[kind]
     with vms(dogs=kind == "watchdog", fencing=fencing) as made:

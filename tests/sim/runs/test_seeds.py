@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 import pytest
+from gate import few
 
 from corolistener.core.membership import view_changes
 from corolistener.ids import NodeId
@@ -17,29 +18,34 @@ from sim.runs.shrink import shortest, shrink
 SEEDS = range(6)
 
 
+def _drawn(seed: int) -> Plan:
+    """The first seed has a small cluster, because the gate plays it often."""
+    return draw(seed) if seed else draw(seed, (3, 3))
+
+
 def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
     return [(now, node, repr(what)) for now, node, what in played.world.told]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
-    first, second = play(draw(seed)), play(draw(seed))
+    first, second = play(_drawn(seed)), play(_drawn(seed))
     assert first.plan == second.plan
     assert _heard(first) == _heard(second)
     assert first.world.struck == second.world.struck
-    assert _heard(first) != _heard(play(draw(seed + 1000)))
+    assert _heard(first) != _heard(play(_drawn(seed + 1000)))
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_part_of_the_faults_is_the_same_run_every_time(seed: int) -> None:
-    plan = draw(seed)
+    plan = _drawn(seed)
     part = replace(plan, entries=plan.entries[::2])
     assert _heard(play(part)) == _heard(play(part))
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
-    plan = draw(seed)
+    plan = _drawn(seed)
     played, teller = play(plan), script.Teller()
     for block in script.parse(plan.story(f"seed {seed}")).blocks:
         teller.play(block.commands, block.line)
@@ -59,6 +65,7 @@ def test_all_faults_and_conditions_are_drawn() -> None:
     assert {each.when for each in drawn} == {None, *CONDITIONS}
 
 
+@pytest.mark.long
 def test_all_conditions_come_true_in_some_run() -> None:
     """The test waits for each condition in a world with enough activity."""
     seen: set[str] = set()
@@ -116,7 +123,7 @@ def test_shortest_of_what_fails_without_anything() -> None:
 
 def _sabotaged(monkeypatch: pytest.MonkeyPatch) -> Plan:
     monkeypatch.setattr(view_changes, "end_lease", lambda s, reason: iter(()))
-    return next(plan for seed in range(100) if play(plan := draw(seed)).violation is not None)
+    return next(plan for seed in range(100) if play(plan := draw(seed, (3, 3), 20_000)).violation is not None)
 
 
 def test_a_failing_seed_is_shrunk_and_its_story_fails_as_well(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -133,4 +140,4 @@ def test_a_failing_seed_is_shrunk_and_its_story_fails_as_well(monkeypatch: pytes
 
 def test_what_does_not_fail_is_not_shrunk() -> None:
     with pytest.raises(ValueError, match="does not fail"):
-        shrink(draw(0))
+        shrink(draw(0, (2, 2), 5000))

@@ -1,6 +1,7 @@
 """With VMs too, a seed is a complete run: it is the same every time, also as a story."""
 
 import pytest
+from gate import few
 
 from corolistener.ids import NodeId
 from corolistener.sim.faults.registry import ALL_CONDITIONS, ALL_FAULTS, entry
@@ -13,14 +14,14 @@ SEEDS = range(4)
 
 
 def _drawn(seed: int) -> Plan:
-    return draw(seed, (2, 5), FAULTS_MS, 8)
+    return draw(seed, (2, 5) if seed else (3, 3), FAULTS_MS, 8)
 
 
 def _heard(played: Played) -> list[tuple[int, NodeId, str]]:
     return [(now, node, repr(what)) for now, node, what in played.world.told]
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     first, second = play(_drawn(seed)), play(_drawn(seed))
     assert _heard(first) == _heard(second)
@@ -29,7 +30,7 @@ def test_a_seed_is_the_same_run_every_time(seed: int) -> None:
     assert first.world.vm_world.executions.past == second.world.vm_world.executions.past
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(seed: int) -> None:
     plan = _drawn(seed)
     played, teller = play(plan), script.Teller()
@@ -56,6 +57,7 @@ def test_all_faults_and_conditions_are_drawn() -> None:
     assert {bool(_drawn(seed).absent) for seed in range(80)} == {True, False}
 
 
+@pytest.mark.long
 def test_all_conditions_about_vms_come_true_in_some_run() -> None:
     seen: set[str] = set()
     for seed in range(40):
