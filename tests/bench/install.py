@@ -10,7 +10,7 @@ from pathlib import Path
 from lab import pcs
 from lab.cluster import CHECKOUT, Cluster, Host, wait_for
 from lab.host import ROOT
-from lab.install.test_install import CLOUD_IP, commands, install, invitation
+from lab.install.test_install import CLOUD_IP, init_without_vms, install, invitation
 
 from bench.figures import Figure
 
@@ -63,7 +63,7 @@ def figures(rounds: int, progress: Callable[[str], None]) -> list[Figure]:
 def set_up(hosts: list[Host]) -> int:
     """Make the cluster as install.md says. Return the number of commands."""
     first, *others = hosts
-    words, token = invitation(first.run(next(each for each in commands() if "init --yes" in each).split()).stdout)
+    words, token = invitation(first.run(init_without_vms().split()).stdout)
     for each in others:
         each.run(words, input=token)
     wait_for(lambda: first.holds(CLOUD_IP), "the master holds the address")

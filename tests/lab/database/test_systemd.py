@@ -7,7 +7,7 @@ import pytest
 from lab import debian_postgres as debian
 from lab.cluster import Cluster, Host, wait_for
 from lab.debian_postgres import LIMIT_S, count, sql
-from lab.install.test_install import CLOUD_IP, commands, install, invitation
+from lab.install.test_install import CLOUD_IP, init_without_vms, install, invitation
 
 UNIT = f"postgresql@{debian.VERSION}-main.service"
 pytestmark = pytest.mark.hosts
@@ -21,7 +21,7 @@ def replicated(rack: Cluster, package: Path) -> list[Host]:
         host.run(["pg_createcluster", "--start", debian.VERSION, "main", "--", "--no-sync"])
         install(host, package)
         _route(host)
-    words, token = invitation(hosts[0].run(next(each for each in commands() if "init --yes" in each).split()).stdout)
+    words, token = invitation(hosts[0].run(init_without_vms().split()).stdout)
     for host in hosts[1:]:
         host.run(words, input=token)
     wait_for(lambda: hosts[0].holds(CLOUD_IP), "the master holds the address", LIMIT_S)

@@ -71,7 +71,7 @@ def restart(host: Host, words: list[str]) -> None:
 def founded(rack: Cluster, package: Path) -> list[Host]:
     """Return three hosts that are a cluster with the default settings. The first is master."""
     first, *others = hosts = rack.add_hosts(3, "vms")
-    *_, libvirt, init = commands()
+    _, _, libvirt, *_, init = commands()
     for each in hosts:
         install(each, package)
         each.run(libvirt.split())

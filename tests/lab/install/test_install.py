@@ -43,6 +43,11 @@ def commands() -> list[str]:
     ]
 
 
+def init_without_vms() -> str:
+    """Return the page's `init` with a service and a cloud IP, for hosts that have no libvirt."""
+    return f"{commands()[-1].partition(' --vms')[0]} --name web"
+
+
 def status(host: Host) -> dict[str, Any]:
     """Return the answer of this host's daemon, or nothing if it does not run."""
     said = host.run(["corolistener", "status", "--json"], check=False).stdout
@@ -87,7 +92,6 @@ def invitation(said: str) -> tuple[list[str], str]:
 def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
     """Type the commands of install.md. Return what `init` has said."""
     build, _, libvirt, _, join, init_vms = commands()  # test_readme.py types the form without a service
-    init = f"{init_vms.partition(' --vms')[0]} --name web"
     assert (build, join) == ("scripts/package", "corolistener join ADDRESS")
     for each in hosts:
         install(each, package)
@@ -97,7 +101,7 @@ def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
     first, *others = hosts
     example = first.path(f"{EXAMPLES}/corolistener.toml")
     example.write_text(with_values(example.read_text(), **(UNSAFE if vms else {})))
-    said = first.run((init_vms if vms else init).split()).stdout
+    said = first.run((init_vms if vms else init_without_vms()).split()).stdout
     words, token = invitation(said)
     assert words == join.replace("ADDRESS", first.address).split()
     for each in others:
@@ -188,6 +192,6 @@ def test_three_fresh_hosts_become_a_cluster_that_survives_a_shutdown_and_grows(r
 
     (fourth,) = rack.add_hosts(1)
     install(fourth, package)
-    words, token = invitation(second.run(commands()[2].split()).stdout)
+    words, token = invitation(second.run(["corolistener", "init"]).stdout)
     refused_for_its_clock(fourth, second, words, token)
     joins_while_the_master_dies(fourth, second, [first, third], words, token)
