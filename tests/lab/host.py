@@ -14,8 +14,8 @@ it writes survives a loss of power. A host is in namespaces like any other machi
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
 `add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "postgresql", "build" (what
-the package's build needs), "pcs" (with Pacemaker), or "source" (libvirt, and what install.md#by-hand needs). These also have
-the cluster's storage. With LAB_RELEASE, only the first three exist.
+the package's build needs), "readme" (what the README installs), "pcs" (with Pacemaker), or "source" (libvirt, and what
+install.md#by-hand needs). These also have the cluster's storage. With LAB_RELEASE, the last two do not exist.
 
 A test uses systemctl, not the units of `Machine.start`.
 """

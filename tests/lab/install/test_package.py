@@ -84,7 +84,7 @@ def master(installed: Host) -> Host:
 def install(host: Host, package: Path) -> None:
     """Install a package as an administrator does."""
     host.put(package, "/root")
-    host.run(["dpkg", "--install", f"/root/{package.name}"])
+    host.run(["dpkg", "--install", f"/root/{package.name}"], timeout=BUILD_LIMIT_S)
 
 
 def exists(host: Host, path: str) -> bool:
@@ -208,14 +208,12 @@ def held(host: Host) -> list[str]:
     return [host.run(["cat", "/run/lab/service.pid"]).stdout, host.run(["stat", "--format=%i %y", *LOCKS]).stdout]
 
 
+@pytest.mark.skipif(not PYTHON.is_dir(), reason="no newer Python: scripts/setup fetches one for hosts with Debian 12")
 def test_a_new_minor_version_of_python_gets_everything_too(master: Host) -> None:
     """The host gets the Python of the next release of Debian, and the same package runs with it at once."""
-    packages = list(PYTHON.glob("*.deb"))
-    if not packages:
-        pytest.skip(f"no newer Python in {PYTHON}: scripts/setup fetches one on Debian 12")
     before = held(master)
     master.path("/root/python").mkdir()
-    for package in packages:
+    for package in PYTHON.glob("*.deb"):
         master.put(package, "/root/python")
     master.run(["sh", "-c", "apt-get install -y --no-install-recommends /root/python/*.deb"], timeout=BUILD_LIMIT_S)
 
