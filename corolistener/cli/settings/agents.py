@@ -1,16 +1,19 @@
-"""Add, list or remove the fence agents of the shared settings. A change applies to all nodes."""
+"""Add, list or remove the fence agents of all nodes, and show the installed agents and their options."""
 
 import argparse
 import json
+from pathlib import Path
 from typing import Any
 
 from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedAgent
-from corolistener.cli.common.parser import Parser, optional, seconds, some_nodes
+from corolistener.cli.common.parser import Parser, complain, optional, seconds, some_nodes
 from corolistener.cli.common.printing import print_lines
-from corolistener.cli.settings import changing
+from corolistener.cli.settings import agent_vetting, changing
 from corolistener.cli.settings.changing import Version
 from corolistener.core.protocol import commands
+from corolistener.coroconf.powerless import is_powerless
+from corolistener.effects.fencing import agent_facts
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.settings import editing, schema, showing
@@ -18,7 +21,7 @@ from corolistener.settings import types as kinds
 from corolistener.settings.schema import Agent
 from corolistener.text import render
 
-ACTIONS = ("add", "list", "remove")
+ACTIONS = ("add", "list", "remove", "programs", "options")
 
 
 def arguments(parser: Parser) -> None:
@@ -37,11 +40,14 @@ def arguments(parser: Parser) -> None:
     listed.add_argument("--json", action="store_true", help="print JSON; keys are stable")
     remove = verbs.add_parser("remove", help="remove a fence agent on all nodes")
     remove.add_argument("number", metavar="NUMBER", type=int, help="as `fence agent list` shows it")
+    verbs.add_parser("programs", help="list the installed fence agents that can switch a node off")
+    described = verbs.add_parser("options", help="list the options of a fence agent, as its metadata describes them")
+    described.add_argument("program", metavar="PROGRAM", help="as `fence agent programs` shows it, or a path")
 
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    return dict(zip(ACTIONS, (_add, _list, _remove), strict=True))[args.action](args)
+    return dict(zip(ACTIONS, (_add, _list, _remove, _programs, _describe), strict=True))[args.action](args)
 
 
 def _add(args: argparse.Namespace) -> int:
@@ -51,15 +57,47 @@ def _add(args: argparse.Namespace) -> int:
     given = {"timeout_s": args.timeout, "then": args.then, "group": args.group or None}
     given["options"] = _options(args.options) or None
     agent = {"nodes": nodes, "program": args.program} | {key: value for key, value in given.items() if value is not None}
-    for problem in schema.read_alone(editing.with_agents("", [agent]).encode(errors="replace"), "").problems:
-        raise RequestRefused("bad-request", problem.why)
+    made, names = _made(agent), _nodelist(args.config)
+    remarks = agent_vetting.vet(made, names)
 
     def edited(base: Version) -> str:
         present = showing.agents(base.tables)
         return base.text if agent in present else editing.with_agents(base.text, [*present, agent])
 
     changing.change(args.config, edited, [showing.AGENTS])
-    print(f"`corolistener fence --test {commands.node_word(nodes[0], session.node_names(args.config))}` tests the agent")
+    for remark in (*remarks, *agent_vetting.unused(made, session.load(args.config), names)):
+        complain(remark)
+    print(f"`corolistener fence --test {commands.node_word(nodes[0], names)}` tests the agent")
+    return 0
+
+
+def _made(table: dict[str, Any]) -> Agent:
+    """Return the agent that this table of the settings describes. Raises RequestRefused."""
+    reading = schema.read_alone(editing.with_agents("", [table]).encode(errors="replace"), "")
+    for problem in reading.problems:
+        raise RequestRefused("bad-request", problem.why)
+    agent: Agent = reading.made_elements(showing.AGENTS)[0]
+    return agent
+
+
+def _nodelist(config: str | None) -> dict[int, str]:
+    """Return the names of the nodes by id; '' for a node without a name."""
+    with session.reader(config) as daemon:
+        return {node["id"]: node["name"] for node in daemon.status()["nodes"]}
+
+
+def _programs(args: argparse.Namespace) -> int:
+    found = sorted(path.name for path in Path(kinds.AGENTS).glob("fence_*") if not is_powerless(agent_facts.real(str(path))))
+    print_lines(found or [f"{kinds.AGENTS} has no fence agents: apt-get install fence-agents"])
+    return 0
+
+
+def _describe(args: argparse.Namespace) -> int:
+    agent = _made({"nodes": [1], "program": args.program})
+    if not (parameters := agent_vetting.facts_of(agent).parameters):
+        raise RequestRefused("refused", f"{agent.program} has no metadata, so its options are neither listed nor checked")
+    rows = [(each.names[0], each.kind, "required" if each.required else each.default or "-", each.text) for each in parameters]
+    print_lines(render.table([("option", "value", "default", "meaning"), *rows]))
     return 0
 
 

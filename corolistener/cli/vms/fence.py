@@ -39,7 +39,7 @@ def run(args: argparse.Namespace) -> int:
     if args.test is not None:
         return _test(args.config, args.test)
     if args.node == "agent" and "agent" not in session.node_names(args.config).values():
-        complain("`fence agent` needs one of add, list, remove")
+        complain("`fence agent` needs one of add, list, remove, programs, options")
         return EX_USAGE
     return _fence(args, session.node_id(args.config, args.node, lost=True))
 

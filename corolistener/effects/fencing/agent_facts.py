@@ -9,13 +9,18 @@ import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from xml.etree.ElementTree import Element
 
 Options = tuple[tuple[str, str], ...]
 NO = ("0", "no", "off", "false")
 """The values that fencing.py reads as false."""
 MISSING_AS_OFF = "missing_as_off"
 """With this flag, an agent reports "off" for a plug that does not exist."""
+VALIDATE = "validate-all"
+"""The action with which an agent checks its options, and contacts no device."""
 DESCRIBED = re.compile(rb"metadata|from fencing import")
 SOURCE_MOST = 1 << 20
 
@@ -24,17 +29,30 @@ class Unset(str):
     """The type of the value of an option that is `false` in the settings. Such an option is certainly a flag."""
 
 
+class Parameter(NamedTuple):
+    """An option of an agent. `names`: its name, and then the other names that the agent accepts, all spelled by `plain`."""
+
+    names: tuple[str, ...]
+    kind: str
+    default: str
+    required: bool
+    text: str
+
+
 class Facts(NamedTuple):
     """The metadata of an agent. The default stands for an agent without metadata.
 
     - `flags`: the flags that are off unless they are given.
     - `valued`: all other options.
     - `powerless`: True if the agent cuts a node's access instead of its power, or cannot switch anything off.
+    - `validates`: True if the agent has the action VALIDATE.
     """
 
     flags: frozenset[str] = frozenset((MISSING_AS_OFF,))
     valued: frozenset[str] = frozenset()
     powerless: bool = False
+    validates: bool = False
+    parameters: tuple[Parameter, ...] = ()
 
     def passed(self, options: Options) -> Options:
         """Return the options without the flags that are off."""
@@ -66,8 +84,13 @@ def real(program: str) -> str:
 
 def worth_asking(program: str, options: Sequence[tuple[str, str]]) -> bool:
     """Return whether to run the program for its metadata. A script that ignores `action` must not be run without need."""
+    return any(is_no(value) for _, value in options) or mentions(program, DESCRIBED)
+
+
+def mentions(program: str, pattern: re.Pattern[bytes]) -> bool:
+    """Return whether the program's file contains the pattern. Returns False if the file cannot be read."""
     with contextlib.suppress(OSError), Path(program).open("rb") as file:
-        return any(is_no(value) for _, value in options) or bool(DESCRIBED.search(file.read(SOURCE_MOST)))
+        return bool(pattern.search(file.read(SOURCE_MOST)))
     return False
 
 
@@ -90,7 +113,27 @@ def read(metadata: bytes) -> Facts:
         flags=Facts().flags | {name for name, flag in options.items() if flag},
         valued=frozenset(name for name, flag in options.items() if not flag),
         powerless=fabric or (bool(actions) and "off" not in actions),
+        validates=VALIDATE in actions,
+        parameters=_parameters(root),
     )
+
+
+def _parameters(root: "Element") -> tuple[Parameter, ...]:
+    """Return the options that a user can give. A deprecated name is one more name of its successor."""
+    found = []
+    elements = root.findall("parameters/parameter")
+    replaced = {each.get("obsoletes") for each in elements}
+    for each in elements:
+        if each.get("name") in (*replaced, "action"):
+            continue
+        content = next((it.attrib for it in each.iterfind("content")), {})
+        long = [name for it in each.iterfind("getopt") for name in re.findall(r"--([\w-]+)", it.get("mixed", ""))]
+        names = dict.fromkeys(plain(name) for name in (each.get("name"), each.get("obsoletes"), *long) if name)
+        kind = "|".join(it.get("value", "") for it in each.iterfind("content/option")) or content.get("type", "")
+        default, text = content.get("default", ""), " ".join(each.findtext("shortdesc", "").split())
+        if names:
+            found.append(Parameter(tuple(names), kind, default, each.get("required") == "1" and not default, text))
+    return tuple(found)
 
 
 def _is_flag(content: Mapping[str, str]) -> bool:

@@ -38,6 +38,7 @@ METADATA_S, METADATA_BYTES = 10.0, 1 << 16
 """The limits for an agent's metadata. METADATA_BYTES is the capacity of a pipe."""
 ON, OFF = 0, 2
 POWERLESS = "does not cut the power, so its success proves nothing: use an agent for a BMC or a PDU, or a watchdog"
+MISTAKE, USAGE = "Failed: ", "Please use '-h' for usage"
 SHOWN = 300
 """Maximum length of an agent's last output line in a report, in characters."""
 SECRET = re.compile("pass|secret|token|key|community|auth|cred", re.IGNORECASE)
@@ -223,6 +224,12 @@ class FenceAgents:
                 asked += [await self._status(agent, node, facts) for agent in level]
         return asked
 
+    async def validate(self, agent: Agent, node: NodeId, facts: Facts) -> None:
+        """Let an agent check its options for this node, if it has that action. Raises EffectError."""
+        self._filled(agent, node, facts)
+        if facts.validates:
+            await self._switch(agent, node, agent_facts.VALIDATE, {agent: facts})
+
     async def _status(self, agent: Agent, node: NodeId, facts: Mapping[Agent, Facts]) -> Asked:
         try:
             return Asked(agent.program, True, "off" if await self._switch(agent, node, "status", facts) == OFF else "on")
@@ -233,13 +240,13 @@ class FenceAgents:
         """Return the metadata of a level's agents. Raises EffectError if the level cannot prove that a node is off."""
         if why := flaw(level):
             raise EffectError("Fence", why)
-        facts = {agent: await self._facts(agent) for agent in level}
+        facts = {agent: await self.facts(agent) for agent in level}
         for agent in level:
             if facts[agent].powerless:
                 raise EffectError("Fence", f"{agent.program} {POWERLESS}")
         return facts
 
-    async def _facts(self, agent: Agent) -> Facts:
+    async def facts(self, agent: Agent) -> Facts:
         """Ask an agent for its metadata. The agent gets none of its options."""
         if is_powerless(agent_facts.real(agent.program)):
             return Facts(powerless=True)
@@ -267,10 +274,15 @@ class FenceAgents:
         except TimeoutError:
             raise EffectError("Fence", f"{agent.program} {wanted}: has not ended after {agent.timeout_s:g} s") from None
         except OSError as error:
-            raise EffectError("Fence", f"{agent.program} {remedy(error, '`corolistener fence agent add`')}") from error
+            raise EffectError(
+                "Fence", f"{agent.program} {remedy(error, '`corolistener fence agent add NODE PROGRAM`')}"
+            ) from error
         if program.code == ON or (wanted == "status" and program.code == OFF):
             return program.code
-        last = _blotted(program.last_line(), options)[-SHOWN:]
+        # fencing.py ends with a hint at -h, after one line for each mistake in the options.
+        mistakes = [line.partition(MISTAKE)[2] for line in program.lines() if MISTAKE in line]
+        said = "; ".join(mistakes) if mistakes and USAGE in program.last_line() else program.last_line()
+        last = _blotted(said, options)[-SHOWN:]
         raise EffectError("Fence", f"{agent.program} {wanted}: {how(program.code)}" + (f": {last}" if last else ""))
 
     def _called(self, node: NodeId) -> str:
@@ -320,7 +332,7 @@ class FenceAgents:
         async def rise(agents: Level) -> None:
             for agent in agents:
                 try:
-                    await self._switch(agent, node, "on", {agent: await self._facts(agent)})
+                    await self._switch(agent, node, "on", {agent: await self.facts(agent)})
                 except EffectError as error:
                     self._tell("power-on-failed", {"node": str(node), "why": error.why})
                 else:

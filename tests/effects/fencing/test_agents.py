@@ -177,7 +177,7 @@ def test_when_all_levels_fail_all_say_why(stage: Stage) -> None:
     one, two, three = raised.value.why.split("; ", 2)
     assert (one, two) == (f"{first.program} off: exit 1: no", f"{second.program} off: exit 9")
     assert three.startswith(f"{missing.program} does not exist")
-    assert three.endswith("install it, or name another in `corolistener fence agent add`")
+    assert three.endswith("install it, or name another in `corolistener fence agent add NODE PROGRAM`")
 
 
 def test_one_that_hangs_dies_with_all_its_group_at_its_deadline_and_the_next_is_tried(
