@@ -22,7 +22,7 @@ from corolistener.daemon.node import conf_edits, kept_uri, old_protocol, stale_c
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.vm_effects import WATCHDOG
-from corolistener.daemon.process.clock import now
+from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.restart_job import host_reboots, host_stops, restart_job, stop_jobs
 from corolistener.daemon.process.sdnotify import Notifier, take_kept
@@ -31,6 +31,7 @@ from corolistener.daemon.programs.services import Services
 from corolistener.daemon.requests import cman
 from corolistener.daemon.requests.history import Past
 from corolistener.daemon.requests.operators import Operators
+from corolistener.daemon.requests.restart import restart
 from corolistener.daemon.requests.settings import SettingsRequests
 from corolistener.daemon.requests.shutdown import Shutdown
 from corolistener.daemon.requests.statistics import Measurements
@@ -38,6 +39,7 @@ from corolistener.effects.fencing.watchdog import Device
 from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.keys.rotation import Keyring
+from corolistener.effects.peer import join_tokens
 from corolistener.effects.peer.links import RecentLinks, RingLinks, Survey
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.state import directories, state_lock
@@ -289,6 +291,8 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
     place = settings.events()
     events = partial(sharing.answer, place.local) if place is not None else lambda wanted: b""
     server = PullServer(node.config.me, keyring.keys, read, own, RecentLinks(), events, keyring)
+    server.keep_tokens(Path(settings.paths.run, join_tokens.FILE), boot_id())
+    server.restart = partial(restart, node)
     server.shared, server.combined = node.shared.store.find, lambda: node.shared.store.combined(own())
     return server
 

@@ -148,6 +148,16 @@ def stop_soon() -> None:
     _must("stop", "--no-block", *UNITS)
 
 
+def runs_this_process() -> bool:
+    """Return whether this process is the main process of the daemon's unit. Raises EffectError."""
+    return systemd() and _run("show", "--value", "--property=MainPID", *DAEMON).stdout.strip() == str(os.getpid())
+
+
+def restart_soon() -> None:
+    """Ask systemd to restart the daemon. Does not wait, so the daemon itself can call this. Raises EffectError."""
+    _must("restart", "--no-block", *DAEMON)
+
+
 def stops_corosync() -> bool:
     """Return whether systemd is stopping corosync at this moment. Raises EffectError."""
     return systemd() and _run("is-active", UNITS[0]).stdout.strip() == "deactivating"

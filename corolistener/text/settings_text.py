@@ -1,6 +1,6 @@
 """Says on which nodes the shared settings are not in effect, and what to do about it."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from typing import Literal
 
 from corolistener.answers.changes import SettingsUser, SharedSettings
@@ -23,14 +23,19 @@ def remarks(state: SharedSettings, path: str, keys: Collection[str] | None = Non
     return [(topic, f"{', '.join(names)}: {text}") for (topic, text), names in found.items()]
 
 
+def by_restart(waiting: Iterable[str]) -> list[str]:
+    """Return those of the waiting keys that a restart of the daemon applies."""
+    return [key for key in waiting if not key.startswith(WATCHDOG)]
+
+
 def _of_keys(node: SettingsUser, path: str, keys: Collection[str] | None) -> Iterator[tuple[Topic, str]]:
     overrides = [key for key in node["overrides"] if keys is None or key in keys]
     if AGENTS in overrides:
         yield "overrides", f"{path} has fence agents too, which are tried first"
     if named := ", ".join(key for key in overrides if key != AGENTS):
         yield "overrides", f"{path} overrides {named}: to use the shared value, remove that line and reload corolistener"
-    if named := ", ".join(key for key in node["restart"] if not key.startswith(WATCHDOG)):
-        yield "restart", f"to apply {named}, run `systemctl restart corolistener` on one node after the other"
+    if named := ", ".join(by_restart(node["restart"])):
+        yield "restart", f"to apply {named}, run `corolistener settings restart`, which restarts one daemon after the other"
     if named := ", ".join(key for key in node["restart"] if key.startswith(WATCHDOG)):
         yield "restart", f"to apply {named}, stop and start corolistener on one node after the other; a stop moves the VMs"
 

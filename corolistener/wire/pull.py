@@ -216,6 +216,12 @@ class Rotate(Request, frozen=True, tag="rotate"):
     rotation: Rotation
 
 
+class Restart(Request, frozen=True, tag="restart"):
+    """Asks whether the daemon can be restarted without harm. With `now`, it restarts if a setting waits for that."""
+
+    now: bool
+
+
 class Reply(msgspec.Struct, frozen=True, array_like=True, tag="done"):
     """The result of a request: the server's corosync.conf afterwards, and what the request has asked for.
 
@@ -234,7 +240,7 @@ T = TypeVar("T")
 
 _greeting = msgspec.msgpack.Decoder(Greeting)
 _request: msgspec.msgpack.Decoder[Request] = msgspec.msgpack.Decoder(
-    GetFile | GetSettings | GetShared | GetEvents | Join | Remove | Rotate
+    GetFile | GetSettings | GetShared | GetEvents | Join | Remove | Rotate | Restart
 )
 _sealed: msgspec.msgpack.Decoder[SealedReply | Refusal] = msgspec.msgpack.Decoder(SealedReply | Refusal)
 _reply: msgspec.msgpack.Decoder[Reply | Refusal] = msgspec.msgpack.Decoder(Reply | Refusal)

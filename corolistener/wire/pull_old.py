@@ -105,6 +105,8 @@ def ask(secret: bytes, greeting: Greeting, token_id: bytes, request: pull.Reques
     """Return the question that stands for `request`. Raises PeerError if version 1 has no such question."""
     if isinstance(request, pull.GetShared):
         raise PeerError(0, "an earlier release has no shared settings")
+    if isinstance(request, pull.Restart):
+        raise PeerError(0, "it runs an earlier release")
     return question(
         *(secret, greeting, request.cluster, token_id),
         settings=isinstance(request, pull.GetSettings | pull.Join),

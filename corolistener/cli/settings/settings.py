@@ -24,7 +24,7 @@ from corolistener.settings.words import NONE, clears
 from corolistener.text import settings_text
 from corolistener.wire import redact
 
-ACTIONS = ("show", "get", "set", "unset", "edit", "diff")
+ACTIONS = ("show", "get", "set", "unset", "edit", "diff", "restart")
 EMPTY = "# The settings of all nodes. corolistener.toml(5) explains the keys.\n"
 SERVICE = ("service.unit", "service.hook")
 
@@ -46,6 +46,9 @@ def arguments(parser: Parser) -> None:
     edit.add_argument("--file", metavar="FILE", help="replace them by this file instead; - reads stdin")
     diff = verbs.add_parser("diff", help="show the last change, all changes since VERSION, or what FILE would change")
     diff.add_argument("other", metavar="FILE|VERSION", nargs="?")
+    verbs.add_parser("restart", help="restart the daemons on which a setting waits for that, one after the other")
+    for changes in (put, unset, edit):
+        changes.add_argument("--restart", action="store_true", help="then run `settings restart` without asking")
 
 
 def _version(text: str) -> int:
@@ -60,7 +63,14 @@ def _is_version(text: str) -> bool:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    return dict(zip(ACTIONS, (_show, _get, _set, _unset, _edit, _diff), strict=True))[args.action](args)
+    status = dict(zip(ACTIONS, (_show, _get, _set, _unset, _edit, _diff, _restart), strict=True))[args.action](args)
+    return _restart(args) if "restart" in args and not status else status
+
+
+def _restart(args: argparse.Namespace) -> int:
+    from corolistener.cli.settings import restarting
+
+    return restarting.run(args) if args.action == "restart" else restarting.offer(args)
 
 
 # -- reading
@@ -143,7 +153,7 @@ def _kind(key: str) -> Kind:
     """Return the type of a key. Raises RequestRefused if there is no such key."""
     known = showing.keys()
     if key.startswith(showing.AGENTS):
-        raise RequestRefused("bad-request", "fence agents have their own commands: `corolistener fence agent add|list|remove`")
+        raise RequestRefused("bad-request", "fence agents have their own commands: see `corolistener fence agent --help`")
     if key not in known:
         short = next((f"; did you mean {each!r}?" for each in known if each.partition(".")[2] == key), "")
         hint = short or nearest(key, known) or "; corolistener.toml(5) lists them, and they are written as TABLE.KEY"

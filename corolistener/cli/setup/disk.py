@@ -101,7 +101,7 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
         formatting.write(cluster)
     print(f"{args.device} is the heartbeat disk of cluster {cluster.name}: {len(cluster.nodes)} of {args.slots} slots in use")
     if settings.disk.device is None or Path(settings.disk.device).resolve() != Path(args.device).resolve():
-        restart = ", then `systemctl restart corolistener` on one node after the other" if settings.disk.device is None else ""
+        restart = ", then `corolistener settings restart`" if settings.disk.device is None else ""
         print(f"Type this on one node{restart}:")
         print(f"  corolistener settings set {shlex.quote(f'disk.device={args.device}')}")
     if why := disk_checks.unstable(args.device):

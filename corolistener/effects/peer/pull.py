@@ -90,6 +90,7 @@ class Pull:
     - `events`: an encoded query for events from each node's store (effects/store/sharing).
     - `leaver`: the id of a node that has left the ring. The member is asked to remove that node from the nodelist.
     - `rotation`: a step of a key rotation that the member is asked to perform.
+    - `restart`: False asks whether the member's daemon can be restarted, and True asks it to restart.
     - `nodes`: if set, the addresses of each node to ask, instead of the addresses in `conf`.
     - `old_protocol`: True if an operator allows the old protocol for this request.
     """
@@ -110,6 +111,7 @@ class Pull:
     nodes: tuple[tuple[str, ...], ...] = ()
     shared: str = ""
     old_protocol: bool = False
+    restart: bool | None = None
 
     def request(self, cluster: bytes, asks_from: str) -> wire.Request:
         """Return the message for the purpose of this pull. `asks_from` is the source address of the connection."""
@@ -117,6 +119,8 @@ class Pull:
             return wire.Remove(cluster, self.leaver)
         if self.rotation is not None:
             return wire.Rotate(cluster, self.rotation)
+        if self.restart is not None:
+            return wire.Restart(cluster, self.restart)
         if self.token:
             return wire.Join(cluster, self.newcomer.named(asks_from) if self.newcomer is not None else None)
         if self.events:

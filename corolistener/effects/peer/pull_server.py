@@ -7,17 +7,20 @@ client needs its slot only for milliseconds. An error on a connection ends only 
 
 import asyncio
 import contextlib
+import hmac
 import socket
 import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass
 from functools import partial
+from pathlib import Path
 
 import msgspec
 
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.effects.keys.rotation import AGAIN, Keyring
+from corolistener.effects.peer.join_tokens import Token, Tokens
 from corolistener.effects.peer.pull import printable, receive
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, PeerError, RequestRefused
 from corolistener.host.resolver import Address, resolved
@@ -25,77 +28,17 @@ from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.wire import pull as wire
 from corolistener.wire import pull_old
-from corolistener.wire.pull import TOKENS_MOST
 
 CLIENTS_MOST = 16
 CLIENT_S = 5.0
 """Timeout of a whole exchange with a client. It equals the client's default timeout."""
 ADMIT_S = 90.0
 """Timeout of an exchange that changes the nodelist or the keys. It is long, because a joining node may wait for others."""
-TOKEN_S = 3600
-NO_OLD = "this node no longer speaks the old protocol: upgrade, or use a token of `corolistener node add --old-protocol`"
+NO_OLD = (
+    "this node no longer speaks the old protocol: upgrade, or use a token of `corolistener node add ADDRESS --old-protocol`"
+)
 IP_FREEBIND, IPV6_FREEBIND = 15, 78
 """Socket options (linux/in.h, linux/in6.h) that allow listening on an address that no interface has yet."""
-
-
-def boottime_s() -> float:
-    """Seconds since boot, including the time in which the machine was suspended."""
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
-
-
-@dataclass(frozen=True, slots=True)
-class Token:
-    """A valid join token.
-
-    - `uses`: the number of nodes that can still join with this token.
-    - `adds`: True if a joining node is added to the nodelist, False if the node must already be listed.
-    - `old`: True if the operator allows the old protocol for this token.
-    """
-
-    secret: bytes = field(repr=False)
-    end_s: float
-    uses: int
-    adds: bool
-    old: bool = False
-
-
-class Tokens:
-    """Join tokens of this process, each valid for an hour. If there are too many, the oldest is removed."""
-
-    def __init__(self, clock_s: Callable[[], float] = boottime_s) -> None:
-        self._clock_s = clock_s
-        self._valid: dict[bytes, Token] = {}
-
-    def new(self, adds: int = 0, old: bool = False) -> str:
-        """Create a token, which the operator copies to the new node.
-
-        If `adds` is 0, the token is valid for one node that is already in the nodelist. Otherwise the token is valid for `adds`
-        nodes, which are added to the nodelist when they join.
-        """
-        token = wire.new_token()
-        while len(self._valid) >= TOKENS_MOST:
-            del self._valid[next(iter(self._valid))]
-        self._valid[wire.token_id(token)] = Token(token, self._clock_s() + TOKEN_S, adds or 1, adds > 0, old)
-        return wire.token_text(token)
-
-    def find(self, token_id: bytes) -> Token | None:
-        """The token with that id, None if it is unknown or expired."""
-        token = self._valid.get(token_id)
-        if token is None or self._clock_s() < token.end_s:
-            return token
-        del self._valid[token_id]
-        return None
-
-    def revoke(self) -> None:
-        """Make all tokens invalid."""
-        self._valid.clear()
-
-    def spend(self, token_id: bytes) -> bool:
-        """Use a token for one node. Returns False if other connections have already used it up."""
-        token = self._valid.pop(token_id, None)
-        if token is not None and token.uses > 1:
-            self._valid[token_id] = replace(token, uses=token.uses - 1)
-        return token is not None
 
 
 class Refused(Exception):
@@ -142,6 +85,8 @@ class PullServer:
         self.dismiss: Callable[[NodeId, bool], Awaitable[None]] | None = None
         """Callback that removes a departed node from the nodelist, or raises RequestRefused. If the second argument is True,
         the callback removes the node only if `admit` had added that node."""
+        self.restart: Callable[[bool], Awaitable[None]] | None = None
+        """Callback that raises RequestRefused unless the daemon can be restarted. With True, it also begins the restart."""
         self.old_nodes: frozenset[NodeId] = frozenset()
         """The listed nodes that may run an earlier release. The old protocol is spoken only while there is such a node."""
         self.shared: Callable[[str], bytes] = lambda sha256: b""
@@ -153,6 +98,10 @@ class PullServer:
         self._events, self._keyring = events, keyring
         self._servers: list[asyncio.Server] = []
         self._clients: dict[asyncio.Task[None], asyncio.StreamWriter] = {}
+
+    def keep_tokens(self, path: Path, boot: str) -> None:
+        """Let the join tokens outlive this process, but neither the boot with this id nor the key."""
+        self.tokens.keep_in(path, lambda: hmac.digest(self._keys[0].secret, f"join tokens {boot}".encode(), "sha256"))
 
     async def start(self, addresses: Iterable[str], port: int = wire.PORT) -> tuple[tuple[str, int], ...]:
         """Listen on every address, even if no interface has it yet. Names are resolved. Port 0 selects a free port.
@@ -268,6 +217,8 @@ class PullServer:
             case wire.Remove():
                 if self.dismiss is not None:
                     await _changed(self.dismiss(NodeId(request.node), token is not None), limit)
+            case wire.Restart() if token is None and self.restart is not None:
+                await _changed(self.restart(request.now), limit)
             case wire.Join() if token is not None:
                 if self._keyring is not None and self._keyring.rotating:
                     why = f"the cluster is getting a new key: let {AGAIN} finish, then create a new token"
@@ -338,7 +289,7 @@ def _paused(limit: asyncio.Timeout) -> Iterator[None]:
 
 
 async def _changed(change: Awaitable[None], limit: asyncio.Timeout) -> None:
-    """Wait for a change of the nodelist or of the keys. Raises Refused."""
+    """Wait for the change that a request asks for. Raises Refused."""
     limit.reschedule(asyncio.get_running_loop().time() + ADMIT_S)
     try:
         await change

@@ -12,8 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from corolistener.effects.peer import pull_server
+from corolistener.effects.peer.join_tokens import TOKEN_S, Tokens
 from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, ask_removal, pull
-from corolistener.effects.peer.pull_server import CLIENTS_MOST, TOKEN_S, PullServer, Tokens
+from corolistener.effects.peer.pull_server import CLIENTS_MOST, PullServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
@@ -478,6 +479,33 @@ def test_a_token_lives_an_hour_and_is_used_once() -> None:
     now[0] += 1
     assert tokens.find(wire.token_id(two)) is None
     assert not tokens.spend(wire.token_id(two))
+
+
+def test_a_token_survives_a_restart_but_not_its_use_its_hour_a_boot_or_the_key(tmp_path: Path) -> None:
+    now, path = [1000.0], tmp_path / "join-tokens"
+
+    def started(key: wire.Key = KEY, boot: str = "first") -> Tokens:
+        server = PullServer(NodeId(2), (key,), lambda: FILE)
+        server.tokens = Tokens(lambda: now[0])
+        server.keep_tokens(path, boot)
+        return server.tokens
+
+    once, twice = wire.token_of(started().new()), wire.token_of(started().new(adds=2))
+    assert path.stat().st_mode & 0o777 == 0o600
+    assert (secret(started(), once), secret(started(), twice)) == (once, twice)
+    assert started(boot="second").find(wire.token_id(once)) is None
+    assert started(OTHER_KEY).find(wire.token_id(once)) is None
+    assert [started().spend(wire.token_id(once)) for _ in range(2)] == [True, False]
+    assert [started().spend(wire.token_id(twice)) for _ in range(3)] == [True, True, False]
+    assert not path.exists()
+
+    revoked = wire.token_of(started().new())
+    started().revoke()
+    assert started().find(wire.token_id(revoked)) is None
+    path.write_bytes(b"\x92\xc4")  # cut by a crash
+    late = wire.token_of(started().new())
+    now[0] += TOKEN_S
+    assert started().find(wire.token_id(late)) is None
 
 
 def test_the_oldest_token_makes_way() -> None:

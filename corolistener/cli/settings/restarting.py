@@ -1,0 +1,144 @@
+"""`settings restart`: restarts the daemons that wait for it, one after the other, and stops at the first trouble.
+
+The request goes to each node's server of `config pull`, so it needs the cluster's key. Each node judges its own state.
+"""
+
+import argparse
+from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from corolistener.answers.changes import SharedSettings
+from corolistener.answers.diagnosis import Diagnosed
+from corolistener.cli.common import session, waiting
+from corolistener.cli.common.waiting import Seen
+from corolistener.cli.setup import steps
+from corolistener.client import ClientError
+from corolistener.coroconf.facts import read_facts
+from corolistener.diagnosis import problems
+from corolistener.diagnosis.rule import ERROR
+from corolistener.effects.peer import pull
+from corolistener.errors import RequestRefused
+from corolistener.text import settings_text, vm_text
+
+BY_HAND = "run `systemctl restart corolistener` on {}, one after the other, and check `corolistener status` in between"
+AGAIN = "no other node is restarted; `corolistener status` shows more, and `corolistener settings restart` continues"
+BACK_S = 60.0
+IN_MOTION = ("starting", "in-doubt")
+"""The states of a VM whose end a restart waits for."""
+WATCHED = ("duty-doubtful", "node-takes-no-vms", "heartbeat-missing")
+"""The warnings that count as trouble, besides all errors."""
+
+
+def offer(args: argparse.Namespace) -> int:
+    """After a change, restart with --restart, or if the user at the terminal agrees. Returns the exit status."""
+    if not (args.restart or steps.terminal()):
+        return 0
+    if not (due := _due(session.request(args.config, "settings-status", {}))):
+        return 0
+    if not args.restart:
+        try:
+            session.vouch(f"Restart the daemon on {_listed(due)} now, one after the other? VMs and service keep running.")
+        except RequestRefused:
+            return 0
+    return run(args)
+
+
+def run(args: argparse.Namespace) -> int:
+    """Restart the daemons, the master's last. Returns the exit status. Raises RequestRefused, ConfigError, ClientError."""
+    state: SharedSettings = session.request(args.config, "settings-status", {})
+    if not (due := _due(state)):
+        by_hand = [line for topic, line in settings_text.remarks(state, "") if topic == "restart"]
+        print("\n".join(by_hand) or "no daemon waits for a restart")
+        return int(bool(by_hand))
+    cluster = _Cluster(args)
+    if why := cluster.objection(cluster.before):
+        raise RequestRefused("not-now", f"nothing is restarted: {why}; by hand, {BY_HAND.format(_listed(due))}")
+    for node in sorted(due, key=lambda node: node == cluster.before["master"]):
+        if why := cluster.ask(node, now=True):
+            raise RequestRefused("not-now", f"{due[node]} is not restarted: {why}; {AGAIN}")
+        print(f"restarting the daemon on {due[node]}", flush=True)
+        if status := waiting.until(BACK_S, partial(cluster.look, node), AGAIN):
+            return status
+    print("the settings are in effect")
+    return 0
+
+
+def _due(state: SharedSettings) -> dict[int, str]:
+    """Return the names of the nodes on which a restart would apply a setting, by id."""
+    due = (node for node in state["nodes"] if settings_text.by_restart(node["restart"]))
+    return {node["id"]: node["name"] or f"node {node['id']}" for node in due}
+
+
+def _listed(due: dict[int, str]) -> str:
+    return vm_text.enumerated(list(due.values()))
+
+
+class _Cluster:
+    """Asks the nodes, and compares the cluster with its state `before` the first restart."""
+
+    def __init__(self, args: argparse.Namespace) -> None:
+        self._config, settings = args.config, session.load(args.config)
+        self._pull = pull.Pull(Path(settings.cluster.corosync_conf), steps.key_paths(settings), settings.cluster.pull_port)
+        self._addresses = {int(node.nodeid): node.addresses for node in read_facts(steps.corosync_conf(args)).nodes}
+        self.before = self._diagnosed()
+        self._names = vm_text.names_of(self.before["nodes"])
+
+    def _diagnosed(self) -> Diagnosed:
+        with session.reader(self._config) as daemon:
+            return problems.diagnosed(daemon.request)
+
+    def ask(self, node: int, now: bool) -> str:
+        """Ask a node whether its daemon can be restarted, or with `now` to do that. Returns the objection, or ''."""
+        why = "it is not in this node's corosync.conf"
+        for address in self._addresses.get(node, ()):  # not in parallel, because each request is carried out
+            found = pull.compare(replace(self._pull, source=address, restart=now))
+            if found.answers:
+                return ""
+            why = found.failures[0][1]
+            if why.startswith("refused: "):
+                return why.removeprefix("refused: ")
+            if now and why == pull.CLOSED:
+                return ""  # systemd has ended the daemon before it could answer
+            if why in (pull.CLOSED, pull.TOO_OLD):
+                return "it does not know this request, and may run an earlier release"
+        return why
+
+    def objection(self, found: Diagnosed) -> str:
+        """Return why no daemon should be restarted now, or ''."""
+        for why in troubles(self.before, found):
+            return why
+        with session.reader(self._config) as daemon:
+            if moving := [each["name"] for each in session.vms(daemon)["vms"] if each["to"] is not None]:
+                return f"{moving[0]} is moving"
+        for node, name in self._names.items():
+            if why := self.ask(node, now=False):
+                return f"{name} is not ready: {why}"
+        return ""
+
+    def look(self, node: int) -> Seen:
+        """Return whether the node is back with the new settings, and the cluster is as well as before."""
+        name = self._names[node]
+        try:
+            state: SharedSettings = session.request(self._config, "settings-status", {})
+            if node in _due(state) or not any(each["id"] == node and each["current"] for each in state["nodes"]):
+                return Seen(f"waiting for {name}")
+            why = self.objection(self._diagnosed())
+        except (ClientError, RequestRefused):
+            return Seen(f"waiting for {name}")  # this node's own daemon is restarting
+        return Seen(why) if why else Seen(f"{name} is back", 0)
+
+
+def troubles(before: Diagnosed, found: Diagnosed) -> Iterator[str]:
+    """Yield what is in motion, or worse than before. An error that was there before may be what the setting repairs."""
+    names = vm_text.names_of(found["nodes"])
+    yield from (f"{names[each['id']]} is not a member" for each in found["nodes"] if not each["member"])
+    known = {(each["code"], each["subject"]) for each in before["problems"]}
+    for each in found["problems"]:
+        if (each["code"], each["subject"]) not in known and (each["level"] == ERROR or each["code"] in WATCHED):
+            yield each["text"]
+    had, has = (each["vms"]["states"] if "vms" in each else {} for each in (before, found))
+    yield from (f"a VM is {state}" for state in IN_MOTION if has.get(state))
+    if has.get("suspended", 0) > had.get("suspended", 0):
+        yield "a VM is suspended"

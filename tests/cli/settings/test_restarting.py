@@ -1,0 +1,91 @@
+"""The restart after a change of the settings: consent, order, and the first trouble. tests/lab/install has it with systemd."""
+
+import copy
+import io
+from types import SimpleNamespace
+
+import pytest
+
+from corolistener.cli.settings import restarting
+from corolistener.daemon.requests.restart import unrest
+from corolistener.effects.peer import pull
+from corolistener.errors import RequestRefused
+
+NODES = (7, 9, 13)
+
+
+@pytest.fixture
+def cluster(root, daemon, monkeypatch):
+    """Three nodes that wait for a restart. 7 is the master. A node's address is its id."""
+    listed = "".join(f"node {{\nring0_addr: 192.0.2.{node}\nnodeid: {node}\n}}\n" for node in NODES)
+    (root / "corosync.conf").write_text(f"totem {{\nversion: 2\ncluster_name: a\n}}\nnodelist {{\n{listed}}}\n")
+    daemon.reply = copy.deepcopy(daemon.reply)
+    made = SimpleNamespace(restarted=[], failing={}, then=lambda node: None, moving=[])
+
+    async def answer(verb, args, progress, peer):
+        if verb == "vms" and "most" not in args:
+            return {"vms": made.moving, "more": None}
+        if not verb.startswith("settings"):
+            raise RequestRefused("not-now", verb)
+        same = {"member": True, "current": True, "overrides": [], "why": ""}
+        nodes = [{"id": n, "name": f"n{n}", "restart": [] if n in made.restarted else ["vms.uri"], **same} for n in NODES]
+        return {"version": 1, "nodes": nodes}
+
+    def compare(wanted):
+        node = int(wanted.source.rpartition(".")[2])
+        if node in made.failing:
+            return SimpleNamespace(answers=(), failures=((wanted.source, made.failing[node]),))
+        if wanted.restart:
+            made.restarted.append(node)
+            made.then(node)
+        return SimpleNamespace(answers=(node,))
+
+    daemon.answer = answer
+    monkeypatch.setattr(pull, "compare", compare)
+    monkeypatch.setattr(restarting, "BACK_S", 0)
+    return made
+
+
+@pytest.mark.parametrize(
+    ("flags", "typing", "restarted"),
+    [((), None, []), ((), "\n", []), ((), "", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
+)
+def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, flags, typing, restarted):
+    monkeypatch.setattr("corolistener.cli.setup.steps.terminal", lambda: typing is not None)
+    monkeypatch.setattr("sys.stdin", io.StringIO("y\n" if typing is None else typing))
+    assert typed("settings", "set", "vms.uri=qemu:///system", *flags).status == 0
+    assert cluster.restarted == restarted
+
+
+def test_with_an_earlier_release_nothing_is_restarted(typed, cluster):
+    cluster.failing[13] = pull.CLOSED
+    got = typed("settings", "restart")
+    assert (got.status, cluster.restarted) == (1, [])
+    assert "n13 is not ready: it does not know this request" in got.err
+    assert "run `systemctl restart corolistener` on n7, n9 and n13" in got.err
+
+
+def test_nothing_is_restarted_during_a_migration(typed, cluster):
+    cluster.moving.append({"name": "web", "to": 9})
+    assert "nothing is restarted: web is moving" in typed("settings", "restart").err
+    assert cluster.restarted == []
+
+
+@pytest.mark.parametrize("trouble", ["is not a member", "it has no lease", "/srv"])
+def test_the_first_trouble_ends_it(typed, cluster, daemon, trouble):
+    storage = {"node": 9, "storage": "/srv", "why": "hangs", "count": 0, "vms": [], "reached_by": [7]}
+    cluster.then = {
+        "is not a member": lambda node: daemon.reply["nodes"][1].update(member=False),
+        "it has no lease": lambda node: cluster.failing.update({node: "refused: it has no lease"}),
+        "/srv": lambda node: daemon.reply["health"]["storages"].append(storage),
+    }[trouble]
+    got = typed("settings", "restart")
+    assert (got.status, cluster.restarted) == (3, [9])
+    assert trouble in got.err
+
+
+def test_a_daemon_refuses_unless_it_is_at_rest(daemon):
+    assert unrest(daemon.reply) == ""
+    assert unrest(daemon.reply | {"lease": {"valid": False}}) == "it has no lease"
+    assert unrest(daemon.reply | {"phase": "starting-service"})
+    assert unrest(daemon.reply | {"nodes": [{"member": False}]})
