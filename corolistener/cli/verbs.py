@@ -14,7 +14,7 @@ from io import TextIOWrapper
 from types import ModuleType
 
 import corolistener
-from corolistener.cli.common import listing, watch
+from corolistener.cli.common import listing, modules, watch
 from corolistener.cli.common.parser import EX_CONFIG, EX_USAGE, PROGRAM, Parser, _complaints, complain, interruptible, nearest
 from corolistener.cli.common.printing import filtered
 from corolistener.errors import ConfigError, CorolistenerError
@@ -33,7 +33,7 @@ GROUPS = {
         "init": "make this machine the first node of a new cluster",
         "join": "add this machine to the cluster that ADDRESS belongs to",
         "node": "list, add, edit or remove nodes of the cluster",
-        "settings": "show or change the settings of all nodes: show, get, set, unset, edit, diff",
+        "settings": "show or change the settings of all nodes: show, get, set, unset, edit, diff, restart",
         "fence": "power off a lost node, or confirm that it is off; agent: add, list or remove fence agents",
         "disk": "format the heartbeat disk, or show what the nodes write on it: format, status, dump",
         "notify": "send a test message to the receivers of notifications: test",
@@ -150,7 +150,8 @@ def _verb(verb: str, words: Sequence[str], config: str | None) -> int:
 
 def resolved(verb: str, words: Sequence[str]) -> tuple[str, Sequence[str]]:
     """Return AGENT and its arguments for `fence agent ...`, else the arguments. In `fence agent` alone, agent names a node."""
-    asks = len(words) > 1 and (not words[1].startswith("-") or not {"-h", "--help", "add", "list", "remove"}.isdisjoint(words))
+    actions = {"-h", "--help", "add", "list", "remove", "programs", "options"}
+    asks = len(words) > 1 and (not words[1].startswith("-") or not actions.isdisjoint(words))
     return (AGENT, words[1:]) if verb == "fence" and asks and words[0] == "agent" else (verb, words)
 
 
@@ -216,6 +217,9 @@ def guarded(verb: Callable[[], int]) -> int:
         return EX_CONFIG
     except CorolistenerError as error:
         complain(error)
+        return 1
+    except ModuleNotFoundError as error:
+        complain(modules.missing(error))
         return 1
     except BrokenPipeError:  # the process that reads our output has closed the pipe
         listing.discard_output()

@@ -33,7 +33,7 @@ ADVICE = {
     "dlm": "dlm_controld reads /etc/dlm/dlm.conf",
     "expected_votes": "the sum of all votes in the nodelist is used, because a lower number allows two quorate partitions",
     "quorum_dev_poll": "with a quorum device, this is quorum.device.timeout",
-    "debug_mask": "use `corolistener debug`",
+    "debug_mask": "use `corolistener debug ROOM LEVEL`",
     "transport": "corosync 3 uses knet, which is unicast",
     "bindnetaddr": "knet uses the addresses in the nodelist",
     "clean_start": "a lost node that may run VMs must always be proven to be down",

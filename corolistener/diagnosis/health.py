@@ -49,7 +49,7 @@ def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if each["count"]:
             text = f"{_uplink(each, names)}; cut off: {vm_text.count(each['count'])} ({health_text.named(each)})"
-            remedy = f"`corolistener drain {names.word(each['node'])}` or `corolistener vm migrate` moves them"
+            remedy = f"`corolistener drain {names.word(each['node'])}` or `corolistener vm migrate NAME` moves them"
             yield Fault(text, remedy, each["node"], each["device"])
 
 

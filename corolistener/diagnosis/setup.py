@@ -28,7 +28,7 @@ def _settings_differ(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["differences"]:
         if each["setting"] != "version":
             text = f"{each['setting']} is {each['there']} on {names(each['node'])}, and {each['here']} here"
-            yield Fault(text, "make it equal with `corolistener settings set`", subject=each["setting"])
+            yield Fault(text, "make it equal with `corolistener settings set KEY=VALUE`", subject=each["setting"])
 
 
 @rule("versions-differ", WARNING)

@@ -22,7 +22,7 @@ ACCESS["shared"] = ACCESS["write"]
 PROGRESS, PROGRESS_S = b".", 0.02
 """Sent when a call has returned, but at most once in this time. So the caller can limit each call, not their sum."""
 NO_FILE = -1
-MISSING = "No such file or directory: check the path and the mount; `corolistener disk format` replaces a deleted file"
+MISSING = "No such file or directory: check the path and the mount; `corolistener disk format DEVICE` replaces a deleted file"
 BUSY = "it is in use: it or one of its partitions is mounted, is swap, or is held by device-mapper, RAID or a program"
 
 

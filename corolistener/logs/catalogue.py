@@ -150,7 +150,7 @@ CATALOGUE: dict[str, Entry] = {
     "config-differs": Entry(
         WARNING,
         "The corosync.conf on this node differs from the version that the cluster uses.",
-        "`corolistener config diff` shows the differences. To apply a manual edit, run `corolistener config push`.",
+        "`corolistener config diff` shows the differences. To apply a manual edit, run `corolistener config push FILE`.",
         fields=("version", "agreed", "why"),
     ),
     "config-edit-replaced": Entry(
@@ -171,7 +171,7 @@ CATALOGUE: dict[str, Entry] = {
     "config-outvoted": Entry(
         WARNING,
         "corosync reloaded a corosync.conf that only this node had. The file was replaced by the file of the listed nodes.",
-        "The field `kept` gives the path of a copy of the old file. To change all nodes, run `corolistener config push`.",
+        "The field `kept` gives the path of a copy of the old file. To change all nodes, run `corolistener config push FILE`.",
         fields=("nodes", "kept", "corosync"),
     ),
     "config-pull-unavailable": Entry(
@@ -756,7 +756,7 @@ CATALOGUE: dict[str, Entry] = {
     "settings-differ": Entry(
         WARNING,
         "Another member has different values for settings that must match on all members.",
-        "Set them with `corolistener settings set`, remove them from the nodes' own files, and reload the daemons.",
+        "Set them with `corolistener settings set KEY=VALUE`, remove them from the nodes' own files, and reload the daemons.",
         fields=("node", "why"),
     ),
     "settings-kept": Entry(
@@ -966,14 +966,14 @@ CATALOGUE: dict[str, Entry] = {
     "vm-metadata-wrong": Entry(
         WARNING,
         "The corolistener metadata of a VM has an unknown element or value, which is ignored.",
-        "`corolistener vm set NAME` writes correct metadata.",
+        "`corolistener vm set NAME --priority N` writes correct metadata.",
         fields=("vm", "why"),
     ),
     "vm-migration-aborted": Entry(
         WARNING,
         "This node aborts a live migration, for the reason shown. The VM keeps running here, unless the abort comes too late.",
-        "If it does not converge, raise `migrate_bandwidth_mib` or `migrate_downtime_ms`, or use `corolistener vm relocate`. "
-        "If it has stalled, check the network and the target's libvirtd.",
+        "If it does not converge, raise `migrate_bandwidth_mib` or `migrate_downtime_ms`, or use "
+        "`corolistener vm relocate NAME`. If it has stalled, check the network and the target's libvirtd.",
         fields=("vm", "to", "why"),
     ),
     "vm-migration-slow": Entry(
@@ -987,14 +987,14 @@ CATALOGUE: dict[str, Entry] = {
     "vm-not-moved": Entry(
         WARNING,
         "A VM has not moved, for the reason shown. It stays on its node.",
-        "`corolistener plan` shows which nodes can take it.",
+        "`corolistener why vm NAME` shows why no node can take it.",
         fields=("vm", "node", "to", "why"),
     ),
     "vm-not-ours": Entry(INFO, "The cluster does not manage a VM, for the reason shown.", fields=("vm", "why")),
     "vm-owed": Entry(
         WARNING,
         "A VM should run and no node can take it, for the reason shown.",
-        "Free up capacity on a node, or relax the policy of the VM; `corolistener plan` shows what fits.",
+        "Free up capacity on a node, or relax the policy of the VM; `corolistener why vm NAME` shows what is in the way.",
         fields=("vm", "why"),
     ),
     "vm-paused": Entry(
@@ -1026,7 +1026,7 @@ CATALOGUE: dict[str, Entry] = {
     "vm-rogue": Entry(
         WARNING,
         "A VM runs here, but the cluster has assigned it to another node.",
-        "Destroy it here, or move the VM with `corolistener vm migrate`.",
+        "Destroy it here, or move the VM with `corolistener vm migrate NAME`.",
         fields=("vm", "belongs"),
     ),
     "vm-started": Entry(INFO, "A VM has started on this node.", fields=("vm", "generation")),

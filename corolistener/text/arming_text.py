@@ -7,7 +7,7 @@ from corolistener.answers.status import Status
 from corolistener.text import render, vm_text
 
 FINDINGS = {
-    "elsewhere": "is on a node where it does not belong: destroy that instance, or see `corolistener why vm`",
+    "elsewhere": "is on a node where it does not belong: destroy that instance, or see `corolistener why vm NAME`",
     "unseen": "should run, but its node is absent or its hypervisor does not answer",
     "down": "should run, but does not: the cluster starts it",
     "paused": "is paused, and not by its user: the cluster resumes it",
@@ -20,7 +20,7 @@ FINDINGS = {
 ABSENT = {
     "proven": "it is proven to run nothing",
     "agent": "its fence agent switches it off if it has VMs that should run; no timeout is a proof about it",
-    "operator": "no timeout is a proof about it, so its VMs wait until it is back, or for `corolistener fence --confirm`",
+    "operator": "no timeout is a proof about it, so its VMs wait until it is back, or for `corolistener fence --confirm NODE`",
 }
 """The text for each proof that an absent node has or needs."""
 

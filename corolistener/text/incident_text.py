@@ -108,7 +108,7 @@ def downtime(period: answers.Outage | answers.Downtime) -> str:
 
 def outage(vm: answers.Outage, names: dict[int, str]) -> tuple[str, ...]:
     if vm["up_ms"] is None:
-        then = f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm`"
+        then = f"no node can take it: {vm['why']}" if vm["why"] else "see `corolistener why vm NAME`"
     else:
         then = f"runs on {vm_text.called(names, vm['node'])}" if vm["state"] == "running" else vm["state"]
     return vm["vm"], vm_text.called(names, vm["was"]), downtime(vm), then

@@ -123,7 +123,8 @@ NOT_STARTED = {
     "frozen": "frozen, so the cluster does not act on it",
     "panic": "VMs are not started or moved during a panic",
     "disarmed": "VMs are not started or moved while the cluster is disarmed",
-    "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use `vm start --on NODE`",
+    "manager": "the manager has not chosen a node for it yet ([service] relocate): you can use "
+    "`corolistener vm start NAME --on NODE`",
     "soon": "it is being placed",
 }
 """The text for each reason why no node starts a VM that should run (core/status/vm_states)."""
@@ -144,7 +145,7 @@ DISARMED = {
 GAPS = {
     "disarmed": "nothing would be restarted, because the cluster is disarmed and protects no VM: run `corolistener arm`",
     "no-quorum": "the nodes that are left would have no quorum, and nothing would be started: start or add more nodes, or give "
-    "an even number of nodes a quorum device (`corolistener config qdevice`)",
+    "an even number of nodes a quorum device (`corolistener config qdevice HOST`)",
     "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES: start "
     "corosync-qdevice there, and check that it reaches corosync-qnetd",
     "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote: `corolistener status` says why",
@@ -154,9 +155,10 @@ GAPS = {
     "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
     "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",
     "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: add a fence "
-    "agent for NODES (`corolistener fence agent add`), or add a quorum device (`corolistener config qdevice`)",
+    "agent for NODES (`corolistener fence agent add NODE PROGRAM`), or add a quorum device "
+    "(`corolistener config qdevice HOST`)",
     "no-proof": "the failover would wait for an operator, because nothing could prove that a lost node is off: add a "
-    "hardware watchdog, or a fence agent (`corolistener fence agent add`), for NODES",
+    "hardware watchdog, or a fence agent (`corolistener fence agent add NODE PROGRAM`), for NODES",
     "no-replica": "the service would stay down, because no other node has the database: run "
     "`corolistener database setup` on another node",
     "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
@@ -194,8 +196,8 @@ GONE = {"farewell": "it left gracefully", "lost": "it was lost or killed, or its
 AWAITS = {
     "verdict": "the master admits the node once it has released everything and has the current corosync.conf",
     "eviction": "it has outdated VMs; the master removes it from the ring if it cannot destroy them",
-    "operator": "it has outdated VMs and is not removed automatically: repair its libvirt, or use `corolistener kill`",
-    "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill`",
+    "operator": "it has outdated VMs and is not removed automatically: repair its libvirt, or use `corolistener kill NODE`",
+    "recover": "no node is admitted or removed in a panic: `corolistener recover`, or use `corolistener kill NODE`",
     "arm": "it has outdated VMs, and destroys them after `corolistener arm`",
     "quorum": "no node is admitted or removed without a quorum: start or reconnect more nodes",
 }
@@ -312,7 +314,7 @@ def tie(nodes: int, device: bool) -> str:
     """Return what a cluster needs for failover after it has grown or shrunk to this number of nodes; '' if nothing special."""
     if device:
         return "an odd number of nodes needs no quorum device: `corolistener config qdevice --remove`" if nodes % 2 else ""
-    mend = "`corolistener fence agent add`, or see `corolistener check`"
+    mend = "`corolistener fence agent add NODE PROGRAM`, or see `corolistener check`"
     return f"two nodes fail over only with fence agents or a quorum device: {mend}" if nodes == 2 else ""
 
 

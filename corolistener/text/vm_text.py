@@ -61,7 +61,7 @@ def refusals(found: Iterable[Refusal]) -> str:
 
 
 PAUSES = {
-    "user": "by its user; `corolistener vm start` resumes it",
+    "user": "by its user; `corolistener vm start NAME` resumes it",
     "busy": "the hypervisor is busy with it (dump, save, snapshot or migration)",
     "starting": "the hypervisor is starting it",
     "io-error": "I/O error",

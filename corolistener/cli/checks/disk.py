@@ -42,7 +42,7 @@ def look(found: Found) -> Iterator[Finding]:
         return
     listed = [node.nodeid for node in found.facts.nodes]
     follows = "the master mends this when it reaches the disk"
-    mend = follows if len(listed) <= layout.slots else "`corolistener disk format --slots N` makes a larger disk"
+    mend = follows if len(listed) <= layout.slots else "`corolistener disk format DEVICE --slots N --force` makes a larger disk"
     wrong = [
         Finding(ERROR, TOPIC, f"{found.called(node)} has no slot: {mend}", path) for node in listed if node not in table.nodes
     ]

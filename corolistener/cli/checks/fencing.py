@@ -90,7 +90,7 @@ def _covered(rows: Sequence[Node], node: int, names: dict[int, str], here: bool,
 
 def _mend(rows: Sequence[Node], unable: Sequence[int]) -> str:
     lacking = vm_text.enumerated([vm_text.called(vm_text.names_of(rows), node) for node in unable])
-    return f"no agent for it is on {lacking}; `corolistener fence agent add` adds one everywhere"
+    return f"no agent for it is on {lacking}; `corolistener fence agent add NODE PROGRAM` adds one everywhere"
 
 
 def tested(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeVar
 
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.cli.checks.patience import awaited, silent
+from corolistener.cli.common import modules
 from corolistener.coroconf.facts import Facts
 from corolistener.coroconf.tree import Document
 from corolistener.corosync.errors import CsError
@@ -123,6 +124,8 @@ def _looked(check: Check, found: Found) -> list[Finding]:
         findings.extend(check.look(found))
     except TimeoutError:
         raise
+    except ModuleNotFoundError as error:
+        findings.append(Finding(ERROR, check.topic, modules.missing(error)))
     except (OSError, CorolistenerError, CsError) as error:
         findings.append(Finding(ERROR, check.topic, str(error)))
     return findings

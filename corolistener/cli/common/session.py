@@ -22,6 +22,7 @@ from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
 if TYPE_CHECKING:
+    from corolistener.coroconf.facts import Facts
     from corolistener.coroconf.tree import Document
 
 CHANGE_SILENCE_S = 60.0
@@ -88,7 +89,7 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     if told := render.probation(answer):
         print(told, flush=True)
     files = _last_change(config, answer["version"])
-    _tell_votes(answer, files)
+    _tell_votes(config, answer, files)
     if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
     if files and rekey.changes_crypto(*files):
@@ -96,15 +97,23 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     return answer
 
 
-def _tell_votes(answer: Changed, files: "tuple[Document, Document] | None") -> None:
+def _tell_votes(config: str | None, answer: Changed, files: "tuple[Document, Document] | None") -> None:
     """Warn if no vote is to spare, and say what the new number of nodes needs. `files`: the result of `_last_change`."""
     from corolistener.coroconf.facts import read_facts
 
     before, after = map(read_facts, files) if files else (None, None)
     if "needed" in answer and not (after and after.two_node and len(after.nodes) <= 2):
         complain(render.narrow(answer["votes"], answer["needed"]))
-    if before and after and len(before.nodes) != len(after.nodes) and (told := render.tie(len(after.nodes), after.qdevice)):
+    if before and after and len(before.nodes) != len(after.nodes) and (told := tie(config, after, len(after.nodes))):
         print(told, flush=True)
+
+
+def tie(config: str | None, facts: "Facts", nodes: int) -> str:
+    """Return what the cluster needs with this number of nodes, or ''. The master itself adds and removes the disk's arbiter."""
+    disk = load(config).disk
+    if facts.arbiter or (disk.device and disk.arbiter and not facts.qdevice):
+        return ""
+    return render.tie(nodes, facts.qdevice)
 
 
 def _last_change(config: str | None, version: int) -> "tuple[Document, Document] | None":

@@ -27,6 +27,7 @@ def arguments(parser: Parser) -> None:
     setup = verbs.add_parser("setup", help="prepare this node's PostgreSQL for replication; run it on every node")
     setup.add_argument("--directory", metavar="PATH", help="the data directory (default: that of Debian's only cluster)")
     setup.add_argument("--synchronous", action="store_true", help="make each commit wait for a standby, so that none is lost")
+    setup.add_argument("--replace", action="store_true", help="if the cluster has another database, keep the local one aside")
     setup.add_argument("--dry-run", action="store_true", help="only show what would be done")
     setup.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     waiting.limit(setup)

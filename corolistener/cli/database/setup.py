@@ -47,7 +47,8 @@ def run(args: argparse.Namespace) -> int:
     data = _directory(args, settings)
     password = hmac.digest(keys.load_key(steps.key_paths(settings)), b"corolistener database password", "sha256").hex()
     with data.as_owner():
-        wanted = provision.Wanted(password, [node["ip"] for node in status["nodes"]], _joins(data, status), _sync(args, status))
+        addresses, joins = [node["ip"] for node in status["nodes"]], _joins(data, status, args.replace)
+        wanted = provision.Wanted(password, addresses, joins, _sync(args, status))
         plan = provision.steps(data, wanted)
     ours = _settings_steps(settings, data)
     if not plan and not ours:
@@ -96,8 +97,9 @@ def _debians_only() -> str:
     return found[0]
 
 
-def _joins(data: Directory, status: Status) -> bool:
-    """Return whether the local database must give way to the cluster's. Raises RequestRefused if it has tables."""
+def _joins(data: Directory, status: Status, replace: bool) -> bool:
+    """Return whether the local database must give way to the cluster's. Raises RequestRefused if it has tables,
+    unless the user wants to `replace` it."""
     database, system = status["database"], data.system()
     if database is None or not system or data.marked("rewinding"):
         return False
@@ -105,10 +107,12 @@ def _joins(data: Directory, status: Status) -> bool:
     rivals = {database["system"]: False} if database["system"] else others
     if not rivals or system in rivals:
         return False
-    if not data.empty() and not all(rivals.values()):
+    if data.empty() or all(rivals.values()):
+        return data.empty()
+    if not replace:
         why = f"{data.path} has tables, but another node has the cluster's database"
-        raise RequestRefused("refused", f"{why}: stop this server and move the directory away, then run this again")
-    return data.empty()
+        raise RequestRefused("refused", f"{why}: with --replace, this command stops the server and keeps its data aside")
+    return True
 
 
 def _sync(args: argparse.Namespace, status: Status) -> str:

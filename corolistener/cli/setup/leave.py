@@ -18,6 +18,7 @@ from corolistener.cli.common.waiting import Seen
 from corolistener.cli.setup import steps
 from corolistener.client import Client, ClientError
 from corolistener.core.protocol import commands
+from corolistener.coroconf.facts import read_facts
 from corolistener.corosync.errors import CsError
 from corolistener.effects.keys import certificates
 from corolistener.effects.peer import old_nodes, settings_files
@@ -69,7 +70,7 @@ def run(args: argparse.Namespace) -> int:
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
         if args.remove:
-            _warn_of_margin(daemon.request("nodes", {}), me)
+            _warn_of_margin(args, daemon.request("nodes", {}), me)
     if not steps.confirmed(args, _plan(args, found, unmanaged)):
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
@@ -111,13 +112,13 @@ def objection(daemon: Client, status: Status) -> str:
     return ""
 
 
-def _warn_of_margin(members: Members, me: NodeId) -> None:
+def _warn_of_margin(args: argparse.Namespace, members: Members, me: NodeId) -> None:
     """Print a warning if the other nodes, and the quorum device, have no vote to spare. Say what two nodes need."""
     rest = [each for each in members["nodes"] if each["id"] != me]
     votes, here = sum(each["votes"] for each in rest), sum(each["votes"] for each in rest if each["state"] == "member")
     needed, nodes = votes // 2 + 1, [each["votes"] for each in rest if each["id"]]
     device = len(nodes) < len(rest)
-    if told := render.tie(len(nodes), device):
+    if told := session.tie(args.config, read_facts(steps.corosync_conf(args)), len(nodes)):
         print(f"once this node is removed, {told}")
     if votes > 1 and here <= needed and (device or nodes != [1, 1]):  # two such nodes get two_node
         complain(f"{render.narrow(here, needed)} once this node is removed")

@@ -29,7 +29,8 @@ def run(args: argparse.Namespace) -> int:
         print("the cluster has no quorum device: no file is changed")
         return 0
     if args.remove and facts.arbiter:
-        raise RequestRefused("refused", "the quorum device is the heartbeat disk: set [disk] arbiter = false on all nodes")
+        mend = "`corolistener settings set disk.arbiter=false --restart` removes it"
+        raise RequestRefused("refused", f"the quorum device is the heartbeat disk: {mend}")
     _require_all(args.config)
     if args.remove:
         answer = edits.everywhere(args.config, without_device)

@@ -66,7 +66,7 @@ def _require_usual_place(document: Document) -> None:
     """Raise RequestRefused if corosync.conf specifies an inline key or a custom key file. A rotation cannot replace such
     keys."""
     if document.get("totem.key") or ring_key(document) not in (None, keys.AUTHKEY, keys.next_of(keys.AUTHKEY)):
-        mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push`"
+        mend = f"copy the key to {keys.AUTHKEY} on all nodes, and remove that line with `corolistener config push FILE`"
         raise RequestRefused("other-keyfile", f"{document.path} has totem.key or {KEYFILE}: {mend}")
 
 

@@ -106,7 +106,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
         why = (
             f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
         )
-        return Outcome(Result.FAILED, f"{why}: `corolistener votes` changes them one at a time")
+        return Outcome(Result.FAILED, f"{why}: `corolistener votes N --node NODE` changes them one at a time")
     why = _omits_unproven(s, cluster, request.operators) or (_disconnects_agents(s, cluster) if request.operators else "")
     return Outcome(Result.FAILED, why) if why else outcome
 

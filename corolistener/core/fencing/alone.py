@@ -132,7 +132,7 @@ def _awaited(s: FencingScope, nodes: list[NodeId]) -> str:
     node = next((node for node in nodes if s.replica.ledger.proven(node) is None), nodes[0])
     name, word = presence.called(s, node), presence.argument(s, node)
     if _newcomers(s):
-        return f"{name} has not joined yet; run `corolistener join` there, or `corolistener node remove {word}` here"
+        return f"{name} has not joined yet; run `corolistener join ADDRESS` there, or `corolistener node remove {word}` here"
     if s.uplink.dead:
         return f"this node's public link is dead, so it spares {name}; repair the link, or run `corolistener fence {word}`"
     return f"no proof yet that {name} runs nothing; if it is certainly off, run `corolistener fence --confirm {word}`"

@@ -317,7 +317,9 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if instance is not None and instance.unmanaged:
         raise _unmanaged(s, name, row.node, instance)
     if instance is not None or not member_reports.released(s, row, node=row.node):
-        raise Refusal("runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate` or `relocate` moves it")
+        raise Refusal(
+            "runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
+        )
     if why := inputs.fits(s, row.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
     return replace(anew, node=node)
@@ -406,7 +408,7 @@ def _cancelled(s: OperatorsScope, name: VmName, by: str) -> Placed:
 
 def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
     if node in s.group.peers or node in s.group.ring_nodes:
-        hint = "; `corolistener vm relocate` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
+        hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
         raise Refusal("member", f"{presence.called(s, node)} is here: only a node that is lost is fenced{hint}")
     if node not in s.config.vms.agents:
         mend = f"`corolistener fence agent add {presence.argument(s, node)} PROGRAM` adds one"

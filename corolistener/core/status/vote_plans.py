@@ -38,7 +38,9 @@ def for_expected(roster: Roster, expected: int) -> Votes:
     if expected < least:
         raise RequestRefused("unsafe", f"{least} votes are present, so {expected} is too low: stop nodes first")
     if expected > total:
-        raise RequestRefused("unsafe", f"all nodes have {total} votes, so {expected} is too high: see `corolistener votes`")
+        raise RequestRefused(
+            "unsafe", f"all nodes have {total} votes, so {expected} is too high: see `corolistener votes N --node NODE`"
+        )
     surplus = roster.device + sum(votes.values()) - expected
     for node in reversed(roster.having(Presence.DEAD)):
         taken = max(0, min(surplus, votes[node]))
@@ -82,9 +84,9 @@ def _check_gapless(roster: Roster, *lists: Votes) -> None:
     total = max(sum(votes.values()) for votes in lists)
     if 2 * here <= total or 2 * (here + roster.cast) <= total + roster.device:
         why = f"the members would have {here} of {total + roster.device} votes during this change, which costs the quorum"
-        mend = "first start the nodes that are off, or remove their votes with `corolistener expected`"
+        mend = "first start the nodes that are off, or remove their votes with `corolistener expected N`"
         if all(seat.member for seat in roster.seats.values()):
-            mend = "first give another node more votes, with `corolistener votes`"
+            mend = "first give another node more votes, with `corolistener votes N --node NODE`"
         raise RequestRefused("unsafe", f"{why}: {mend}")
 
 

@@ -419,7 +419,7 @@ class Operators:
         With `old_protocol`: true, a machine with an earlier release can use it."""
         adds = requests.whole_in(request.args, "adds", NODES_MOST, 0)
         if self.pull is None:
-            raise RequestRefused("no-key", "no shared key on this node: make one with `corolistener config keygen`")
+            raise RequestRefused("no-key", "no shared key on this node: `corolistener config keygen`, then restart the daemon")
         token = self.pull.tokens.new(adds, yes_in(request.args, "old_protocol", False))
         return {"token": token, "from": self.node.status()["node"]["address"]}
 

@@ -132,7 +132,7 @@ async def located(device: RawDevice, expected: Layout | None = None) -> tuple[La
     if layout is None:
         if image[MAGIC].startswith(TITLE):
             raise EffectError(device.path, "its header is damaged, or is from a later version of corolistener")
-        raise EffectError(device.path, "it is not a heartbeat disk: check the path, or run `corolistener disk format`")
+        raise EffectError(device.path, "it is not a heartbeat disk: check the path, or run `corolistener disk format DEVICE`")
     return layout, image if layout == expected else await device.exchange(reads=[layout.table])
 
 
@@ -140,9 +140,9 @@ def table_in(image: Image, layout: Layout, path: str) -> Table:
     """Return the newest table of slots. Raises EffectError."""
     table = _table_of(tuple(map(image.sealed, layout.table)))
     if table is None or len(table.nodes) > layout.slots:
-        raise EffectError(path, "its table of slots is damaged: `corolistener disk format --force` makes a new one")
+        raise EffectError(path, "its table of slots is damaged: `corolistener disk format DEVICE --force` makes a new one")
     if image.inode and table.inode not in (0, image.inode):  # on a copy, each half could win the arbiter's vote
-        mend = "mount the share, or make this file the heartbeat disk with `corolistener disk format --force`"
+        mend = "mount the share, or make this file the heartbeat disk with `corolistener disk format DEVICE --force`"
         raise EffectError(path, f"it is a copy of the heartbeat file, or was restored: {mend}")
     return table
 

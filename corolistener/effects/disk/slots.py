@@ -9,7 +9,7 @@ from corolistener.host.rawdevice import EMPTY, Image, padded
 NAME_MOST = 255
 ADDRESSES = 3
 """The table names this number of nodes, so that it still identifies the cluster after one of them has gone."""
-MEND = "check [disk] device; `corolistener disk format --force` takes over a disk that no cluster uses"
+MEND = "check [disk] device; `corolistener disk format DEVICE --force` takes over a disk that no cluster uses"
 
 
 def foreign(table: Table, cluster: Cluster, owner: str) -> str:

@@ -177,5 +177,6 @@ def _loaded(path: Path) -> bytes | None:
         raise ConfigError(str(path), 0, f"others may read or write this key (mode {mode:04o}): chmod 0400, or create a new key")
     trust.require(path)
     if len(key) < KEY_LEAST:
-        raise ConfigError(str(path), 0, f"{len(key)} bytes are too few for a key: create one with `corolistener config keygen`")
+        mend = "remove it, and create one with `corolistener config keygen`"
+        raise ConfigError(str(path), 0, f"{len(key)} bytes are too few for a key: {mend}")
     return key

@@ -155,5 +155,5 @@ def pool_of(path: str, corosync_conf: str) -> Pool:
 def differ(source: str, addresses: Sequence[str], corosync_conf: str, nodes: Sequence[NodeFacts]) -> str:
     """Return the message for hosts that are not the nodes."""
     listed = ", ".join(sorted("/".join(node.addresses) for node in nodes)) or "none"
-    mend = "`corolistener node add` and `corolistener node remove` change the nodes"
+    mend = "`corolistener node add ADDRESS` and `corolistener node remove NODE` change the nodes"
     return f"the addresses of {source} ({', '.join(sorted(addresses))}) are not those of {corosync_conf} ({listed}): {mend}"

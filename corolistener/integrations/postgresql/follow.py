@@ -80,8 +80,8 @@ def _foreign(data: Directory, primary: Server, anew: bool) -> None:
     what = f"{data.path} contains another database (system identifier {data.system()})"
     if not anew:
         raise Failure(
-            f"{what}, not a copy of the primary's ({primary.system}): if it is not needed, move it away, or let"
-            " `corolistener database rejoin` do that, and this node gets a copy"
+            f"{what}, not a copy of the primary's ({primary.system}): `corolistener database rejoin` stops its server,"
+            " keeps its data aside, and gets a copy"
         )
     resync.replace(data, primary._replace(history=()), Server(), what, rewinding=False)
 

@@ -35,7 +35,7 @@ class Wanted(NamedTuple):
 
     - `password`: used if there is no password file yet.
     - `addresses`: the addresses of all nodes.
-    - `joins`: True if the cluster's database is elsewhere, and the local one is empty.
+    - `joins`: True if the cluster's database is elsewhere, and the local one gives way.
     - `synchronous`: a value for synchronous_standby_names, or '' to leave it.
     """
 
@@ -55,7 +55,9 @@ def steps(data: Directory, wanted: Wanted) -> list[Step]:
             Step(f"set {shown} in {_own_file(data) or data.inside('postgresql.auto.conf')}", partial(_set, data, values))
         )
     if wanted.joins:
-        return [*found, Step(f"move the empty database to {data.beside('kept')}, to get a copy", partial(_set_aside, data))]
+        empty = data.empty()
+        text = f"move the {'empty database' if empty else 'database with its tables'} to {data.beside('kept')}, to get a copy"
+        return [*found, Step(text, partial(_set_aside, data, empty))]
     found += _role(data, wanted.password)
     if postmaster.running(data) is not None:
         with Link.local(data) as link:
@@ -146,13 +148,16 @@ def _set(data: Directory, values: dict[str, str]) -> None:
         data.configure(**left)
 
 
-def _set_aside(data: Directory) -> None:
+def _set_aside(data: Directory, empty: bool) -> None:
     data.lock()
     postmaster.stop(data)
-    if not data.empty():
+    if empty and not data.empty():
         raise Failure(f"{data.path} is not empty any more")
     kept.need_room(data)
-    kept.keep(data, kept.Loss(), "the empty database of the installation", in_place=False)
+    if empty:
+        kept.keep(data, kept.Loss(), "the empty database of the installation", in_place=False)
+    else:
+        kept.keep(data, kept.Loss(None, None), "another database, replaced by `database setup`", in_place=False)
     resync.remove(data)
 
 

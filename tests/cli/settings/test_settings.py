@@ -2,7 +2,9 @@
 
 import io
 import json
+import sys
 import tomllib
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -53,7 +55,7 @@ def here(root, daemon):
 def test_set_get_unset_and_diff(typed, here):
     got = typed("settings", "set", "vms.uri=qemu:///system", "vms.shared_storage=/srv/a, rbd", "vms.tolerate=1")
     assert (got.status, got.out) == (0, "version 1 of the shared settings is in force on 1 of 1 nodes\n")
-    assert "n1: to apply vms.uri, vms.shared_storage, run `systemctl restart corolistener`" in got.err
+    assert "n1: to apply vms.uri, vms.shared_storage, run `corolistener settings restart`" in got.err
     assert here.load().vms.shared_storage == ("/srv/a", "rbd")
     here.conflicts = 2
     assert typed("settings", "set", "vms.tolerate", "2").status == 0
@@ -96,7 +98,7 @@ def test_the_own_file_overrides_and_is_not_changed(typed, here):
         ("settings set paths.state=/x", "cannot be shared"),
         ("settings set fencing.restart_ms=20000", "shared settings:2: restart_ms 20000 must be less than"),
         ("settings set fencing.lease_ms=200", "would end during a membership change"),
-        ("settings set fencing.agent=x", "fence agent add"),
+        ("settings set fencing.agent=x", "fence agent --help"),
         (f"settings set notify.webhook={HOOK}", "give notify.webhook=- or"),
         ("settings set store.url=postgresql://u:hunter2@h/d", "is secret"),
         ("settings edit --file /dev/null", "/dev/null sets nothing"),
@@ -228,3 +230,59 @@ def test_none_removes_an_optional_value_and_is_never_a_name(typed, here, monkeyp
     assert typed("settings", "set", "vms.shared_storage=none,/a").status == 1
     assert typed("settings", "set", "vms.shared_storage=/a;/b").status == 1
     assert typed("settings", "set", "fencing.grace_ms=1 000").status == 1
+
+
+IPMI = "fence_ipmilan"
+real_agents = pytest.mark.skipif(not Path("/usr/sbin", IPMI).exists(), reason="fence-agents is not installed")
+
+
+@real_agents
+@pytest.mark.parametrize(
+    ("words", "why"),
+    [
+        ("fence_scsi", "does not cut the power"),
+        (f"{IPMI} ip=bmc pasword=-", "has no option 'pasword'; did you mean 'password'?"),
+        (f"{IPMI} host=bmc password=-", "You have to enter fence address; it has no option host"),
+        (f"{IPMI} ip=bmc method=quick", "valid choice for --method"),
+    ],
+)
+def test_an_agent_that_cannot_work_is_refused(typed, here, monkeypatch, words, why):
+    monkeypatch.setattr("sys.stdin", io.StringIO("hunter2\n"))
+    got = typed("fence", "agent", "add", here.id, *words.split())
+    assert (got.status, got.err.count("\n"), here.store.installed()) == (1, 1, b"")
+    assert why in got.err
+    assert "hunter2" not in got.err
+
+
+@real_agents
+def test_deprecated_and_ignored_options_are_accepted(typed, here):
+    got = typed("fence", "agent", "add", here.id, IPMI, "ipaddr=bmc", "login=a", "power-wait=2", "pcmk_host_list=a")
+    assert (got.status, len(here.load().agents)) == (0, 1)
+    assert "has no option pcmk_host_list, and ignores that" in got.err
+
+
+@real_agents
+def test_agents_and_their_options_are_listed(typed):
+    assert {IPMI, "fence_scsi"} & set(typed("fence", "agent", "programs").out.split()) == {IPMI}
+    rows = {line.split()[0]: line.split()[1:3] for line in typed("fence", "agent", "options", IPMI).out.splitlines()}
+    assert (rows["ipport"], rows["method"]) == (["integer", "623"], ["onoff|cycle", "onoff"])
+    assert rows.keys().isdisjoint({"action", "ipaddr"})
+
+
+def test_a_script_without_metadata_is_added_but_not_run(typed, here, root):
+    script = root / "off"
+    script.write_text(f"#!/bin/sh\n# has no metadata\ntouch {root}/ran\n")
+    script.chmod(0o755)
+    got = typed("fence", "agent", "add", here.id, str(script), "any=0", "--group", "a")
+    assert (got.status, (root / "ran").exists()) == (0, False)
+    assert "not used yet: group 'a' has only one agent" in got.err
+
+
+def test_a_missing_module_gets_one_line(typed, monkeypatch):
+    monkeypatch.setattr("corolistener.cli.database.database._setup", lambda args: __import__("psycopg2.extensions"))
+    for name in [name for name in sys.modules if name.startswith("psycopg2.")]:
+        monkeypatch.delitem(sys.modules, name)
+    monkeypatch.setitem(sys.modules, "psycopg2", None)
+    got = typed("database", "setup")
+    assert (got.status, got.err.count("\n")) == (1, 1)
+    assert "apt-get install python3-psycopg2" in got.err

@@ -12,6 +12,9 @@ import pytest
 from daemon.serving import Answer, Told
 
 from cli.conftest import Type
+from corolistener.cli.common import session
+from corolistener.coroconf.facts import ARBITER, read_facts
+from corolistener.coroconf.tree import parse
 from corolistener.effects.peer.pull import Pull, Pulled, PullResult
 from corolistener.errors import RequestRefused
 
@@ -301,6 +304,12 @@ def test_node_add_says_what_to_do_on_the_new_machine(typed: Type, daemon: Told) 
     assert "  corolistener join 10.0.0.1\n" in got.out
     assert [line for line in got.out.splitlines() if "abcd" in line] == [got.out.splitlines()[-1]]
     assert got.out.endswith("this token, which works once, within an hour: abcd\n")
+
+
+@pytest.mark.parametrize(("model", "advised"), [("net", True), (ARBITER, False)])
+def test_only_a_device_that_the_operator_has_added_must_be_removed(root: Path, model: str, advised: bool) -> None:
+    facts = read_facts(parse(f"{CONF % (3, 1)}quorum {{\ndevice {{\nmodel: {model}\n}}\n}}\n".encode()))
+    assert ("config qdevice --remove" in session.tie(str(root / "corolistener.toml"), facts, 3)) == advised
 
 
 def test_several_nodes_are_added_at_once_and_each_gets_its_own_token(typed: Type, daemon: Told) -> None:

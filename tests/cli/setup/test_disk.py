@@ -94,7 +94,7 @@ def test_check_names_what_is_wrong(typed, root, disk, member):
     def found():
         return [(each["level"], each["text"]) for each in json.loads(typed("check", "--json").out) if each["topic"] == "disk"]
 
-    assert found() == [("error", "it is not a heartbeat disk: check the path, or run `corolistener disk format`")]
+    assert found() == [("error", "it is not a heartbeat disk: check the path, or run `corolistener disk format DEVICE`")]
     typed("disk", "format", disk.path, "--yes")
     assert found() == [("ok", f"{disk.path}: every node has a slot, 62 slots are free")]
     edit(root, "nodeid: 4", "nodeid: 5")

@@ -69,7 +69,7 @@ def test_a_deleted_file_is_neither_used_nor_made_again_by_a_beat(tmp_path, beat)
     beat(1)
     path.unlink()
     for _ in range(2):
-        with pytest.raises(EffectError, match="`corolistener disk format` replaces a deleted file"):
+        with pytest.raises(EffectError, match="`corolistener disk format DEVICE` replaces a deleted file"):
             beat(1)
     assert not path.exists()
     formatted(path)

@@ -113,7 +113,7 @@ def test_another_database_is_never_overwritten_and_never_promoted(cluster: Clust
     code, said = hook(n2, "follow", check=False, primary=n1.address)
     assert code == 1
     assert "contains another database" in said
-    assert "move it away" in said
+    assert "`corolistener database rejoin` stops its server" in said
     assert sql(n2, "select count(*) from precious") == "0"
 
 

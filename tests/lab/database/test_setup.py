@@ -56,12 +56,10 @@ def test_a_server_with_data_is_set_up_and_check_verifies_each_step(installed: Cl
     said = set_up(n1)
     assert "is the primary; now run `corolistener database setup` on n2, n3" in said
     sql(n3, "create table mine (n int)")
-    assert "has tables" in refused(n3, "database", "setup")
-    sql(n3, "drop table mine")
-    sql(n3, "checkpoint")
-    said += set_up(n2) + set_up(n3)
+    assert "has tables, but another node has the cluster's database: with --replace" in refused(n3, "database", "setup")
+    said += set_up(n2) + set_up(n3, "--replace")
     streaming(installed, n1)
-    assert (count(n2), count(n3), len(kept(n2))) == ("1", "1", 1)
+    assert (count(n2), count(n3), len(kept(n2)), len(kept(n3))) == ("1", "1", 1, 1)
     assert set_up(n2).startswith("this node is set up")
     for node in installed.nodes:
         wait_for(
