@@ -86,6 +86,8 @@ def exclude(parser: argparse.ArgumentParser, one: argparse.Action, *others: argp
 
 def items(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
     """Parse a list, as `settings.words.listed` does."""
+    if ":" in text.rpartition("@")[0]:  # a refusal could quote a part of USER:PASSWORD@HOST, which is not masked
+        return [text]
     try:
         return listed(text, is_item)
     except ValueError as error:
@@ -94,8 +96,8 @@ def items(text: str, is_item: Callable[[str], object] = bool) -> list[str]:
 
 def some_words(text: str) -> list[str]:
     """Split a list that needs an item. Any other text is returned as the only item, for the caller to refuse."""
-    with contextlib.suppress(ValueError):
-        return listed(text) or [text]
+    with contextlib.suppress(argparse.ArgumentTypeError):
+        return items(text) or [text]
     return [text]
 
 

@@ -7,13 +7,13 @@ from typing import Any
 
 from corolistener.answers.vms import Vm, VmList
 from corolistener.cli.common import session, waiting
-from corolistener.cli.common.parser import Parser, exclude, items
+from corolistener.cli.common.parser import Parser, exclude, items, some_nodes
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
 from corolistener.core.model.preferences import SCORE_MOST
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
-from corolistener.settings.words import NONE
+from corolistener.settings.words import NONE, clears
 from corolistener.text import render, vm_text
 
 ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
@@ -88,7 +88,7 @@ def _rank(text: str) -> int:
 
 def _nodes(text: str) -> list[str]:
     """Parse a list of nodes. Return an empty list for `none` and for `any`."""
-    nodes = items(text, lambda word: False)
+    nodes = [] if clears(text) else some_nodes(text)
     if "any" in nodes and len(nodes) > 1:
         raise argparse.ArgumentTypeError(f"expected either a list of nodes or 'any', found {text!r}")
     return [] if nodes == ["any"] else nodes

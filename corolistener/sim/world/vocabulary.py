@@ -48,7 +48,7 @@ COMMANDS = {
     "corosync-stop": "_ killed",
     "corosync-start": "_ no-pull",
     "device": "_ present missing",
-    "disk": "_ full free",
+    "disk": "_ full free works",
     "hang": f"_ {HANGS}",
     "works": f"_ {HANGS}",
     "reload": "_ refused works",
