@@ -32,7 +32,8 @@ def test_the_tests_mirror_the_source() -> None:
         assert files, f"tests/{package.parent.name} has no test"
         for file in files:
             folder = TOP / "corolistener" / file.parent.relative_to(TOP / "tests")
-            names = [path.stem.rstrip("_") for path in (folder, *folder.glob("[a-z]*")) if path.exists()]
+            subjects = (folder, *folder.glob("[a-z]*"), *file.parent.glob("*.py"))  # tests/sim/runs has modules of its own
+            names = [path.stem.rstrip("_") for path in subjects if path.exists()]
             if not any(f"{file.stem}_".startswith(f"test_{name}_") for name in names):
                 strays.append(str(file.relative_to(TOP)))
     assert strays == []

@@ -5,6 +5,9 @@ they are in a new kind of situation, and try every request on the copy."""
 
 from collections.abc import Iterator
 
+import pytest
+from gate import few
+
 from corolistener.core import invariants
 from corolistener.core.machine import Core
 from corolistener.core.placement.inputs import what_if
@@ -29,6 +32,7 @@ from corolistener.sim.runs.seeds import FAULTS_MS, Played, draw
 from corolistener.sim.world.world import World
 
 SEEDS = 8
+SITUATIONS = 200
 
 
 def situation_of(s: State, node: NodeId) -> tuple[object, ...]:
@@ -89,10 +93,13 @@ class Operator:
             core.reason_not_to_start(name, s.pace.last_step)
 
 
-def test_every_request_in_every_situation() -> None:
+@pytest.mark.parametrize("enough", few((SITUATIONS, 10**9)), ids=["until enough", "all seeds"])
+def test_every_request_in_every_situation(enough: int) -> None:
     operator = Operator()
     for seed in range(SEEDS):
         played = Played(draw(seed, (3, 5), FAULTS_MS, 4))
         played.world.wait(operator, lambda node: None)
         played.play()
-    assert len(operator.tried) > 200
+        if len(operator.tried) > enough:
+            break
+    assert len(operator.tried) > SITUATIONS

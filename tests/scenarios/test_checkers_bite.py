@@ -18,7 +18,13 @@ SEEDS_MOST = 400
 
 FIRST_TRIED = {
     "a lease needs no heartbeats of others": 207,
-    "a lease needs no quorum": 51,
+    "a lease needs no quorum": 15,
+    "a lease never ends": 1,
+    "the highest priority, whoever has what file": 1,
+    "a member's text is not asked for": 1,
+    "no rewrite but an operator's": 22,
+    "nobody is admitted again": 1,
+    "nobody says that it has let go": 3,
 }
 """A seed that detects the sabotage, if the search takes long. Search again whenever the faults change."""
 

@@ -10,7 +10,7 @@ from corolistener.sim.runs.seeds import draw, play
 
 from .runs import passes
 
-ALWAYS = (500008, *range(15))
+ALWAYS = (500008, 1, 3, 0, 2, *range(4, 15))
 LARGE = range(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
 FRESH = 10
