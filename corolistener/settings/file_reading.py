@@ -8,7 +8,7 @@ from corolistener.errors import ConfigError
 from corolistener.settings import shared
 from corolistener.settings.reader import Known, Reading
 from corolistener.settings.shared import Inherited
-from corolistener.settings.types import LOCAL, kinds_of
+from corolistener.settings.types import JOINED, LOCAL, kinds_of
 
 
 class FileReading(Reading):
@@ -33,6 +33,9 @@ class FileReading(Reading):
                 self.warn(self.line(name, key), f"unknown key {key[:60]!r} in [database] is ignored")
             table = {key: value for key, value in table.items() if key in known}
         super()._take_table(name, table)
+        if name == "vms" and (storages := self.given[name].get("shared_storage")):
+            for entry in filter(JOINED.search, self.made(name).shared_storage):
+                self.warn(storages.line, f"vms.shared_storage: {entry!r} is one path; put each path in its own quotes")
 
     def read_shared(self, offered: bytes | None) -> Inherited:
         """Add the shared settings. A user who may not read them gets only the node's own file, which has the paths."""

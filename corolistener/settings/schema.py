@@ -585,9 +585,6 @@ class _Reading(FileReading):
         if self.problems or not given:
             return
         first = min(each.line for each in given.values())
-        for entry in self.made("vms").shared_storage:
-            if len(paths := kinds.JOINED.split(entry)) > 1:
-                self.warn(given["shared_storage"].line, f"vms.shared_storage: {entry!r} is one path, not {len(paths)}")
         if "uri" not in given:
             self.warn(first, "[vms] has no effect without vms.uri: there is no hypervisor")
         elif self.made("vms").activation == "lvm" and not self.made("vms").volume_groups():

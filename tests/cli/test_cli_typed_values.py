@@ -104,3 +104,9 @@ def test_only_our_own_escape_codes_reach_the_terminal(capsys, monkeypatch):
         print("\033[31m\u202e\x9b\rä qemu+ssh://root:hunter2@host/system")
         printing.print_lines([coloured("a\nb", RED), "c"])
     assert capsys.readouterr().out == "?[31m???ä qemu+ssh://root:***@host/system\n\033[31ma?b\033[0m\nc\n"
+
+
+def test_a_file_gets_hints_for_durations_and_lists():
+    read = schema.read_alone(b'[vms]\nshared_storage = ["/a /b"]\nhold_off_s = "2min"\n', "x")
+    assert "'/a /b' is one path" in str(read.warnings[0])
+    assert str(read.problems[0]).endswith("; write 120 without quotes")

@@ -80,9 +80,9 @@ def test_a_seed_that_breaks_a_promise(monkeypatch: pytest.MonkeyPatch, capsys: p
         ("# x\nboot\n", ":2: boot: a story begins with `nodes`"),
         ("# x\nnodes\n", ":2: the command reads: nodes COUNT WORD ..."),
         ("# x\nnodes 9\n", ":2: nodes: 9 nodes need as many priorities, and there are 5: priority=50,40,..."),
-        ("# x\nnodes 3 lease=3\nboot n7\n", ":3: boot: there is nothing named 7 (any more)"),
+        ("# x\nnodes 3\nboot n7\n", ":3: boot: there is nothing named 7 (any more)"),
         ("# x\nnodes 3\nboot x\n", ":3: boot: 'x' is no node: they are n1, n2 ..."),
-        ("# x\nnodes 3\nadvance soon\n", ":3: advance: 'soon' is no duration: they are like 300ms or 5s"),
+        ("# x\nnodes 3\nadvance soon\n", ":3: advance: expected a duration such as 300ms, 5s or 2min, found 'soon'"),
         ("# x\nnodes 3\nat 5ms foo n1\n", ":3: at: no fault named 'foo'; one of power-off, "),
     ],
 )

@@ -7,12 +7,12 @@ from corolistener.core.ledger import member_reports
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
-from corolistener.core.model import arming, needs, preferences
+from corolistener.core.model import arming, needs
 from corolistener.core.model.levels import CANCEL_SINCE, FORGET_SINCE, REPORTS_SINCE, VOLUNTARY_SINCE, WATCHING_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Placed, Rows
-from corolistener.core.operators import maintenance, move_requests, results
+from corolistener.core.operators import maintenance, move_requests, policies, results
 from corolistener.core.operators.overcommit import Admission, Judge
 from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -56,7 +56,7 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if s.group.level < level:
         s.out.do(unknown_to_some(event.request, what))
         return
-    if isinstance(event.body, PolicyRequest) and (why := _would_erase(s, event.body.name)):
+    if isinstance(event.body, PolicyRequest) and (why := policies.would_erase(s, event.body.name)):
         s.out.do(Answer(event.request, True, "refused", (("why", why),)))
         return
     if isinstance(event.body, AcceptLossRequest) and s.group.level < REPORTS_SINCE:
@@ -88,16 +88,6 @@ def _since(request: OperatorRequest) -> tuple[int, str]:
             return VOLUNTARY_SINCE, "keep preferred nodes"
         case _:
             return 0, ""
-
-
-def _would_erase(s: OperatorsScope, name: VmName) -> str:
-    """Return why the VM's node must not write the VM's policy, or "". An older node writes only the parts that it knows."""
-    row = s.replica.ledger.placements.get(name)
-    peer = s.group.peers.get(row.node) if row is not None else None
-    if row is None or peer is None or peer.protocol >= VOLUNTARY_SINCE or preferences.of(row.vm) == preferences.NO_PREFERENCES:
-        return ""
-    node = presence.called(s, row.node)
-    return f"{node} runs an earlier release, and would erase the preferences of {name}: upgrade {node}, or move {name} first"
 
 
 def answered(s: OperatorsScope, message: Granted | Refused) -> None:
