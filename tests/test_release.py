@@ -14,7 +14,7 @@ TOP = Path(__file__).resolve().parent.parent
 SOURCE = "corolistener/__init__.py"
 FILES = ("scripts/release", "scripts/test", "CHANGELOG.md", SOURCE)
 PARTS = r"""
-for part in lint types unit scenarios wheel lab hosts rack; do
+for part in $(compgen -A function part_ | cut -d_ -f2); do
     eval "part_$part() { [ $part != \"\${PART:-}\" ] || eval \"\$DOES\"; }"
 done
 """
