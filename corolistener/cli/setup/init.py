@@ -37,6 +37,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.storage_routes import shares_link
 from corolistener.settings import editing
 from corolistener.settings.schema import Settings, shipped
+from corolistener.settings.words import NONE
 
 WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
 
@@ -124,7 +125,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
         return _add(args, found, present, Wanted(present.cluster_name, present.nodes[0].addresses, "", added))
     if added:
         complain(f"the cluster has other nodes, so {_shown(added)} is not applied: install.md has the steps by hand")
-    if args.disk not in (None, disk.NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
+    if args.disk not in (None, NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
         why = f"this machine is in cluster {present.cluster_name} already"
         raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
