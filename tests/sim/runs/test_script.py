@@ -4,10 +4,11 @@ import pytest
 
 from corolistener.errors import ConfigError
 from corolistener.sim.faults import registry
-from corolistener.sim.runs import aimed, seeds
+from corolistener.sim.runs import seeds
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world import vocabulary
 from corolistener.sim.world.options import read_options, read_vm
+from sim.runs import aimed
 
 
 @pytest.mark.parametrize(
