@@ -91,7 +91,7 @@ def a_vm_does_not_start(site: Site) -> None:
     show, events, start = manual.commands("troubleshooting", "A VM does not start")
     site.type(first, "corolistener vm stop web --force")
     assert "marked as off" in site.type(first, show)
-    image.chmod(0o600)
+    image.chmod(0o000)
     site.type(first, start, code=1)
     site.until(lambda: "failed to run on" in first.run(show.split()).stdout, "other nodes have tried")
     assert "Permission denied" in site.type(first, show)
