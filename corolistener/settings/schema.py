@@ -158,13 +158,13 @@ class Fencing:
     watchdog_timeout_ms: Annotated[int, kinds.milliseconds(1000, 600_000), STOP | SAME] = 10_000
     watchdog: Annotated[Literal["required", "automatic", "off"], STOP | SAME] = "automatic"
     watchdog_device: Annotated[str, kinds.PATH, STOP] = "/dev/watchdog"
-    watchdog_module: Annotated[str | None, kinds.MODULE, STOP] = None
     disallowed: Annotated[Literal["kill", "hold"], LIVE | SAME] = "kill"
     weak_watchdogs: Annotated[bool, kinds.FLAG, LIVE | SAME] = False
     start_grace_s: Annotated[float, kinds.seconds(0, 3600), LIVE | SAME] = 60.0
     slave_delay_s: Annotated[float, kinds.seconds(0, 600), LIVE] = 5.0
     witness: Annotated[Literal["off", "ping"], LIVE | SAME] = "off"
     witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE | SAME] = 30_000
+    watchdog_module: Annotated[str | None, kinds.MODULE, STOP] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -522,8 +522,8 @@ class _Reading(FileReading):
         """Return the cloud IP with its prefix length, or None without a cloud IP."""
         cloud = self.given["cloud"]
         if "ip" not in cloud:
-            # After errors, the IP may be set but invalid, so the warning could be wrong. A pool of xapi needs no cloud IP.
-            if not self.problems and "config" not in self.given["xapi"]:
+            # After errors, the IP may be set but invalid, so the warning could be wrong. Only a service needs a cloud IP.
+            if not self.problems and "config" not in self.given["xapi"] and self.made("service").unit != NO_SERVICE:
                 self.warnings.append(Remark("", 0, "no cloud IP is configured: no address will follow the master"))
             return None
         ip = str(cloud["ip"].value)

@@ -6,6 +6,7 @@ nodes is shown again. No file is changed then, unless the options add VMs or sof
 
 import argparse
 import contextlib
+import io
 import socket
 import sys
 from collections.abc import Mapping, Sequence
@@ -148,7 +149,8 @@ def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted
         if formatting is not None:
             formatting.write(Versions(found.cluster.corosync_conf).load()[0])
     values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.installed(args.config)
-    changing.change(args.config, lambda base: editing.with_values(base.text, values), values)
+    with contextlib.redirect_stderr(io.StringIO()):  # the remarks ask for the restart that follows
+        changing.change(args.config, lambda base: editing.with_values(base.text, values), values)
     try:
         steps.carry_out(args, lambda: None, (), corosync=False)
     except BaseException:

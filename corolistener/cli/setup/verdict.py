@@ -43,7 +43,10 @@ def _forecast(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
     fencing, armed = found.fencing, bool(status["nodes"][0]["watchdog_ms"])
     watchdog = armed and ProofKind.WATCHDOG in kinds.accepted(found.vm_config(watched=False), weak)
     if not watchdog and not found.agents:
-        yield f"{NO}, because nothing could prove that a dead node is off: {weak if armed and weak else 'no watchdog is used'}."
+        why = weak if armed and weak else "no watchdog is used"
+        if fencing.watchdog_module is not None and not armed:
+            why = f"{fencing.watchdog_module} does not work here, and `watchdog` in {found.log} says why"
+        yield f"{NO}, because nothing could prove that a dead node is off: {why}."
         if fencing.watchdog_module is None and fencing.watchdog != "off" and not armed and not weak:
             yield f"{_missing('corolistener init --softdog')} (or, safer, a hardware watchdog or fence agents)"
         else:
