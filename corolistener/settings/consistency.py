@@ -1,0 +1,58 @@
+"""Checks the settings that must fit together."""
+
+from corolistener.core.model.config import NO_SERVICE
+from corolistener.settings.file_reading import FileReading
+
+
+class ConsistentReading(FileReading):
+    """Adds the checks of values that are valid individually."""
+
+    def check_together(self) -> None:
+        """Reject values that are valid individually but contradict each other."""
+        service, fencing = self.given["service"], self.given["fencing"]
+        if "hook" in service and "unit" in service and service["unit"].value != NO_SERVICE:
+            self.refuse(service["unit"].line, "service.unit: expected either hook or unit, found both")
+        restart, timeout = self.made("fencing").restart_ms, self.made("fencing").watchdog_timeout_ms
+        if restart >= timeout:
+            line = max(fencing[key].line for key in ("restart_ms", "watchdog_timeout_ms") if key in fencing)
+            why = f"restart_ms {restart} must be less than watchdog_timeout_ms {timeout}"
+            self.refuse(line, f"{why}: else the watchdog resets a node whose daemon is only being restarted")
+        cloud = self.given["cloud"]
+        if "probe" in cloud and "ip" not in cloud:
+            self.warn(cloud["probe"].line, "cloud.probe has no effect without a cloud IP")
+        elif "probe" in cloud and cloud["probe"].value == cloud["ip"].value:
+            self.refuse(cloud["probe"].line, "cloud.probe: expected another machine, such as the gateway, found the cloud IP")
+        self.check_vms()
+        self.check_disk()
+        self.check_notify()
+        if "config" in self.given["xapi"] and "uri" in self.given["vms"]:
+            self.refuse(self.given["xapi"]["config"].line, "xapi.config: xapi restarts the VMs, so vms.uri must not be set")
+
+    def check_notify(self) -> None:
+        """Reject an incomplete or unencrypted login."""
+        if not self.problems and (wrong := self.made("notify").contradiction()):
+            self.refuse(self.given["notify"][wrong[0]].line, f"notify.{wrong[0]}: {wrong[1]}")
+
+    def check_disk(self) -> None:
+        """Reject a `stale_ms` that a healthy node could exceed between two of its beats."""
+        given, disk = self.given["disk"], self.made("disk")
+        if given and disk.stale_ms < 3 * disk.beat_ms:
+            why = f"disk.stale_ms {disk.stale_ms} must be at least 3 * beat_ms {disk.beat_ms}"
+            self.refuse(max(each.line for each in given.values()), f"{why}: else one late beat looks like a lost disk")
+        elif given and disk.device is None and "config" not in self.given["xapi"] and not self.problems:
+            self.warn(min(each.line for each in given.values()), "[disk] has no effect without disk.device")
+
+    def check_vms(self) -> None:
+        """Warn about valid [vms] settings that are probably a mistake."""
+        given = self.given["vms"]
+        if self.problems or not given:
+            return
+        first = min(each.line for each in given.values())
+        if "uri" not in given:
+            self.warn(first, "[vms] has no effect without vms.uri: there is no hypervisor")
+        elif self.made("vms").activation == "lvm" and not self.made("vms").volume_groups():
+            self.refuse(
+                given["activation"].line, 'vms.activation: expected a volume group such as "/dev/vg0" in shared_storage'
+            )
+        elif self.made("vms").manage == "shared" and not self.made("vms").shared_storage:
+            self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
