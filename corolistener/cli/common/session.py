@@ -181,6 +181,11 @@ def tell_state(status: Status, as_json: bool) -> None:
         (complain if as_json else print)(line)
 
 
+def terminal() -> bool:
+    """Return whether stdin and stdout are a terminal, so that the user can answer questions."""
+    return sys.stdin.isatty() and sys.stdout.isatty()
+
+
 def vouch(question: str) -> None:
     """Ask the operator at the terminal, and return if the answer is yes. Raises RequestRefused."""
     print(f"{question} [y/N] ", end="", flush=True)

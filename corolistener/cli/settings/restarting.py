@@ -13,13 +13,15 @@ from corolistener.answers.changes import SharedSettings
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.waiting import Seen
-from corolistener.cli.setup import steps
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.tree import parse
 from corolistener.diagnosis import problems
 from corolistener.diagnosis.rule import ERROR
+from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.peer import pull
 from corolistener.errors import RequestRefused
+from corolistener.host.corosync_conf import Versions
 from corolistener.text import settings_text, vm_text
 
 BY_HAND = "run `systemctl restart corolistener` on {}, one after the other, and check `corolistener status` in between"
@@ -33,7 +35,7 @@ WATCHED = ("duty-doubtful", "node-takes-no-vms", "heartbeat-missing")
 
 def offer(args: argparse.Namespace) -> int:
     """After a change, restart with --restart, or if the user at the terminal agrees. Returns the exit status."""
-    if not (args.restart or steps.terminal()):
+    if not (args.restart or session.terminal()):
         return 0
     if not (due := _due(session.request(args.config, "settings-status", {}))):
         return 0
@@ -80,8 +82,9 @@ class _Cluster:
 
     def __init__(self, args: argparse.Namespace) -> None:
         self._config, settings = args.config, session.load(args.config)
-        self._pull = pull.Pull(Path(settings.cluster.corosync_conf), steps.key_paths(settings), settings.cluster.pull_port)
-        self._addresses = {int(node.nodeid): node.addresses for node in read_facts(steps.corosync_conf(args)).nodes}
+        conf, keys = Path(settings.cluster.corosync_conf), (Path(settings.cluster.key_file), AUTHKEY)
+        self._pull = pull.Pull(conf, keys, settings.cluster.pull_port)
+        self._addresses = {int(node.nodeid): node.addresses for node in read_facts(parse(Versions(conf).read())).nodes}
         self.before = self._diagnosed()
         self._names = vm_text.names_of(self.before["nodes"])
 

@@ -94,7 +94,7 @@ def _format(args: argparse.Namespace, settings: Settings) -> int:
     with Formatting(args.device, Layout(args.slots)) as formatting:
         formatting.examine(args.force, max(LOOK_S, BEATS * settings.disk.beat_ms / 1000))
         if not (args.yes or formatting.new):
-            if not steps.terminal():
+            if not session.terminal():
                 raise _unconfirmed(formatting)
             if steps.prompt(f"This will {plan(formatting)}. Continue? [y/N] ").lower() not in ("y", "yes"):
                 raise RequestRefused("cancelled", "cancelled; nothing was changed")
@@ -126,7 +126,7 @@ def for_init(
         return
     with Formatting(named(args.disk, found.disk.device), Layout(SLOTS)) as formatting:
         formatting.examine(args.force)
-        if formatting.found and not (args.yes or args.dry_run or steps.terminal()):
+        if formatting.found and not (args.yes or args.dry_run or session.terminal()):
             raise _unconfirmed(formatting)
         yield formatting, [plan(formatting)]
 

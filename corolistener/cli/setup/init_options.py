@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, some_words
 from corolistener.cli.setup import disk, steps
 from corolistener.core.model.config import NO_SERVICE
@@ -59,7 +60,7 @@ class Wanted(NamedTuple):
 
 def asked(args: argparse.Namespace, found: Settings) -> Wanted:
     """Read the options. On a terminal, prompt for missing values. Raises RequestRefused for an unusable value."""
-    asks = steps.terminal() and not args.yes
+    asks = session.terminal() and not args.yes
 
     def answer(name: str, question: str, usual: str) -> str:
         given = getattr(args, name)

@@ -5,7 +5,6 @@ The steps detect an existing cluster, start the systemd units, roll back a faile
 
 import argparse
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
@@ -168,7 +167,7 @@ def corosync_version() -> str:
 def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
     """Print the plan, and return whether to continue. Prompts for confirmation on a terminal, unless --yes is given."""
     print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
-    if args.dry_run or args.yes or not terminal():
+    if args.dry_run or args.yes or not session.terminal():
         return not args.dry_run
     return prompt("Continue? [Y/n] ").lower() in ("", "y", "yes")
 
@@ -180,11 +179,6 @@ def prompt(question: str) -> str:
     except EOFError:
         print()
         raise RequestRefused("cancelled", "cancelled; nothing was changed") from None
-
-
-def terminal() -> bool:
-    """Return whether stdin and stdout are a terminal, so that the user can answer questions."""
-    return sys.stdin.isatty() and sys.stdout.isatty()
 
 
 def vms_plan(uri: str | None = None) -> list[str]:

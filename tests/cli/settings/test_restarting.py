@@ -51,7 +51,7 @@ def cluster(root, daemon, monkeypatch):
     [((), None, []), ((), "\n", []), ((), "", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
 )
 def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, flags, typing, restarted):
-    monkeypatch.setattr("corolistener.cli.setup.steps.terminal", lambda: typing is not None)
+    monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: typing is not None)
     monkeypatch.setattr("sys.stdin", io.StringIO("y\n" if typing is None else typing))
     assert typed("settings", "set", "vms.uri=qemu:///system", *flags).status == 0
     assert cluster.restarted == restarted

@@ -58,7 +58,7 @@ def test_format_asks_first(typed, disk, member, monkeypatch):
     disk.put(9, b"precious")
     got = typed("disk", "format", disk.path)
     assert (got.status, "give --yes" in got.err, "data of an unknown kind" in got.err) == (1, True, True)
-    monkeypatch.setattr(steps, "terminal", lambda: True)
+    monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: True)
     for answer, code, left in (("", 1, b"precious"), ("y", 0, b"")):
         released(disk)
         monkeypatch.setattr("builtins.input", lambda _, answer=answer: answer)

@@ -123,7 +123,7 @@ def test_softdog_is_offered_on_hardware_without_a_watchdog(typed, root, monkeypa
     if device:
         (root / "watchdog").touch()
     monkeypatch.setattr(weak_watchdog, "virtual", lambda: virtual)
-    monkeypatch.setattr(steps, "terminal", lambda: True)
+    monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: True)
     monkeypatch.setattr(steps, "prompt", lambda question: answer if "softdog" in question else "")
     words = ("init", "--dry-run", "--address", own_address(), "--vms", "test:///default")
     said = typed(*words).out
