@@ -5,9 +5,8 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
-from lab.cluster import SEED, Cluster, cannot, wait_for
 
-pytestmark = pytest.mark.lab
+from lab.cluster import SEED, Cluster, cannot, wait_for
 
 TABLE = """\
 VMmanager-cloud node list
@@ -55,7 +54,7 @@ def test_check_knows_the_machine(cluster: Cluster) -> None:
     for topic, level in expected.items():
         assert level in levels(done, topic)
         assert "error" not in levels(done, topic)
-    assert "this is node 4, 172.31.223.47, priority 100" in done.stdout
+    assert "this is node 4, id 4, 172.31.223.47, priority 100" in done.stdout
     assert "timers of corosync)" in done.stdout
 
 
