@@ -60,6 +60,7 @@ def test_a_server_with_data_is_set_up_and_check_verifies_each_step(installed: Cl
     said += set_up(n2) + set_up(n3, "--replace")
     streaming(installed, n1)
     assert (count(n2), count(n3), len(kept(n2)), len(kept(n3))) == ("1", "1", 1, 1)
+    n3.cli("database", "kept", "--remove", kept(n3)[0].rpartition("/")[2])  # `check` warns of kept data that has tables
     assert set_up(n2).startswith("this node is set up")
     for node in installed.nodes:
         wait_for(
