@@ -15,7 +15,7 @@ from corolistener.cli.setup import edits
 from corolistener.confchange.apply import cluster_of
 from corolistener.core.model.config import called
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.rewrite import with_addresses, with_node_removed, with_version
+from corolistener.coroconf.rewrite import with_addresses, with_arbiter, with_node_removed, with_version
 from corolistener.coroconf.tree import parse
 from corolistener.errors import RequestRefused
 from corolistener.host.corosync_conf import Versions
@@ -44,9 +44,8 @@ class Move:
 
     def add(self, text: bytes) -> bytes:
         """Return the file that lists the node again. Raises RequestRefused if that file would undo another change."""
-        version = _version(text)
-        moved = with_version(self.moved(), version)
-        if text not in (moved, with_version(with_node_removed(self.before, self.node), version)):
+        moved = _like(self.moved(), text)
+        if text not in (moved, _like(with_node_removed(self.before, self.node), text)):
             raise RequestRefused("refused", f"another change of {self.path} came in between")
         return moved
 
@@ -87,6 +86,14 @@ def _require_ready(config: str | None, move: Move, name: str) -> None:
         raise RequestRefused("running", f"{why}: {mend}")
     if status["file"]["version"] == _version(move.before) and status["file"]["sha256"] != _sha256(move.before):
         raise RequestRefused("refused", f"{move.path} has an edit that is not in force: see `corolistener config diff`")
+
+
+def _like(text: bytes, present: bytes) -> bytes:
+    """Return `text` with the version and the arbiter of the `present` file. The master switches the arbiter by itself."""
+    facts = read_facts(parse(present))
+    if read_facts(parse(text)).arbiter != facts.arbiter:
+        text = with_arbiter(text, facts.arbiter)
+    return with_version(text, facts.config_version)
 
 
 def _version(text: bytes) -> int:

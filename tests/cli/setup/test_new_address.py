@@ -13,7 +13,7 @@ from cli.conftest import Type
 from cli.fresh import prepare, status
 from corolistener.cli.common import tls
 from corolistener.coroconf.facts import read_facts
-from corolistener.coroconf.rewrite import with_priorities, with_version
+from corolistener.coroconf.rewrite import with_arbiter, with_priorities, with_version
 from corolistener.coroconf.tree import parse
 from corolistener.effects.keys import certificates, keys
 from corolistener.errors import RequestRefused
@@ -28,7 +28,7 @@ class Master:
 
     def __init__(self, root: Path, daemon: Told, *overtaken: int) -> None:
         self.file, self.daemon, self.overtaken, self.pushes = root / "corosync.conf", daemon, overtaken, 0
-        daemon.answer = self.answer
+        daemon.answer, self.change = self.answer, lambda text: with_priorities(text, {2: 100, 4: 99})
         self.store(SEED, 1)
 
     def store(self, text: bytes, version: int) -> None:
@@ -41,7 +41,7 @@ class Master:
         assert verb == "config-push"
         self.pushes += 1
         if self.pushes in self.overtaken:
-            self.store(with_priorities(self.file.read_bytes(), {2: 100, 4: 99}), self.version + 1)
+            self.store(self.change(self.file.read_bytes()), self.version + 1)
         text = base64.b64decode(args["text"])
         if read_facts(parse(text)).config_version < self.version:
             raise RequestRefused("refused", "pushed file:8: the version is older")
@@ -55,6 +55,14 @@ def test_a_takeover_that_comes_first_is_kept(typed: Type, root: Path, daemon: To
     assert (got.status, got.err) == (0, "")
     swapped = with_priorities(SEED, {2: 100, 4: 99})
     assert master.file.read_bytes() == with_version(swapped.replace(OLD.encode(), NEW.encode()), 4)
+
+
+def test_the_arbiter_of_the_two_nodes_that_are_left_stays(typed: Type, root: Path, daemon: Told) -> None:
+    master = Master(root, daemon, 2)
+    master.change = lambda text: with_arbiter(text, True)
+    got = typed("node", "edit", "8", "--address", NEW)
+    facts = read_facts(parse(master.file.read_bytes()))
+    assert (got.status, got.err, facts.arbiter, facts.node(8).addresses) == (0, "", True, (NEW,))
 
 
 def test_a_node_that_is_not_added_again_can_be_restored(typed: Type, root: Path, daemon: Told) -> None:
