@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 import pytest
 from effects.conffiles import conf
-from effects.conftest import Station
+from effects.conftest import Station, station  # noqa: F401
 
 from corolistener.coroconf.facts import NodeFacts, read_facts
 from corolistener.coroconf.tree import parse
@@ -24,7 +24,7 @@ def nodes(*addresses: str) -> tuple[NodeFacts, ...]:
     return read_facts(parse(conf(5, nodes=tuple((n, ip, 0) for n, ip in enumerate(addresses, 1))))).nodes
 
 
-def test_every_address_of_every_interface_is_ours(station: Callable[[], Station]) -> None:
+def test_every_address_of_every_interface_is_ours(station: Callable[[], Station]) -> None:  # noqa: F811
     there = station()
     there.ip(
         "link add wire0 type veth peer name wire1",
