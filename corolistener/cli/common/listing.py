@@ -122,11 +122,11 @@ def _made_here(directory: str, as_json: bool) -> str:
     """Fetch the status and format the node list locally. Raises CorolistenerError if neither daemon nor corosync answers."""
     status = _status(directory, as_json)
     if status["source"] == "daemon" and (status["panic"] or not status["quorate"]):
-        from corolistener.cli.common.parser import complain
+        from corolistener.cli.common.printing import printable
         from corolistener.text import render
 
         for line in render.first_lines(status):
-            complain(line)
+            print(f"corolistener: {printable(line)}", file=sys.stderr)
     if as_json:
         import json
 
