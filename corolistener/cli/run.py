@@ -13,11 +13,12 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Run the daemon and return its exit status."""
+    """Run the daemon and return its exit status. Raises ConfigError."""
     with contextlib.suppress(OSError):
         # Set the process name that ps, top and the kernel log show instead of "python3".
         Path("/proc/self/comm").write_text("corolistener", "ascii")
     gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
+    _refuse_old_corosync()
     from corolistener.daemon import main
 
     if Path("/etc/libvirt/hooks").is_dir():
@@ -27,3 +28,15 @@ def run(args: argparse.Namespace) -> int:
     gc.freeze()
     gc.enable()
     return main.run(args.config)
+
+
+def _refuse_old_corosync() -> None:
+    """Raise ConfigError before the bindings are imported, because they cannot be loaded with the libraries of corosync 2."""
+    import subprocess
+
+    from corolistener.effects.config import corosync_check
+    from corolistener.errors import ConfigError
+
+    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+        if (version := corosync_check.version()) is not None and (why := corosync_check.too_old(version)):
+            raise ConfigError(corosync_check.program() or "", 0, why)

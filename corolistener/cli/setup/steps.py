@@ -156,12 +156,9 @@ def corosync_version() -> str:
         raise RequestRefused("no-corosync", f"`corosync -v` does not work: {error}") from None
     if version is None:
         raise RequestRefused("no-corosync", "corosync is not installed: apt-get install corosync")
-    shown = ".".join(map(str, version))
-    if version < corosync_check.LEAST:
-        raise RequestRefused(
-            "old-corosync", f"corosync {shown} is too old: install {'.'.join(map(str, corosync_check.LEAST))} or newer"
-        )
-    return shown
+    if why := corosync_check.too_old(version):
+        raise RequestRefused("old-corosync", why)
+    return ".".join(map(str, version))
 
 
 def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:

@@ -41,6 +41,12 @@ def version(limit_s: float = LIMIT_S) -> tuple[int, int, int] | None:
     return None if numbers is None else (int(numbers[1]), int(numbers[2]), int(numbers[3]))
 
 
+def too_old(found: tuple[int, int, int]) -> str:
+    """Return why this version of corosync cannot be used, or ''."""
+    shown, least = (".".join(map(str, each)) for each in (found, LEAST))
+    return f"corosync {shown} is too old: install {least} or newer" if found < LEAST else ""
+
+
 def worse(old: bytes, new: bytes) -> str:
     """Return the reason if corosync on this node would reject `new` but accept `old`, otherwise "". Blocks.
 
