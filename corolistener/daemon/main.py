@@ -21,11 +21,10 @@ from corolistener.daemon.control.server import ControlServer
 from corolistener.daemon.node import conf_edits, kept_uri, old_protocol, stale_config_hint
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
-from corolistener.daemon.node.vm_effects import WATCHDOG
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.restart_job import host_reboots, host_stops, restart_job, stop_jobs
-from corolistener.daemon.process.sdnotify import Notifier, take_kept
+from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, take_kept
 from corolistener.daemon.programs.notifications import Notifications
 from corolistener.daemon.programs.services import Services
 from corolistener.daemon.requests import cman

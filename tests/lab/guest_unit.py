@@ -6,7 +6,6 @@ It adds a line to TOLD for everything that it does. Its unit is conf/corolistene
 """
 
 import asyncio
-import functools
 import signal
 from pathlib import Path
 
@@ -14,7 +13,7 @@ from corolistener.core.model.config import NodeEntry
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.restart_job import restart_job, stop_jobs
-from corolistener.daemon.process.sdnotify import Notifier, take_kept
+from corolistener.daemon.process.sdnotify import Notifier, take_kept, watchdog_store
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.ids import NodeId, Ticket
@@ -30,16 +29,16 @@ def tell(*words: object) -> None:
 
 async def life() -> None:
     """Open, feed and disarm the watchdog. If systemd restarts the unit, leave the watchdog armed for the next process."""
-    kept = take_kept(("watchdog",)).get("watchdog")
     notifier, asked = Notifier(), asyncio.Event()
+    store = watchdog_store(notifier, take_kept(("watchdog",)), "/run/corolistener")
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asked.set)
     dog = Watchdog(
         Mode.REQUIRED,
         DeviceFile(),
         int(TIMEOUT.read_text()),  # noqa: ASYNC240 - nothing else runs here
-        kept=kept,
-        keep=functools.partial(notifier.keep, "watchdog"),
-        forget=functools.partial(notifier.forget, "watchdog"),
+        kept=store.kept,
+        keep=store.keep,
+        forget=store.forget,
     )
     timeout_ms = await dog.open()
     tell("open", timeout_ms, *(f"{name}={word}" for name, word in dog.found))

@@ -4,16 +4,16 @@ dog=/sys/class/watchdog/watchdog0/state
 count() { grep -c -- "$1" /run/told; }
 await() { until [ "$(count "$1")" -ge "$2" ]; do sleep 1; done; }
 fed() { await '^fed' $(($(count '^fed') + 3)); }
+kept() { echo $(($(systemctl show -P NFileDescriptorStore corolistener.service) + $(ls /run/corolistener | grep -c holder))); }
 say() {
-    kept=$(systemctl show -P NFileDescriptorStore corolistener.service)
-    echo "story: $1: opened=$(count adopted=no) adopted=$(count adopted=yes) kept=$kept $(cat $dog)"
+    echo "story: $1: opened=$(count adopted=no) adopted=$(count adopted=yes) kept=$(kept) $(cat $dog)"
 }
 
 fed
 say armed
 journalctl --priority=warning --unit=corolistener --output=cat | sed 's/^/story: warning: /'
 journalctl --unit=corolistener --output=cat | grep -c '^watchdog mode=required ' | sed 's/^/story: lines about the watchdog: /'
-systemctl kill --signal=KILL corolistener.service
+systemctl kill --kill-who=main --signal=KILL corolistener.service
 await adopted=yes 1
 fed
 say killed
@@ -23,7 +23,7 @@ fed
 say restarted
 systemctl stop corolistener.service
 await disarmed 1
-while [ "$(systemctl show -P NFileDescriptorStore corolistener.service)" != 0 ]; do sleep 0.2; done
+while [ "$(kept)" != 0 ]; do sleep 0.2; done
 say stopped
 echo 3000 >/run/timeout_ms
 systemctl start corolistener.service
@@ -31,6 +31,6 @@ await adopted=no 2
 fed
 say started
 echo "story: starving"
-systemctl kill --signal=STOP corolistener.service
+systemctl kill --kill-who=main --signal=STOP corolistener.service
 sleep 40
 busybox poweroff -f

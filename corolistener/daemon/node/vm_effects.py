@@ -36,7 +36,7 @@ from corolistener.daemon.node.async_effect import Perform
 from corolistener.daemon.node.slow_starts import SlowStarts
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.log import Log
-from corolistener.daemon.process.sdnotify import Notifier
+from corolistener.daemon.process.sdnotify import Notifier, watchdog_store
 from corolistener.effects.fencing.agents import FenceAgents
 from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
@@ -54,9 +54,6 @@ from corolistener.settings.schema import Settings
 if TYPE_CHECKING:
     from corolistener.effects.vm.guest_addresses import GuestAddresses
     from corolistener.effects.vm.hypervisor import Hypervisor
-
-WATCHDOG = "watchdog"
-"""The name under which systemd keeps the watchdog's file descriptor."""
 
 
 class VmEffects:
@@ -91,6 +88,7 @@ class VmEffects:
         self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
         self.definitions = Definitions(self._state / "definitions")
         self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
+        store = watchdog_store(notifier, kept, settings.paths.run)
         self.watchdog = Watchdog(
             Mode(settings.fencing.watchdog)
             if settings.vms.uri or settings.database.directory or settings.xapi.config
@@ -98,9 +96,9 @@ class VmEffects:
             device,
             settings.fencing.watchdog_timeout_ms,
             longer_than_ms=settings.fencing.restart_ms,
-            kept=kept.get(WATCHDOG),
-            keep=lambda descriptor: notifier.keep(WATCHDOG, descriptor),
-            forget=lambda: self._let_go(notifier),
+            kept=store.kept,
+            keep=store.keep,
+            forget=store.forget,
         )
         self._found: Capacity | None = None
         self._needs: frozenset[str] = frozenset()
@@ -139,10 +137,6 @@ class VmEffects:
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
         hypervisor.on_capacity = self._measured
         return hypervisor
-
-    @staticmethod
-    def _let_go(notifier: Notifier) -> None:
-        notifier.forget(WATCHDOG)
 
     def _say(self, code: str, fields: Mapping[str, object]) -> None:
         self._log.say(code, **dict(fields))

@@ -12,9 +12,19 @@ ALIVE_S, DEAD_S = 30.0, 2.0
 cluster and move its VMs. After the daemon's exit, the wait counts against restart_ms."""
 
 
+def old_systemd() -> bool:
+    """Return whether a systemd before 232 has started this process. It sets no INVOCATION_ID."""
+    return "NOTIFY_SOCKET" in os.environ and "INVOCATION_ID" not in os.environ and os.path.isdir("/run/systemd/system")
+
+
+def by_systemd() -> bool:
+    """Return whether systemd has started this process."""
+    return bool(os.environ.get("INVOCATION_ID")) or old_systemd()
+
+
 def stop_jobs() -> dict[str, str]:
     """Return the jobs that tell why this unit is stopped; empty if systemd did not start this process, or does not answer."""
-    return jobs(ALIVE_S) if os.environ.get("INVOCATION_ID") else {}
+    return jobs(ALIVE_S) if by_systemd() else {}
 
 
 def restart_job(waiting: Mapping[str, str]) -> bool:
@@ -46,6 +56,8 @@ def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], t
 
     A daemon process may exit before it has recorded its duties. If such a process failed, this counts as the second failure in
     a row, so the next start would probably fail too. If such a process was stopped, systemd starts no new process.
+
+    An old systemd sets none of the variables. Only a stop job then ends the duties here, and the keeper covers the other cases.
     """
     job, status = waiting.get(UNIT, ""), environment.get("EXIT_STATUS", "")
     clean = environment.get("SERVICE_RESULT") == "success"

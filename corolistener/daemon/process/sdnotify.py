@@ -7,8 +7,15 @@ import array
 import os
 import select
 import socket
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Mapping
+from functools import partial
+from typing import NamedTuple
 
+from corolistener.daemon.process.holder import Holder
+from corolistener.daemon.process.restart_job import old_systemd
+
+WATCHDOG = "watchdog"
+"""The name of the watchdog's descriptor in systemd's store."""
 FIRST = 3
 """The first file descriptor that systemd passes to the process."""
 ANSWER_S = 5.0
@@ -97,6 +104,22 @@ class Notifier:
         read = bool(ended.poll(ANSWER_S * 1000))
         os.close(reading)
         return read
+
+
+class Store(NamedTuple):
+    """Keeps the watchdog's descriptor for the next process. `kept` is the descriptor of the previous process."""
+
+    kept: int | None
+    keep: Callable[[int], bool]
+    forget: Callable[[], object]
+
+
+def watchdog_store(notifier: Notifier, kept: Mapping[str, int], run: str) -> Store:
+    """Return systemd's store, or a holder in the run directory if systemd is too old. `kept`: the result of `take_kept`."""
+    if old_systemd():
+        holder = Holder(run)
+        return Store(holder.take(), holder.keep, holder.forget)
+    return Store(kept.get(WATCHDOG), partial(notifier.keep, WATCHDOG), partial(notifier.forget, WATCHDOG))
 
 
 def _is_number(text: str) -> bool:

@@ -90,7 +90,8 @@ class Watchdog:
     - `longer_than_ms`: the maximum duration of a daemon restart. The watchdog's timeout must be longer. If the timeout is too
       short, a newly armed watchdog is stopped again (if possible) and is not used.
     - `kept`: the file descriptor that an earlier process left.
-    - `keep`: stores a descriptor for the next process, and returns False if it was not stored. Can block briefly.
+    - `keep`: stores a descriptor for the next process, and returns False if it was not stored. Can block briefly. If it raises
+      OSError, the watchdog is not used.
     - `forget`: removes the stored descriptor. Can block briefly.
     - `found`: describes the watchdog as facts for a log entry. It is set by `open`.
     """
@@ -104,7 +105,7 @@ class Watchdog:
         longer_than_ms: int = 0,
         kept: int | None = None,
         keep: Callable[[int], bool] = lambda descriptor: False,
-        forget: Callable[[], None] = lambda: None,
+        forget: Callable[[], object] = lambda: None,
     ) -> None:
         self._mode, self._device, self._timeout_ms, self._longer_than_ms = mode, device, timeout_ms, longer_than_ms
         self._kept, self._keep, self._forget = kept, keep, forget
@@ -203,7 +204,7 @@ class Watchdog:
             less = f" less a pretimeout of {taken.pretimeout_ms} ms" if taken.pretimeout_ms else ""
             why = f"{taken.identity} has a timeout of {taken.timeout_ms} ms{less}"
             raise EffectError("watchdog", f"{why}, and a restart may take {self._longer_than_ms} ms")
-        kept = taken.adopted or (taken.descriptor is not None and self._keep(taken.descriptor))
+        kept = taken.adopted or self._kept_for_next(taken)
         self.found = (
             ("mode", self._mode.value),
             ("identity", taken.identity),
@@ -215,6 +216,17 @@ class Watchdog:
         )
         self._taken = taken
         return taken
+
+    def _kept_for_next(self, taken: Taken) -> bool:
+        try:
+            return taken.descriptor is not None and self._keep(taken.descriptor)
+        except OSError as error:
+            if not taken.stoppable:
+                return False  # it must be fed in any case
+            self._device.stop()
+            self._device.release()
+            why = f"its descriptor cannot be kept, so a restart of the daemon would reset the machine: {error}"
+            raise EffectError("watchdog", why) from None
 
     def _disarm(self, taken: Taken) -> None:
         """Take the descriptor back from systemd, then stop and release the device.
@@ -228,7 +240,8 @@ class Watchdog:
             self._device.stop()
         except EffectError:
             if taken.stoppable and taken.descriptor is not None:
-                self._keep(taken.descriptor)
+                with contextlib.suppress(OSError):
+                    self._keep(taken.descriptor)
             raise
         self._taken = None
         self._device.release()

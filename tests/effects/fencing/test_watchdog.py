@@ -170,6 +170,17 @@ def test_a_timeout_shorter_than_a_restart_is_of_no_use() -> None:
     assert device.done == ["arm", "stop", "release"] * 2
 
 
+def test_a_watchdog_whose_descriptor_cannot_be_kept_is_not_used() -> None:
+    def keep(descriptor):
+        raise OSError("no holder")
+
+    device = Drawn(10_000)
+    dog = Watchdog(Mode.AUTOMATIC, device, 10_000, keep=keep)
+    assert asyncio.run(dog.open()) == 0
+    assert "a restart of the daemon would reset the machine: no holder" in dict(dog.found)["unused"]
+    assert device.done == ["arm", "stop", "release"]
+
+
 def test_a_pretimeout_that_stays_on_shortens_the_time_for_a_restart() -> None:
     class Early(Drawn):
         def take(self, kept: int | None, timeout_ms: int) -> Taken:

@@ -1,0 +1,25 @@
+"""The process that holds the watchdog's descriptor under an old systemd. A pipe shows when its last writer is closed."""
+
+import os
+import select
+
+from corolistener.daemon.process.holder import Holder
+
+
+def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp_path):
+    reading, writing = os.pipe()
+    run = str(tmp_path / "run")
+    assert Holder(run).take() is None
+    try:
+        assert Holder(run).keep(writing)
+        os.close(writing)
+        for word in (b"1", b"2"):
+            copy = Holder(run).take()
+            os.write(copy, word)
+            assert (os.read(reading, 1), os.get_inheritable(copy)) == (word, False)
+            os.close(copy)
+            assert select.select([reading], [], [], 0)[0] == []
+    finally:
+        Holder(run).forget()
+    assert (select.select([reading], [], [], 0)[0], Holder(run).take(), os.listdir(run)) == ([reading], None, [])
+    os.close(reading)
