@@ -13,6 +13,7 @@ import time
 from pathlib import Path
 
 import pytest
+from lab.systemd_guest import AFTER_219
 
 ROOT = Path(__file__).parents[1]
 UNIT = ROOT / "conf/corolistener.service"
@@ -36,6 +37,19 @@ def refused() -> set[str]:
     return {
         word.partition("=")[0] for row in rows if row[2].strip() == "no" for word in re.findall(r"`([A-Z]\w+[^`]*)`", row[1])
     }
+
+
+@pytest.mark.parametrize("path", [UNIT, DROP_IN, ROOT / "conf/corolistener-keeper.service"])
+def test_systemd_219_can_run_the_units(path: Path) -> None:
+    """RuntimeDirectory= is known there, but the directory would not survive a restart."""
+    known = """After Before CapabilityBoundingSet Description Documentation Environment ExecReload ExecStart ExecStartPre
+        ExecStop ExecStopPost FileDescriptorStoreMax KillMode NotifyAccess OOMScoreAdjust PartOf PrivateTmp Restart
+        RestartPreventExitStatus RestartSec RestrictAddressFamilies StartLimitInterval SyslogLevel SystemCallErrorNumber
+        SystemCallFilter TimeoutStopSec Type WantedBy Wants WatchdogSec"""
+    found = options(path)
+    assert set(found) <= {*known.split(), *AFTER_219}
+    commands = [each for name in found if name.startswith("Exec") for each in found[name] if each]
+    assert [each for each in commands if not re.match("-?/|corolistener ", each)] == []  # the RPM adds the program's path
 
 
 def test_the_options_are_there() -> None:

@@ -150,7 +150,7 @@ def stop_soon() -> None:
 
 def runs_this_process() -> bool:
     """Return whether this process is the main process of the daemon's unit. Raises EffectError."""
-    return systemd() and _run("show", "--value", "--property=MainPID", *DAEMON).stdout.strip() == str(os.getpid())
+    return systemd() and _run("show", "--property=MainPID", *DAEMON).stdout.strip() == f"MainPID={os.getpid()}"
 
 
 def restart_soon() -> None:

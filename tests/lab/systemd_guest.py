@@ -11,6 +11,8 @@ from lab.machine import CHECKOUT
 SYSTEMD = Path("/lib/systemd/systemd")
 UNITS = "/etc/systemd/system"
 CONSOLE = "StandardOutput=file:/dev/console\nStandardError=file:/dev/console\n"
+AFTER_219 = ("StateDirectory", "StateDirectoryMode", "LockPersonality")
+"""The options of the units that systemd 219 ignores."""
 TARGETS = "basic sysinit sockets shutdown umount final reboot poweroff kexec network network-online remote-fs"
 OWN = " ".join(
     [f"{name}.target" for name in TARGETS.split()]
@@ -50,6 +52,12 @@ def shipped(program: str) -> str:
     assert "ExecStart=corolistener run\n" in text
     text = re.sub(r"^ExecStopPost=corolistener .*\n", "", text, flags=re.MULTILINE)
     return text.replace("ExecStart=corolistener run\n", f"ExecStart={program}\n")
+
+
+def as_for_219(unit: str) -> str:
+    """Return a unit with which this machine's systemd acts like 219: no newer option, no store, none of the newer variables."""
+    lines = [line for line in unit.splitlines() if not line.startswith((*AFTER_219, "FileDescriptorStoreMax"))]
+    return "\n".join([*lines, "[Service]", "UnsetEnvironment=INVOCATION_ID SERVICE_RESULT EXIT_CODE EXIT_STATUS", ""])
 
 
 def boot(units: Mapping[str, str], files: Mapping[str, str]) -> guest.Told:

@@ -18,6 +18,7 @@ from corolistener.corosync.errors import Busy, CsError
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
+from corolistener.daemon.process.restart_job import by_systemd
 from corolistener.daemon.requests.shutdown_vote import Ballot
 from corolistener.daemon.requests.votes import VoteRequests
 from corolistener.daemon.ring import shutdown_tracker
@@ -197,7 +198,7 @@ class Shutdown:
     async def _stop_units(self) -> None:
         """Stop the systemd units of corosync and the daemon. Otherwise systemd would restart both programs when they exit."""
         try:
-            if "INVOCATION_ID" in os.environ and await detached(systemd.systemd):
+            if by_systemd() and await detached(systemd.systemd):
                 await detached(systemd.stop_soon)
         except EffectError as error:
             self._node.log.say("closing", why=error)

@@ -122,11 +122,12 @@ def exists(device: str) -> bool:
 
 def _no_unit(unit: str) -> str:
     """Return why systemd cannot load the unit. Returns '' if the unit can be loaded or if systemd does not respond."""
-    words = ["systemctl", "show", "--property=LoadState", "--value", "--", unit]
+    words = ["systemctl", "show", "--property=LoadState", "--", unit]
     try:
-        said = subprocess.run(words, capture_output=True, text=True, timeout=ASKING_S, check=False).stdout.strip()
+        said = subprocess.run(words, capture_output=True, text=True, timeout=ASKING_S, check=False).stdout
     except (OSError, subprocess.TimeoutExpired):
         return ""
+    said = said.strip().removeprefix("LoadState=")
     return f"unit {unit}: {said}" if said in ("not-found", "bad-setting", "error", "masked") else ""
 
 

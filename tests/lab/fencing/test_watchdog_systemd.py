@@ -13,12 +13,13 @@ TARGET = "[Unit]\nWants=corolistener.service story.service systemd-journald.serv
 SERVICE = f"[Service]\nExecStart=/bin/sh {CHECKOUT}/tests/lab/guest_unit.sh\n{guest.CONSOLE}"
 
 
-def test_the_descriptor_survives_a_crash_and_a_restart_and_goes_with_a_stop() -> None:
+@pytest.mark.parametrize("version", [str, guest.as_for_219], ids=["today", "219"])
+def test_the_descriptor_survives_a_crash_and_a_restart_and_goes_with_a_stop(version) -> None:
     """Only the first process, and the first one after the stop, arms the device. Every other process adopts it."""
     if reason := guest.cannot():
         pytest.skip(f"no guest with systemd here: {reason}")
     program = shlex.join([sys.executable, "-B", "-m", "lab.guest_unit"])
-    daemon = f"{guest.shipped(program)}\n[Service]\nEnvironment=PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests\n"
+    daemon = f"{version(guest.shipped(program))}\n[Service]\nEnvironment=PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests\n"
     told = guest.boot(
         {"story.target": TARGET, "story.service": SERVICE, "corolistener.service": daemon},
         {"/run/timeout_ms": "30000", "/run/told": ""},
