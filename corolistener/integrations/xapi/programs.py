@@ -11,7 +11,7 @@ PROGRAMS = (
     *("ha_set_pool_state", "ha_start_daemon", "ha_stop_daemon", "ha_query_liveset", "ha_propose_master", "ha_disarm_fencing"),
     *("ha_set_excluded", "ha_clear_excluded", "ha_set_host_weight"),
 )
-SUPPORTED_SRS = b"lvmoiscsi lvmohba lvmofcoe nfs\n"
+SUPPORTED_SRS = b"lvmoiscsi lvmohba lvmofcoe nfs linstor\n"
 LAUNCHER = """\
 #!/bin/sh
 # Written by `corolistener xapi install`. Every end that is no code of xapi's table becomes 127.
