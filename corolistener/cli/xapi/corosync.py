@@ -39,6 +39,7 @@ def _corosync(args: argparse.Namespace) -> int:
     if args.print:
         print(text.decode(), end="")
     elif (present := steps.cluster_here(Path(conf))) is None:
+        steps.corosync_version()
         _write(conf, text)
     elif xhad_conf.nodes_at(addresses, present.nodes) is None:
         raise RequestRefused("exists", xhad_conf.differ("the hosts", addresses, conf, present.nodes))

@@ -35,5 +35,5 @@ def _install(args: argparse.Namespace) -> int:
         files.sync_directory(directory)
     except OSError as error:
         raise EffectError("xapi install", files.words(error, directory)) from None
-    print(f"wrote {directory}; xapi uses it with `cluster-stack-default = {programs.NAME}` in /etc/xapi.conf")
+    print(f"wrote {directory}; xapi uses it with `cluster-stack-default = {programs.NAME}` in a file in /etc/xapi.conf.d")
     return 0
