@@ -13,6 +13,8 @@ import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 
+from corolistener.host import kernel
+
 GRACE_S = 2.0
 DEATH_S = 1.0
 """How long to wait for a killed process to exit. A process that is stuck in the kernel is abandoned after this time."""
@@ -64,7 +66,7 @@ class Programs:
 
     async def output(self, argv: Sequence[str], stdin: bytes) -> "tuple[Program, str]":
         """Like `run`, but also return the program's standard output, up to STDOUT_BYTES."""
-        descriptor = os.memfd_create("output")
+        descriptor = kernel.memory_file("output")
         try:
             program = await self.run(argv, {}, stdin, stdout=descriptor)
             return program, os.pread(descriptor, min(os.fstat(descriptor).st_size, STDOUT_BYTES), 0).decode(errors="replace")
@@ -147,8 +149,8 @@ class Program:
         finally:
             os.close(theirs)
         _expose(self._process.pid)
-        self._pidfd = os.pidfd_open(self._process.pid)
-        self._loop.add_reader(self._pidfd, self._exit)
+        self._watched = kernel.Process(self._process.pid)
+        self._watched.watch(self._loop, self._exit)
         self._loop.add_reader(self._stderr, self._hear)
 
     def signal(self, number: int) -> bool:
@@ -174,8 +176,7 @@ class Program:
     def close(self) -> None:
         """Stop reading. A process that still writes to stderr gets SIGPIPE."""
         if not self.exited.done():
-            self._loop.remove_reader(self._pidfd)
-            os.close(self._pidfd)
+            self._watched.close()
             self.exited.cancel()
         if not self.silent.done():
             self._loop.remove_reader(self._stderr)
@@ -183,8 +184,7 @@ class Program:
             self.silent.set_result(None)
 
     def _exit(self) -> None:
-        self._loop.remove_reader(self._pidfd)
-        os.close(self._pidfd)
+        self._watched.close()
         self.code = self._process.wait()
         self.exited.set_result(None)
 
@@ -239,7 +239,7 @@ async def _outlast(task: "asyncio.Task[Program]") -> None:
 @contextmanager
 def _readable(content: bytes) -> Iterator[int]:
     """Return a descriptor from which a child process reads `content`. It is not a pipe, because a full pipe would block us."""
-    descriptor = os.memfd_create("facts")
+    descriptor = kernel.memory_file("facts")
     try:
         os.write(descriptor, content)
         os.lseek(descriptor, 0, os.SEEK_SET)

@@ -19,7 +19,7 @@ from collections.abc import Iterable
 from typing import Literal
 
 from corolistener.errors import EffectError
-from corolistener.host import rawworker, realtime, shares, workers
+from corolistener.host import kernel, rawworker, realtime, shares, workers
 from corolistener.host.rawworker import CELL, NO_FILE, PROGRESS
 from corolistener.host.workers import WORKERS_MOST
 
@@ -141,7 +141,7 @@ class _Worker:
 
     def __init__(self, path: str, access: Access, lock: tuple[int, ...], first: int) -> None:
         with contextlib.ExitStack() as stack:
-            shared = stack.enter_context(open(os.memfd_create("cells"), "rb")).fileno()
+            shared = stack.enter_context(open(kernel.memory_file("cells"), "rb")).fileno()
             os.ftruncate(shared, CELLS_MOST * CELL)
             self.memory = mmap.mmap(shared, 0)
             self.socket, self.process = workers.spawn(

@@ -12,15 +12,16 @@ import sys
 
 NEWEST = {"x86_64": 334, "aarch64": 293}
 """The number of rseq, the newest system call of Linux 4.19."""
-LOAD_NUMBER, JUMP_IF_ABOVE, RETURN = 0x20, 0x25, 0x06
+LOAD_NUMBER, JUMP_IF_EQUAL, JUMP_IF_ABOVE, RETURN = 0x20, 0x15, 0x25, 0x06
 FAIL, ALLOW = 0x0005_0000, 0x7FFF_0000
 PR_SET_SECCOMP, PR_SET_NO_NEW_PRIVS, MODE_FILTER = 22, 38, 2
 
 
-def confine(error: int = errno.ENOSYS) -> None:
-    """Filter the calls of this thread and of all its later threads and children, for good."""
+def confine(error: int = errno.ENOSYS, also: int = 0xFFFF) -> None:
+    """Filter the calls of this thread and of all its later threads and children, for good. `also`: an older call to refuse."""
     steps = (
         (LOAD_NUMBER, 0, 0, 0),
+        (JUMP_IF_EQUAL, 1, 0, also),
         (JUMP_IF_ABOVE, 0, 1, NEWEST[os.uname().machine]),
         (RETURN, 0, 0, FAIL | error),
         (RETURN, 0, 0, ALLOW),

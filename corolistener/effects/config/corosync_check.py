@@ -12,6 +12,7 @@ import subprocess
 from corolistener.coroconf.edit import add_section, remove_section
 from corolistener.coroconf.tree import parse
 from corolistener.errors import ConfigError
+from corolistener.host import kernel
 
 LIMIT_S = 1.0
 """Timeout for running corosync, which can hang in a DNS lookup if a name server is down."""
@@ -71,7 +72,7 @@ def objection(text: bytes, limit_s: float | None = None) -> str | None:
     while found := document.sections("logging"):
         document = remove_section(document, found[-1])
     document = add_section(document, document.root, "logging", SILENT)
-    with open(os.memfd_create("corosync.conf"), "wb") as file:
+    with open(kernel.memory_file("corosync.conf"), "wb") as file:
         file.write(document.to_bytes())
         file.flush()
         command = [path, "-t", "-c", f"/proc/self/fd/{file.fileno()}"]

@@ -11,7 +11,7 @@ import time
 
 from corolistener.effects.keeper import files
 from corolistener.effects.service import processes
-from corolistener.host import realtime
+from corolistener.host import kernel, realtime
 
 TOP = os.path.abspath(__file__).rpartition("/corolistener/")[0]
 PYTHON = (sys.executable, "-I", "-S")
@@ -157,7 +157,7 @@ def _release(held: bytes, deadline: int) -> int:
     plan, hooks = json.loads(held), []
     for kill in plan.get("kills", ()):
         try:
-            text = os.memfd_create("input")
+            text = kernel.memory_file("input")
             os.pwrite(text, kill["input"].encode(), 0)
             hooks.append(subprocess.Popen(kill["command"], env=kill["environment"], stdin=text, cwd="/"))
         except OSError as error:

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from corolistener.core.protocol.events import DutyChecked
 from corolistener.effects.service.service import NOT_RUNNING, RUNNING, STATUS_S, Service
 from corolistener.errors import EffectError
+from corolistener.host import kernel
 from corolistener.host.programs import Programs
 from corolistener.host.threads import detached
 
@@ -123,7 +124,7 @@ class Checks:
         return Seen(True)
 
     async def _properties(self, unit: str) -> dict[str, str]:
-        with os.fdopen(os.memfd_create("unit"), "rb") as output:
+        with os.fdopen(kernel.memory_file("unit"), "rb") as output:
             try:
                 async with asyncio.timeout(STATUS_S):
                     words = ("systemctl", "show", f"--property={PROPERTIES}", "--", unit)
@@ -149,17 +150,13 @@ async def _greets(path: str) -> bool:
 async def _ends(pid: int, within_s: float) -> bool:
     """Wait until the process ends, but at most `within_s`. Return whether it has ended. Without a process, just wait."""
     try:
-        descriptor = os.pidfd_open(pid)
+        process = kernel.Process(pid)
     except (OSError, OverflowError):
         await asyncio.sleep(within_s)
         return False
-    loop, ended = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(descriptor, ended.set)
-    try:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(within_s):
-                await ended.wait()
-        return ended.is_set()
-    finally:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)
+    ended = asyncio.Event()
+    with process, contextlib.suppress(TimeoutError):
+        process.watch(asyncio.get_running_loop(), ended.set)
+        async with asyncio.timeout(within_s):
+            await ended.wait()
+    return ended.is_set()

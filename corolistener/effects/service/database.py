@@ -11,6 +11,7 @@ from corolistener.core.model import databases
 from corolistener.core.model.databases import Server
 from corolistener.core.protocol.events import DatabaseSeen, DataReplaced
 from corolistener.effects.service.service import STATUS_S, Service
+from corolistener.host import kernel
 from corolistener.host.programs import Programs
 
 EVERY_S = 5.0
@@ -54,7 +55,7 @@ class DatabaseReports:
         facts = self._service.database
         environment, stdin = self._service.inputs("status", {**facts, "report": 1})
         try:
-            with os.fdopen(os.memfd_create("report"), "rb") as output:
+            with os.fdopen(kernel.memory_file("report"), "rb") as output:
                 async with asyncio.timeout(STATUS_S):
                     await self._running.run(
                         (facts["database_hook"], "status"), environment, stdin.encode(), stdout=output.fileno()

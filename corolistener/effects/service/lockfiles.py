@@ -12,7 +12,6 @@ undo a newer call.
 """
 
 import asyncio
-import ctypes
 import errno
 import json
 import os
@@ -25,6 +24,7 @@ from typing import TypeVar
 from corolistener.core.protocol.actions import Lock, ReleaseLock, TakeLock
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.errors import EffectError
+from corolistener.host import kernel
 
 T = TypeVar("T")
 PREFIX = ".lock.vmmgr."
@@ -191,7 +191,7 @@ def _swap(path: str, aside: str, content: bytes) -> Facts | None:
 
 def _exchange(one: str, other: str) -> int:
     """Call renameat2(2) with RENAME_EXCHANGE, which Python does not offer. Returns 0 or the error number."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    if libc.renameat2(AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE) == 0:
-        return 0
-    return ctypes.get_errno()
+    try:
+        return kernel.call("renameat2", AT_FDCWD, os.fsencode(one), AT_FDCWD, os.fsencode(other), RENAME_EXCHANGE)
+    except OSError as error:
+        return error.errno or errno.EIO

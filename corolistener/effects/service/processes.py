@@ -12,6 +12,8 @@ import _signal  # type: ignore[import-not-found]
 import os
 import time
 
+from corolistener.host import kernel
+
 MARK = "COROLISTENER_SERVICE_OF"
 """The environment variable that marks a process. Its value is the daemon's run directory, because several
 daemons may share a machine."""
@@ -75,13 +77,8 @@ def _process(pid: int) -> _Process | None:
 def _kill(pid: int, started: int) -> None:
     """Kill the process with this pid and start time. A later process that has reused the pid gets no signal."""
     try:
-        descriptor = os.pidfd_open(pid)
-    except OSError:
-        return
-    try:
-        if (process := _process(pid)) is not None and process.started == started:
-            _signal.pidfd_send_signal(descriptor, _signal.SIGKILL)
+        with kernel.Process(pid) as found:
+            if (process := _process(pid)) is not None and process.started == started:
+                found.signal(_signal.SIGKILL)
     except OSError:
         pass  # the process has just ended
-    finally:
-        os.close(descriptor)

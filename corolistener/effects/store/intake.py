@@ -17,7 +17,7 @@ from typing import NamedTuple
 import msgspec
 
 from corolistener.effects.store.record import Record
-from corolistener.host import files
+from corolistener.host import files, kernel
 
 SIZE = 4 << 20
 """Size of the file in bytes, enough for 10,000 events of 400 bytes. A daemon that logs little uses only the first pages."""
@@ -51,7 +51,7 @@ class Intake:
     def __init__(self, path: Path) -> None:
         path.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
         with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW) as descriptor:
-            fcntl.fcntl(descriptor, fcntl.F_GET_SEALS)  # fails unless the file is on tmpfs
+            fcntl.fcntl(descriptor, kernel.F_GET_SEALS)  # fails unless the file is on tmpfs
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)  # the lock lasts as long as the mapping
             os.posix_fallocate(descriptor, 0, SIZE)  # reserve space now: a later write to a full tmpfs would cause SIGBUS
             self._memory = mmap.mmap(descriptor, SIZE)

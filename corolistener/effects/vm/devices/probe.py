@@ -1,4 +1,4 @@
-"""The program that examines the files and connections of QEMU processes. It imports nothing of this package, and never writes.
+"""The program that examines the files and connections of QEMU processes. It imports only host/kernel, and never writes.
 
 Standard input is a socket, and all messages are JSON. A request has a number and the arguments of `Examination`. Each request
 gets a thread, because it may hang with a storage. An answer has that number, whether it is the last, and the findings: for
@@ -13,6 +13,7 @@ import mmap
 import os
 import stat
 import struct
+import sys
 import threading
 import time
 from collections.abc import Callable
@@ -20,14 +21,17 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import NamedTuple
 
+if __name__ == "__main__":
+    sys.path.append(__file__.rpartition("/corolistener/")[0])
+
+from corolistener.host import kernel
+
 BLOCK, CACHED = 4096, 2 << 20
 OFFSETS = (0, 128 << 10)
 """An open file is dead only if the reads at all these offsets fail. One failure may be a bad sector."""
 DEAD = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ECONNABORTED, errno.ESHUTDOWN, errno.ENXIO, errno.ENODEV)
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
-LIBC = ctypes.CDLL(None, use_errno=True)
-PIDFD_GETFD = 438  # the number of this system call on all architectures but Alpha and MIPS
 AT_FDCWD, DONT_SYNC, TYPE_AND_INODE = -100, 0x4000, 0x101
 STATX = struct.Struct("=28xH2xQ88xQQ112x")
 """struct statx: the mode, the inode, the number of a device node, and the number of the file system."""
@@ -62,8 +66,7 @@ def identity(path: str) -> Identity | None:
     Unlike stat, this does not ask the file's server, and does not make NFS write the file's cache back.
     """
     found = ctypes.create_string_buffer(STATX.size)
-    if LIBC.statx(AT_FDCWD, os.fsencode(path), DONT_SYNC, TYPE_AND_INODE, found):
-        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    kernel.call("statx", AT_FDCWD, os.fsencode(path), DONT_SYNC, TYPE_AND_INODE, found)
     mode, inode, node, system = STATX.unpack(found.raw)
     if stat.S_ISBLK(mode):
         return Identity(node, None)
@@ -95,9 +98,7 @@ def death(pid: int, number: int, block: bool) -> str:
     The read uses the process's own open file, because NFS refuses only the owner of a lost lock.
     """
     with contextlib.ExitStack() as stack:
-        stack.callback(os.close, process := os.pidfd_open(pid))
-        if (descriptor := LIBC.syscall(PIDFD_GETFD, process, number, 0)) < 0:
-            raise OSError(ctypes.get_errno(), "pidfd_getfd")
+        descriptor = stack.enter_context(kernel.Process(pid)).borrow(number)
         stack.callback(_close, descriptor)
         os.posix_fadvise(descriptor, 0, CACHED, os.POSIX_FADV_DONTNEED)  # the page cache answers long after a failure
         why = ""
@@ -221,7 +222,7 @@ class Examination:
     def _death(self, number: int, known: Identity | None) -> str:
         try:
             return death(self._pid, number, known is not None and known.inode is None) if self._writes(number) else ""
-        except OSError:  # that proves nothing
+        except OSError:  # that proves nothing; before Linux 5.6, it always happens
             return ""
 
 

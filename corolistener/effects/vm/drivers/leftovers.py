@@ -6,9 +6,10 @@ orphaned process must be terminated first.
 
 import contextlib
 import os
-import select
 import signal
 from pathlib import Path
+
+from corolistener.host import kernel
 
 PROC = Path("/proc")
 TERM_MS, KILL_MS = 5000, 5000
@@ -42,33 +43,29 @@ def end(pid: int, uuid: str) -> bool:
     process = _opened(pid, uuid)
     if process is None:
         return False
-    try:
+    with process:
         return _terminate(process)
-    finally:
-        os.close(process)
 
 
-def _opened(pid: int, uuid: str) -> int | None:
-    """Return a descriptor of the VM's process, or None if that process is gone."""
+def _opened(pid: int, uuid: str) -> kernel.Process | None:
+    """Return a reference to the VM's process, or None if that process is gone."""
     try:
-        process = os.pidfd_open(pid)
+        process = kernel.Process(pid)
     except OSError:
         return None
     with contextlib.suppress(OSError):
         if _uuid(pid) == uuid:  # otherwise the pid belongs to another process now
             return process
-    os.close(process)
+    process.close()
     return None
 
 
-def _terminate(process: int, force: bool = True) -> bool:
+def _terminate(process: kernel.Process, force: bool = True) -> bool:
     """Send SIGTERM, then SIGKILL if `force` is True. Return whether all threads of the process have exited."""
-    waiting = select.poll()
-    waiting.register(process, select.POLLIN)
     for number, limit_ms in ((signal.SIGTERM, TERM_MS), (signal.SIGKILL if force else signal.SIGTERM, KILL_MS)):
         with contextlib.suppress(OSError):
-            signal.pidfd_send_signal(process, number)
-        if waiting.poll(limit_ms):
+            process.signal(number)
+        if process.wait(limit_ms / 1000):
             return True
     return False
 
@@ -77,7 +74,7 @@ class Killer:
     """Ends the processes of VMs whose storage has failed. It remembers each, because a dying process has no command line."""
 
     def __init__(self) -> None:
-        self._dying: dict[str, int] = {}
+        self._dying: dict[str, kernel.Process] = {}
 
     def kill(self, uuid: str, force: bool) -> bool:
         """Return True if the VM has no QEMU process, or no longer has one. Blocks for at most TERM_MS + KILL_MS.
@@ -93,5 +90,5 @@ class Killer:
         if not _terminate(process, force):
             self._dying[uuid] = process
             return False
-        os.close(process)
+        process.close()
         return True
