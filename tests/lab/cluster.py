@@ -75,6 +75,7 @@ class Cluster:
         directory: Path | None = None,
         hypervisor: bool = False,
         disk_faults: bool = True,
+        old_kernel: bool = False,
         **timers: Any,
     ) -> None:
         sweep()
@@ -86,6 +87,8 @@ class Cluster:
         self.vm_witnesses: list[VmWitness] = []
         self.disk: SharedDisk | None = None
         self.disk_faults = disk_faults
+        self.old_kernel = old_kernel
+        """Whether the commands and units that start on the nodes from now on have only the system calls of Linux 4.19."""
         self.bridge = Init()
         self.stations: list[Machine] = []
         self.key = secrets.token_hex(32)

@@ -9,9 +9,9 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from lab import texts
+from lab import old_kernel, texts
 from lab.hypervisor import Hypervisor
-from lab.machine import CHECKOUT, LIMIT_S, Machine, asleep, poll
+from lab.machine import CHECKOUT, LIMIT_S, Entered, Machine, asleep, poll
 from lab.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -73,6 +73,9 @@ class Node(Machine):
     def mac(self) -> str:
         """The hardware address of vmbr0. It ends with the node's number, so a frame shows its sender."""
         return f"02:c0:00:00:00:{self.number:02x}"
+
+    def popen(self, argv: Sequence[str], **options: Any) -> Entered:
+        return super().popen(old_kernel.command(*argv) if self.cluster.old_kernel else argv, **options)
 
     # -- power and link
 

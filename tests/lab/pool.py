@@ -74,7 +74,9 @@ class Pool:
     - `durations`: how long each query has taken, in seconds.
     """
 
-    def __init__(self, hosts=3, *, agents=False, fencing=QUICK, token=1000, faults=True, watch_s=0.3, **sections):
+    def __init__(
+        self, hosts=3, *, agents=False, fencing=QUICK, token=1000, faults=True, watch_s=0.3, old_kernel=False, **sections
+    ):
         agent_of_all = [agent(*range(1, hosts + 1), options={"plug": "{node}", "passwd": PASSWORD}, then="off")]
         settings = {
             "cloud": {"ip": None, "device": None, "mask": None},
@@ -84,6 +86,7 @@ class Pool:
         }
         self._sections, self._faults, self._watch_s = sections, faults, watch_s
         self.cluster = Cluster(hosts, plain_conf, settings=settings, token=token, quorum="\ttwo_node: 1\n" * (hosts <= 2))
+        self.cluster.old_kernel = old_kernel
         self.nodes, self.node = self.cluster.nodes, self.cluster.node
         self.uuids = {node: f"{9 - node.nodeid:08x}-0000-4000-8000-{node.nodeid:012x}" for node in self.nodes}
         self.started, self.durations, self.wrong = {}, [], []

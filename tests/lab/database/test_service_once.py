@@ -6,9 +6,9 @@ from lab.conftest import MakeCluster
 from lab.stories import FENCING, PATIENT, QUICK, noted, nothing, settled
 
 
-def serving(make_cluster: MakeCluster, **fencing: int) -> Cluster:
+def serving(make_cluster: MakeCluster, old_kernel: bool = False, **fencing: int) -> Cluster:
     """Return a cluster of three nodes whose first node runs the service."""
-    cluster = make_cluster(nodes=3, settings={"fencing": FENCING["fencing"] | fencing}, **QUICK)
+    cluster = make_cluster(nodes=3, settings={"fencing": FENCING["fencing"] | fencing}, old_kernel=old_kernel, **QUICK)
     beats.install(cluster.nodes)
     cluster.start_daemons()
     settled(cluster, cluster.nodes[0])
@@ -20,7 +20,7 @@ def deadline_ms(node: Node) -> int:
 
 
 def test_the_master_is_cut_off_and_its_daemon_hangs(make_cluster: MakeCluster) -> None:
-    cluster = serving(make_cluster)
+    cluster = serving(make_cluster, old_kernel=True)
     n1, n2, n3 = cluster.nodes
     n1.pause_daemon()
     n1.cut()

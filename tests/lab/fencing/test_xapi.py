@@ -30,11 +30,13 @@ def restart_daemon(node):
 
 
 def test_the_master_is_cut_off_and_a_slave_takes_over():
-    with Pool(3) as pool:
+    with Pool(3, old_kernel=True) as pool:
         n1, n2, n3 = pool.nodes
         pool.unarmed(n1, n2, n3)
         pool.enable(n1)
         assert [pool.call(node, "propose_master") for node in (n2, n1)] == ["FALSE", "TRUE"]
+        wait_for(lambda: pool.query(n2).latencies["Xapi_healthcheck_latency"] >= 0, "xapi was checked")
+        assert not n2.path("/var/log/xapi-restarts").exists()
         n1.cut()
         pool.dead(n1)
         assert (n1.dog.bitten, proofs(n2, n1)) == (True, ["disk"])
