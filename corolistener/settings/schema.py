@@ -242,7 +242,7 @@ class Xapi:
     config: Annotated[str | None, kinds.PATH, RESTART | ALL_OR_NONE] = None
     health_check: Annotated[str, kinds.PATH, RESTART] = "/opt/xensource/libexec/xapi-health-check"
     restart: Annotated[tuple[str, ...], kinds.COMMAND, RESTART] = ("/usr/bin/systemctl", "restart", "xapi")
-    host_index: Annotated[bool, kinds.FLAG, RESTART] = True
+    host_index: Annotated[bool, kinds.FLAG, RESTART] = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -65,8 +65,8 @@ def read(text, uuids):
     assert not [each.tag for each in root.iter() if (each.tail or "").strip() or (len(each) and (each.text or "").strip())]
     status, localhost, *rest = root
     status = _leaves([status], {"status": "Online|Starting"})["status"]
-    local = _leaves(localhost, NAMED)
-    assert (localhost.tag, local["HostIndex"]) == ("localhost", uuids.index(local["HostID"]))
+    local = _leaves(localhost, {"HostID": UUID})  # xapi before 25.29 refuses any other child
+    assert (localhost.tag, local["HostID"] in uuids) == ("localhost", True)
     if status == "Starting":
         assert not rest
         return Liveset(status, local["HostID"])

@@ -36,7 +36,7 @@ def recall(run: str, boot: str) -> Checkpoint:
     return found if found.boot == boot else Checkpoint()
 
 
-def store(run: str, checkpoint: Checkpoint, liveset: Liveset | None, host_index: bool = True) -> None:
+def store(run: str, checkpoint: Checkpoint, liveset: Liveset | None, host_index: bool = False) -> None:
     """Replace both files. Without a `liveset`, a started stack keeps its snapshot. Raises OSError."""
     _put(Path(run, CHECKPOINT), CHECKPOINTS.encode(checkpoint))
     if checkpoint.pool is None or not checkpoint.present:

@@ -198,7 +198,7 @@ def test_the_query_computes_ages_from_the_snapshot_of_this_boot(host):
     assert (read.local, read.having("liveness"), raw["heartbeat_active_list_on_heartbeat"]) == (B, {A}, [A, B])
     assert (raw["time_since_last_update_on_statefile"] >= 5000, raw["time_since_last_heartbeat"]) == (True, -1)
     assert (raw["xapi_error_string"], snapshot.recall(str(host.run), BOOT)) == ("<a> & ???", online)
-    snapshot.store(str(host.run), online, Liveset(), host_index=False)
-    assert "HostIndex" not in host.call("query_liveset").stdout
+    snapshot.store(str(host.run), online, Liveset(), host_index=True)
+    assert "<HostIndex>1</HostIndex>\n  </localhost>" in host.call("query_liveset").stdout
     snapshot.store(str(host.run), replace(online, boot="another"), seen)
     assert (host.call("query_liveset").returncode, snapshot.recall(str(host.run), BOOT)) == (14, Checkpoint())
