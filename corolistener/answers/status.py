@@ -316,6 +316,7 @@ class Status(TypedDict):
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
     xapi: NotRequired[Annotated[str, "The stage of this host. Only in xapi mode.", "text.render.XAPI"]]
+    xapi_diskless: NotRequired[Annotated[bool, "True if xapi's state file has no room for a heartbeat disk; else missing."]]
 
 
 class Table(TypedDict):

@@ -91,6 +91,8 @@ class Questions:
         status = status_of(self.state, now)
         if self.state.config.xapi is not None:
             status["xapi"] = self.state.xapi.own.stage.value
+            if self.state.guard.diskless and self.state.xapi.own.present:
+                status["xapi_diskless"] = True
         return status
 
     def comparison(self) -> Comparison:

@@ -116,6 +116,15 @@ def _arbiter_not_ready(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, "if that lasts, see `corolistener disk status` on each node")
 
 
+@rule("xapi-no-disk", NOTE, local=True)
+def _xapi_no_disk(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers.get("xapi_diskless"):
+        text = "there is no heartbeat disk: the state file has no room for it, so a lost host cannot give the proof `disk`"
+        if len(answers["nodes"]) % 2 == 0:
+            text += ", and the disk is no arbiter between equal halves"
+        yield Fault(text, "to get one, enable HA with a heartbeat SR on LVM, or set [disk] device")
+
+
 @rule("ledger-opening", NOTE)
 def _ledger_opening(answers: Answers, names: Names) -> Iterator[Fault]:
     ledger = answers["ledger"]

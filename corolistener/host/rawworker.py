@@ -58,6 +58,10 @@ class Opened:
         if stat.S_ISREG(self.look.st_mode):
             self.inode = self.look.st_ino if numbered else 0
 
+    def reaches(self, cells: int) -> bool:
+        """Return whether it has this number of cells. It may have grown since it was opened."""
+        return cells <= self.cells or cells <= self.file.seek(0, os.SEEK_END) // CELL
+
 
 class Worker:
     """Carries out requests. `start` is the cell of the device at which `memory` begins."""
@@ -74,7 +78,7 @@ class Worker:
             opened = self._open(anew=request.startswith(b"n"))
             for kind, first, count in map(bytes.split, request.split(b",")):
                 if int(count):
-                    self._transfer(opened.file.fileno(), kind == b"w", int(first), int(count))
+                    self._transfer(opened, kind == b"w", int(first), int(count))
         except OSError as error:
             self._close()  # the path may lead to another device when the storage is back
             return {errno.EBUSY: BUSY, errno.ENOENT: MISSING}.get(error.errno or 0) or error.strerror or str(error)
@@ -83,7 +87,7 @@ class Worker:
     def _open(self, anew: bool) -> Opened:
         if self._opened is not None and anew:
             look = os.stat(self._path)
-            if not (look.st_nlink and os.path.samestat(look, self._opened.look)):
+            if not (look.st_nlink and os.path.samestat(look, self._opened.look) and look.st_size >= self._opened.look.st_size):
                 self._close()
             self._returned()
         if self._opened is None:
@@ -97,14 +101,15 @@ class Worker:
             with contextlib.suppress(OSError):  # NFS repeats the error of a write here
                 opened.file.close()
 
-    def _transfer(self, device: int, writes: bool, first: int, count: int) -> None:
+    def _transfer(self, opened: Opened, writes: bool, first: int, count: int) -> None:
+        device = opened.file.fileno()
         cells, offset = self._memory[first * CELL : (first + count) * CELL], (self._start + first) * CELL
-        if writes:
+        if writes and opened.reaches(self._start + first + count):  # a write behind its end would extend a file
             os.pwritev(device, [cells], offset)
             self._returned()
             if os.preadv(device, [self._spare], offset) != CELL or self._spare[:] != cells.tobytes():
                 raise OSError(f"cell {first} does not read back as it was written")
-        elif os.preadv(device, [cells], offset) != len(cells):
+        elif writes or os.preadv(device, [cells], offset) != len(cells):
             raise OSError(f"it is smaller than {(offset + len(cells)) // 1024} KiB")
         self._returned()
 

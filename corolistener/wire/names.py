@@ -55,7 +55,7 @@ NAMES: dict[type, str] = {
         "file_watchdog_s boot_join_s enable_join_s check_interval_s check_timeout_s restart_attempts restart_timeout_s"
     ),
     xapi.HostRow: "generation boot session armed proof master",
-    xapi.Checkpoint: "boot pool stage session since bound claim excluding rows",
+    xapi.Checkpoint: "boot pool stage session since bound claim excluding rows diskless?",
     xapi.HostSlot: "node sequence formed excluded master hears reads",
     messages.Hello: (
         "ring members boot incarnation epoch file agreed nodes lease_expired|lapsed held_resources|dirty disallowed holding "

@@ -50,6 +50,7 @@ EXAMPLES = {
     "no-master": {"master": None},
     "ledger-closed": {"ledger.waits": "too few copies are intact"},
     "xapi-fencing": {"xapi": "fencing"},
+    "xapi-no-disk": {"xapi_diskless": True},
     "xapi-disarmed": {"xapi": "disarmed"},
     "no-lease": {"lease.valid": False},
     "arming-incomplete": {"nodes.2.disarmed": "missing"},

@@ -75,7 +75,17 @@ class Pool:
     """
 
     def __init__(
-        self, hosts=3, *, agents=False, fencing=QUICK, token=1000, faults=True, watch_s=0.3, old_kernel=False, **sections
+        self,
+        hosts=3,
+        *,
+        agents=False,
+        fencing=QUICK,
+        token=1000,
+        faults=True,
+        watch_s=0.3,
+        old_kernel=False,
+        kib=4096,
+        **sections,
     ):
         agent_of_all = [agent(*range(1, hosts + 1), options={"plug": "{node}", "passwd": PASSWORD}, then="off")]
         settings = {
@@ -85,6 +95,7 @@ class Pool:
             "fencing": {**fencing, "agent": agent_of_all if agents else None},
         }
         self._sections, self._faults, self._watch_s = sections, faults, watch_s
+        self._size = kib << 10
         self.cluster = Cluster(hosts, plain_conf, settings=settings, token=token, quorum="\ttwo_node: 1\n" * (hosts <= 2))
         self.cluster.old_kernel = old_kernel
         self.nodes, self.node = self.cluster.nodes, self.cluster.node
@@ -97,7 +108,7 @@ class Pool:
         try:
             self._stack.callback(self.cluster.down)
             self.cluster.up()
-            self.disk = self.cluster.disk = SharedDisk(self.cluster.directory, self._faults, 4 << 20)
+            self.disk = self.cluster.disk = SharedDisk(self.cluster.directory, self._faults, self._size)
             self.power = self._stack.enter_context(Power(self.cluster))
             for node in self.nodes:
                 self._install(node)

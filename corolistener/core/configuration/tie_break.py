@@ -15,7 +15,8 @@ def wanted(s: ConfigurationScope) -> bool:
     """Return whether the settings ask for the arbiter, and the cluster has equal halves and no other quorum device."""
     cluster = s.local_file.cluster
     even = len(cluster.nodes) % 2 == 0 and all(each.votes == 1 for each in cluster.nodes)
-    return s.config.disk is not None and s.config.disk.arbiter and even and (cluster.arbiter or not cluster.device)
+    asked = s.has_disk and s.config.disk is not None and s.config.disk.arbiter
+    return asked and even and (cluster.arbiter or not cluster.device)
 
 
 def obstacle(s: ConfigurationScope, now: Instant) -> str:

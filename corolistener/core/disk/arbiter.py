@@ -136,6 +136,8 @@ def unclaimed(s: DiskScope) -> bool:
 def _no_path(s: DiskScope) -> str:
     if s.config.disk is None:
         return "the settings of this node have no [disk] device"
+    if s.guard.diskless:
+        return "xapi's state file has no room for a heartbeat disk"
     if s.guard.detached:
         return "xapi has not started its stack on this node"
     return s.disk.why and f"this node cannot use the heartbeat disk: {s.disk.why}"

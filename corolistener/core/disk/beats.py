@@ -21,7 +21,7 @@ UNKNOWN = "unknown"
 def proceed(s: DiskScope, now: Instant) -> None:
     """Begin the next beat if it is due. The first beat of a process only reads."""
     config, disk = s.config.disk, s.disk
-    if config is None or s.mode is Mode.LEFT or s.guard.detached:
+    if config is None or s.mode is Mode.LEFT or s.guard.detached or s.guard.diskless:
         return
     if disk.ticket is None and now >= disk.beat_at:
         disk.ticket, disk.began = s.out.ticket(Owner.DISK), now
@@ -50,7 +50,7 @@ def notice_hang(s: DiskScope, now: Instant) -> None:
 
 def deadline(s: DiskScope) -> Instant | None:
     """Return when the next beat is due, or when the beat in flight is overdue."""
-    if s.config.disk is None:
+    if not s.has_disk:
         return None
     return s.disk.beat_at if s.disk.ticket is None else Instant(s.disk.began + late_ms(s))
 

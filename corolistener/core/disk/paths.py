@@ -32,7 +32,9 @@ def _alone_ms(s: DiskScope) -> int:
 def proceed(s: DiskScope, now: Instant) -> None:
     """Report this node's path when it has changed, and log the members that have lost theirs."""
     disk = s.disk
-    if s.config.disk is None:
+    if s.guard.diskless:  # forget the disk of a former state file
+        disk.slow, disk.reports, disk.apart = False, {}, {}
+    if not s.has_disk:
         return
     _report(s)
     disk.reports = {node: report for node, report in disk.reports.items() if node in s.group.peers}
@@ -61,7 +63,7 @@ def _log(s: DiskScope, alone: list[NodeId], gone: bool) -> None:
 
 
 def delivered(s: DiskScope, sender: NodeId, message: DiskReport) -> None:
-    if s.config.disk is not None:
+    if s.has_disk:
         s.disk.reports[sender] = message
 
 

@@ -18,7 +18,7 @@ from corolistener.ids import Instant, NodeId
 
 def proceed(s: FencingScope, now: Instant) -> None:
     """On the master: ask the lost nodes, and record their answers as evidence."""
-    if s.config.disk is None:
+    if not s.has_disk:
         return
     decides = (s.role.acting and s.replica.open) or alone.leads(s, now)  # otherwise the answer would be of no use
     if not (decides and s.quorate and s.group.settled and s.group.level >= DISK_SINCE):

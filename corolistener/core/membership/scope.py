@@ -104,6 +104,11 @@ class MembershipScope:
         return self.quorum.ring == self.group.ring and self.group.joined and not self.quorum.deciding
 
     @property
+    def has_disk(self) -> bool:
+        """Return whether the cluster has a heartbeat disk. xapi's state file may have no room for the configured one."""
+        return self.config.disk is not None and not self.guard.diskless
+
+    @property
     def arbitrated(self) -> bool:
         """Return whether the heartbeat disk is the quorum device: in this node's file, or still in its corosync."""
         return self.local_file.cluster.arbiter or self.arbiter.registered

@@ -117,6 +117,7 @@ class Checkpoint:
     - `claim`: names this host's proposal for the master lock, or is ''.
     - `excluding`: True if the host's slot must say that it is excluded.
     - `rows`: the last committed rows of this generation.
+    - `diskless`: True if the state file of this start was found to have no heartbeat disk.
     """
 
     boot: str = ""
@@ -128,6 +129,7 @@ class Checkpoint:
     claim: str = ""
     excluding: bool = False
     rows: tuple[tuple[NodeId, HostRow], ...] = ()
+    diskless: bool = False
 
     @property
     def present(self) -> bool:
@@ -155,11 +157,15 @@ class HostSlot:
 
 @dataclass(frozen=True, slots=True)
 class StateFile:
-    """One reading of the state file. `state` is None if the file is damaged or not ours. Another generation has no slots."""
+    """One reading of the state file. `state` is None if the file is damaged or not ours. Another generation has no slots.
+
+    `diskless`: True if the file had no room for a heartbeat disk when it was made.
+    """
 
     state: PoolState | None = None
     generation: str = ""
     slots: tuple[HostSlot, ...] = ()
+    diskless: bool = False
 
     def slot(self, node: NodeId) -> HostSlot:
         return next((each for each in self.slots if each.node == node), HostSlot(node))
@@ -218,6 +224,7 @@ class Guard:
     - `engaged`: xapi may run VMs here, so the node must not say farewell.
     - `reset_ms`: the time within which a doomed host is reset; 0 if that is not certain.
     - `detached`: the heartbeat disk is on the state file's device, and xapi may have detached that.
+    - `diskless`: the heartbeat disk would be on that device, but has no room there.
     - `live`: the hosts that count as live until there is a proof. `fenceable`: the hosts that may be switched off.
     """
 
@@ -228,6 +235,7 @@ class Guard:
     engaged: bool = False
     reset_ms: int = 0
     detached: bool = False
+    diskless: bool = False
     live: frozenset[NodeId] = frozenset()
     fenceable: frozenset[NodeId] = frozenset()
 

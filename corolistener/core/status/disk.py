@@ -10,7 +10,7 @@ from corolistener.ids import Instant, NodeId
 
 def describe(s: StatusScope, node: Node, now: Instant) -> None:
     """Add the keys that only a cluster with a heartbeat disk has."""
-    if s.config.disk is None:
+    if not s.has_disk:
         return
     node["disk"] = _on_disk(s, NodeId(node["id"]), now)
     if node["id"] == s.me and s.disk.why:

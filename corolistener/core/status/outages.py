@@ -32,7 +32,7 @@ def _means(s: StatusScope, node: NodeId) -> endurance.Means:
     vms, known = s.config.vms, s.replica.ledger.known[node]
     accepted = kinds.accepted(vms, known.weak)
     agent = ProofKind.AGENT in accepted and all(node in fences(s, other) for other in s.group.present if other != node)
-    return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, _locks(s), s.config.disk is not None)
+    return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, _locks(s), s.has_disk)
 
 
 def _locks(s: StatusScope) -> bool:

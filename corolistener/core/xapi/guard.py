@@ -69,7 +69,9 @@ def _tell(s: XapiScope, online: bool) -> None:
     guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
     guard.bound, guard.doomed = own.bound, own.stage is HostStage.FENCING
     guard.armed, guard.engaged = own.bound or guard.doomed or online, own.bound or own.stage in ENGAGED
-    guard.detached = s.config.xapi.shares_disk and not (own.present and stored.present)
+    unread = own.stage is HostStage.STARTING and s.xapi.file.good is None  # only the state file says whether it has a disk
+    guard.detached = s.config.xapi.shares_disk and (unread or not (own.present and stored.present))
+    guard.diskless = s.config.xapi.shares_disk and own.diskless
     speaks = (s.xapi.wish or guard.doomed) and own.bound and stored.bound and not s.watchdog.resting
     s.out.hello = s.out.hello or (guard.mute == speaks and bool(s.watchdog.timeout_ms))
     guard.mute = not speaks

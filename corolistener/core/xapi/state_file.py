@@ -46,6 +46,7 @@ def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
             file.moved[slot.node] = now
     file.good, file.latency = found, file.latency.plus(now - file.began)
     file.written = file.written or file.writing is not None
+    s.xapi.change(diskless=found.diskless)
 
 
 def _flaw(s: XapiScope, outcome: Outcome) -> str:

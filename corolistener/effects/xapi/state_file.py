@@ -1,4 +1,4 @@
-"""The state file: a header, one slot for each host, and behind them a heartbeat disk (docs/xapi.md, "The state file").
+"""The state file: a header, one slot for each host, and a heartbeat disk if it fits (docs/xapi.md, "The state file").
 
 Only `ha_set_pool_state` writes the header, and only a host writes its slot. So no late write of a daemon can undo INVALID.
 """
@@ -24,12 +24,13 @@ TITLE = "corolistener xapi state file, format 1"
 
 @dataclass(frozen=True, slots=True)
 class Header:
-    """The first cell."""
+    """The first cell. `diskless`: no heartbeat disk follows. Hosts may see different sizes, so only this flag says so."""
 
     title: str
     generation: str
     state: PoolState
     hosts: tuple[str, ...]
+    diskless: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +42,7 @@ class Entry:
     slot: HostSlot
 
 
-HEADERS = Codec(Header, msgspec.json, {Header: "title generation state hosts"})
+HEADERS = Codec(Header, msgspec.json, {Header: "title generation state hosts diskless?"})
 ENTRIES = Codec(Entry, msgspec.json, {**NAMES, Entry: "generation host slot"})
 
 
@@ -55,8 +56,9 @@ def disk_at(pool: Pool) -> int:
     return 1 + len(pool.hosts)
 
 
-def _header(pool: Pool, state: PoolState) -> tuple[int, bytes]:
-    return 0, encode(HEADERS, Header(TITLE, pool.generation, state, tuple(uuid for _, uuid in pool.hosts)), time.time())
+def _header(pool: Pool, state: PoolState, diskless: bool) -> tuple[int, bytes]:
+    header = Header(TITLE, pool.generation, state, tuple(uuid for _, uuid in pool.hosts), diskless)
+    return 0, encode(HEADERS, header, time.time())
 
 
 def _content(image: Image, pool: Pool) -> StateFile:
@@ -71,7 +73,7 @@ def _content(image: Image, pool: Pool) -> StateFile:
         if entry is not None and (entry.generation, entry.host) == (pool.generation, uuid):
             found.append(replace(entry.slot, node=node))
     formed = header.state is PoolState.INIT and any(each.formed for each in found)
-    return StateFile(PoolState.ACTIVE if formed else header.state, header.generation, tuple(found))
+    return StateFile(PoolState.ACTIVE if formed else header.state, header.generation, tuple(found), header.diskless)
 
 
 async def access(device: RawDevice, pool: Pool, slot: HostSlot | None = None) -> StateFile:
@@ -105,19 +107,23 @@ async def exclude(device: RawDevice, pool: Pool, excluded: bool | None) -> None:
 
 async def set_state(device: RawDevice, pool: Pool, state: PoolState) -> None:
     """Change the pool state. Raises EffectError, XapiError."""
-    await _ours(device, pool)
-    await device.exchange([_header(pool, state)])
+    found = await _ours(device, pool)
+    await device.exchange([_header(pool, state, found.diskless)])
 
 
 async def initialize(device: RawDevice, pool: Pool, cluster: Cluster) -> None:
     """Write a new file with the state INIT. The header is last, so an interrupted attempt leaves none. Raises EffectError."""
     layout, first = Layout(len(pool.hosts)), disk_at(pool)
-    size, needed = (await device.exchange()).size, first + layout.size
-    if size < needed:
-        raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {needed * CELL // 1024} KiB")
-    image = await device.exchange(reads=[range(needed)])
-    image = await device.exchange([(index, EMPTY) for index in range(needed) if image[index] != EMPTY], [range(needed)])
+    size = (await device.exchange()).size
+    if size < first:
+        raise EffectError(device.path, f"it has {size * CELL // 1024} KiB, but this pool needs {first * CELL // 1024} KiB")
+    cells = range(min(size, first + layout.size))  # 0.2.0 does not know `diskless`, and must find no rest of a former disk
+    image = await device.exchange(reads=[cells])
+    image = await device.exchange([(index, EMPTY) for index in cells if image[index] != EMPTY], [cells])
+    if size < first + layout.size:
+        await device.exchange([_header(pool, PoolState.INIT, diskless=True)])
+        return
     empty = Table(0, cluster.name)
     disk = slots.writes(image, layout, empty, slots.arranged(empty, layout, cluster, ""), cluster, time.time())
     writes = [(first + index, cell) for index, cell in (*disk, (MAGIC, layout.header))]
-    await device.exchange([*writes, _header(pool, PoolState.INIT)])
+    await device.exchange([*writes, _header(pool, PoolState.INIT, diskless=False)])

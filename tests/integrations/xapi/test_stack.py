@@ -91,6 +91,19 @@ def test_status_and_check_show_the_stage(typed, root):
             assert [each["level"] for each in json.loads(typed("check", "--json").out) if each["topic"] == "xapi"] == [level]
 
 
+def test_a_pool_does_without_the_disk_and_its_arbiter_while_the_state_file_has_no_room(typed, root):
+    (root / "corosync.conf").write_text(CONF % (3, 99))
+    with simulated(str(root / "run"), "nodes 4 xapi no-cloud keep disk arbiter", "vms watchdog=10s", "boot", "settle") as scene:
+        for diskless in (False, True, False):
+            scene.play("xapi invalidate", "advance 2s", "xapi init")
+            scene.teller.w.xapi.file = replace(scene.teller.w.xapi.file, diskless=diskless)
+            scene.play("xapi start", "advance 15s")
+            status = json.loads(typed("status", "--json").out)
+            assert (status["xapi"], [each["code"] for each in status["problems"]]) == ("online", ["xapi-no-disk"] * diskless)
+            assert ("arbiter" in status, "disk" in status["nodes"][0]) == (not diskless, not diskless)
+            assert ("no arbiter between equal halves" in typed("check").out) == diskless
+
+
 def test_the_programs_need_only_the_standard_library_of_python_3_6():
     tree = ast.parse(Path(stack.__file__).read_text(), feature_version=(3, 6))
     imported = {alias.name for node in ast.walk(tree) if isinstance(node, ast.Import) for alias in node.names}
@@ -160,7 +173,7 @@ def test_the_state_file_without_a_daemon(host):
         assert host.state.read_bytes() == before
     host.state.write_bytes(bytes(4096))
     done = host.call("set_pool_state", "init")
-    assert (done.returncode, "needs 72 KiB" in done.stderr) == (8, True)
+    assert (done.returncode, "needs 12 KiB" in done.stderr) == (8, True)
 
 
 @as_root

@@ -1,5 +1,6 @@
 """A scripted xapi plays its sequences against real daemons. lab/pool.py judges every query on the way."""
 
+import json
 import os
 import re
 import signal
@@ -103,6 +104,23 @@ def test_two_hosts_go_on_by_the_arbiter_on_the_state_file():
         pool.boot(loser)
         pool.disable_without_state_file()
         pool.unarmed(n1, n2)
+
+
+def problems(node):
+    return [each["code"] for each in json.loads(node.cli("status", "--json", check=False).stdout)["problems"]]
+
+
+def test_a_state_file_without_room_for_the_heartbeat_disk():
+    with Pool(4, kib=20) as pool:
+        n1, n2, _, n4 = pool.nodes
+        pool.enable(n1)
+        restart_daemon(n2)
+        wait_for(lambda: all(problems(node) == ["xapi-no-disk"] for node in pool.nodes), "only the note is shown")
+        assert "no arbiter" in n2.cli("check", check=False).stdout
+        n4.cut()
+        pool.dead(n4)
+        assert (n4.dog.bitten, proofs(n1, n4), "disk-lost" in n2.log_text()) == (True, ["watchdog"], False)
+        pool.disable_with_state_file(n1)
 
 
 def test_two_hosts_go_on_by_an_agent():
