@@ -11,8 +11,10 @@ import subprocess
 import sys
 
 NAME = "watchdog-holder"
-ANSWER_S = 2.0
-END = b"x"
+ANSWER_S = 5.0
+START_S = 0.5
+"""How long to wait for a sign that a new holder works. The watchdog is not fed meanwhile."""
+PING, GIVE, END = b"p", b"g", b"x"
 
 
 class Holder:
@@ -30,16 +32,17 @@ class Holder:
             os.chmod(self._path, 0o600)  # before listen(), so that no other user can connect
             listening.listen()
             passed = listening.fileno(), descriptor
-            words = [sys.executable, "-I", "-S", __file__, *map(str, passed)]
-            try:
-                subprocess.run(words, pass_fds=passed, cwd="/", env={}, start_new_session=True, timeout=ANSWER_S, check=True)
-            except subprocess.SubprocessError as error:
-                raise OSError(str(error)) from None
+            detached = ["/bin/sh", "-c", '"$@" &', "sh"]  # so that no daemon has to collect the holder
+            words = [*detached, sys.executable, "-I", "-S", __file__, *map(str, passed)]
+            subprocess.run(words, pass_fds=passed, cwd="/", env={}, start_new_session=True, check=False)
+        with contextlib.suppress(TimeoutError), self._asked(PING, START_S) as line:  # a slow holder has the descriptor too
+            if not line.recv(1):
+                raise OSError("the holder has ended")
         return True
 
     def take(self) -> int | None:
         """Return a copy of the descriptor; None if no holder runs."""
-        with contextlib.suppress(OSError), self._connected() as line:
+        with contextlib.suppress(OSError), self._asked(GIVE, ANSWER_S) as line:
             for descriptor in socket.recv_fds(line, 1, 1)[1]:
                 os.set_inheritable(descriptor, False)
                 return descriptor
@@ -47,18 +50,17 @@ class Holder:
 
     def forget(self) -> None:
         """End the holder, and wait until it has closed the descriptor."""
-        with contextlib.suppress(OSError), self._connected() as line:
-            line.recv(1)  # the kernel closes a descriptor that is not received
-            line.sendall(END)
+        with contextlib.suppress(OSError), self._asked(END, ANSWER_S) as line:
             line.recv(1)
         with contextlib.suppress(OSError):
             os.unlink(self._path)
 
-    def _connected(self) -> socket.socket:
+    def _asked(self, request: bytes, limit_s: float) -> socket.socket:
         line = socket.socket(socket.AF_UNIX)
-        line.settimeout(ANSWER_S)
+        line.settimeout(limit_s)
         try:
             line.connect(self._path)
+            line.sendall(request)
         except OSError:
             line.close()
             raise
@@ -69,11 +71,11 @@ def _hold(listening: socket.socket, descriptor: int) -> None:
     while True:
         with contextlib.suppress(OSError), listening.accept()[0] as line:
             line.settimeout(ANSWER_S)
-            socket.send_fds(line, [b"."], [descriptor])
-            if line.recv(1) == END:
+            if (request := line.recv(1)) == END:
                 os.close(descriptor)
                 return
+            socket.send_fds(line, [b"."], [descriptor] if request == GIVE else [])
 
 
-if __name__ == "__main__" and os.fork() == 0:  # the parent ends, so that no daemon has to collect the holder
+if __name__ == "__main__":
     _hold(socket.socket(fileno=int(sys.argv[1])), int(sys.argv[2]))

@@ -3,6 +3,8 @@
 import os
 import select
 
+import pytest
+
 from corolistener.daemon.process.holder import Holder
 
 
@@ -23,3 +25,10 @@ def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp
         Holder(run).forget()
     assert (select.select([reading], [], [], 0)[0], Holder(run).take(), os.listdir(run)) == ([reading], None, [])
     os.close(reading)
+
+
+def test_a_holder_that_cannot_start_is_an_error(tmp_path, monkeypatch):
+    monkeypatch.setattr("sys.executable", "/bin/false")
+    monkeypatch.setattr("corolistener.daemon.process.holder.START_S", 60)
+    with open(os.devnull) as file, pytest.raises(OSError, match=r"ended|reset|refused|Broken"):
+        Holder(str(tmp_path)).keep(file.fileno())
