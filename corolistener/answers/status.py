@@ -317,6 +317,8 @@ class Status(TypedDict):
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
     xapi: NotRequired[Annotated[str, "The stage of this host. Only in xapi mode.", "text.render.XAPI"]]
     xapi_diskless: NotRequired[Annotated[bool, "True if xapi's state file has no room for a heartbeat disk; else missing."]]
+    xapi_unchecked: NotRequired[Annotated[str, "Why this host cannot run the health check of xapi. Missing if it can."]]
+    xapi_not_restarted: NotRequired[Annotated[str, "Why this host cannot run the restart of its failed xapi; else missing."]]
 
 
 class Table(TypedDict):

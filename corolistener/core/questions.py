@@ -32,6 +32,7 @@ from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_t
 from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms import start_check
+from corolistener.core.xapi import room as xapi_room
 from corolistener.ids import Instant, NodeId, VmName
 
 
@@ -90,9 +91,7 @@ class Questions:
         """Return the status of this node for operators."""
         status = status_of(self.state, now)
         if self.state.config.xapi is not None:
-            status["xapi"] = self.state.xapi.own.stage.value
-            if self.state.guard.diskless and self.state.xapi.own.present:
-                status["xapi_diskless"] = True
+            xapi_room.describe(self.state, status)
         return status
 
     def comparison(self) -> Comparison:

@@ -90,6 +90,20 @@ def _xapi_fencing(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(render.XAPI["fencing"], "after the reset, see `corolistener incident last`", answers["node"]["id"])
 
 
+@rule("xapi-not-restarted", ERROR, local=True)
+def _xapi_not_restarted(answers: Answers, names: Names) -> Iterator[Fault]:
+    if why := answers.get("xapi_not_restarted"):
+        text = f"xapi has failed, and corolistener cannot run its restart: {why}"
+        yield Fault(text, "restart xapi, and repair the program of [xapi] restart", answers["node"]["id"])
+
+
+@rule("xapi-unchecked", WARNING, local=True)
+def _xapi_unchecked(answers: Answers, names: Names) -> Iterator[Fault]:
+    if why := answers.get("xapi_unchecked"):
+        text = f"corolistener cannot run the health check, so a failed xapi goes unnoticed: {why}"
+        yield Fault(text, "repair the program of [xapi] health_check, or free what the host lacks", answers["node"]["id"])
+
+
 @rule("xapi-disarmed", WARNING, local=True)
 def _xapi_disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers.get("xapi") == "disarmed":

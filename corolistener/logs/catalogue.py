@@ -1131,9 +1131,9 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "xapi-unchecked": Entry(
         WARNING,
-        "The health check of xapi is missing or not executable, so a failed xapi goes unnoticed.",
-        "Correct `[xapi] health_check`.",
-        fields=("path",),
+        "The daemon cannot run the health check or the restart of xapi. It tries again, and does not count this against xapi.",
+        "Repair the program of `[xapi] health_check` or `restart`, or free what the host lacks.",
+        fields=("path", "why"),
     ),
     "xapi-unhealthy": Entry(
         ERROR,

@@ -51,6 +51,8 @@ EXAMPLES = {
     "ledger-closed": {"ledger.waits": "too few copies are intact"},
     "xapi-fencing": {"xapi": "fencing"},
     "xapi-no-disk": {"xapi_diskless": True},
+    "xapi-not-restarted": {"xapi_not_restarted": "/usr/bin/systemctl: Permission denied"},
+    "xapi-unchecked": {"xapi_unchecked": "/opt/check: Too many open files"},
     "xapi-disarmed": {"xapi": "disarmed"},
     "no-lease": {"lease.valid": False},
     "arming-incomplete": {"nodes.2.disarmed": "missing"},

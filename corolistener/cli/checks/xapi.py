@@ -18,6 +18,8 @@ def look(found: Found) -> Iterator[Finding]:
         return
     if not os.access(xapi.health_check, os.X_OK):
         yield Finding(WARNING, TOPIC, "health_check: no program is at this path, so xapi is not checked", xapi.health_check)
+    if not os.access(xapi.restart[0], os.X_OK):
+        yield Finding(WARNING, TOPIC, "restart: no program is at this path, so a failed xapi is not restarted", xapi.restart[0])
     if not os.path.exists(xapi.config):
         yield Finding(NOTE, TOPIC, "there is no such file yet: `xe pool-ha-enable` writes it", xapi.config)
         return

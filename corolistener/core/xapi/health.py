@@ -27,21 +27,36 @@ def proceed(s: XapiScope, now: Instant) -> None:
 
 
 def finished(s: XapiScope, outcome: Outcome, now: Instant) -> None:
-    """Take in a result. The first check of a process may fail, because xapi may still be starting. SUPERSEDED: no check."""
+    """Take in a result. The first check of a process may fail, because xapi may still be starting."""
     health, pool = s.xapi.health, s.xapi.pool
     health.ticket, failed = None, outcome.result in (Result.FAILED, Result.TIMED_OUT)
+    if outcome.result is Result.SUPERSEDED:
+        _not_run(s, outcome.why[-ERROR_MOST:])
+        return
     if failed:
         health.error = (outcome.why or outcome.result.value)[-ERROR_MOST:]
     if health.restart:
         health.restart = False  # only the check says whether the restart has helped
+        health.not_restarted = ""
         return
-    if outcome.result is not Result.SUPERSEDED:
-        health.latency = health.latency.plus(now - health.began)
+    health.latency, health.unchecked = health.latency.plus(now - health.began), ""
     if not (failed and health.checked and watched(s)):
         health.checked, health.restarts, health.error = True, 0, health.error * failed
+        health.not_restarted = ""
         health.at = Instant(health.began + pool.check_interval_s * 1000)
     elif health.restarts < pool.restart_attempts:
         health.restart, health.restarts = True, health.restarts + 1
         s.out.note(NoteCode.XAPI_UNHEALTHY, why=health.error, tries=health.restarts)
     else:
         guard.fence(s, f"xapi fails its health check after {health.restarts} restarts: {health.error}", now)
+
+
+def _not_run(s: XapiScope, why: str) -> None:
+    """Begin again with a check after the interval. All hosts may have this problem at once, so it must not lead to a fence."""
+    health = s.xapi.health
+    if health.restart:
+        health.not_restarted = why
+    else:
+        health.unchecked, health.not_restarted, health.error = why, "", ""
+    health.restart, health.restarts = False, 0
+    health.at = Instant(health.began + s.xapi.pool.check_interval_s * 1000)

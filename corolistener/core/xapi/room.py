@@ -1,5 +1,6 @@
 """The step of xapi mode, and its events. The room does nothing before the former process's checkpoint is known."""
 
+from corolistener.answers.status import Status
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
 from corolistener.core.model.xapi import JOINED
 from corolistener.core.protocol.actions import StoreCheckpoint
@@ -43,6 +44,17 @@ def _store(s: XapiScope, now: Instant) -> None:
     if stack.shown.changed(stack.own, facts) or due:
         stack.storing, stack.store_at = (s.out.ticket(Owner.XAPI), stack.own), Instant(now + REFRESH_MS)
         s.out.do(StoreCheckpoint(stack.storing[0], stack.own, shown))
+
+
+def describe(s: XapiScope, status: Status) -> None:
+    """Add the keys that the status has only in xapi mode."""
+    status["xapi"] = s.xapi.own.stage.value
+    if s.guard.diskless and s.xapi.own.present:
+        status["xapi_diskless"] = True
+    if health.watched(s) and s.xapi.health.unchecked:
+        status["xapi_unchecked"] = s.xapi.health.unchecked
+    if health.watched(s) and s.xapi.health.not_restarted:
+        status["xapi_not_restarted"] = s.xapi.health.not_restarted
 
 
 def heard(s: XapiScope, event: XapiRecalled | XapiAsked, now: Instant) -> None:

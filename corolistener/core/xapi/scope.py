@@ -34,7 +34,10 @@ class FileAccess:
 
 @dataclass(slots=True)
 class XapiHealth:
-    """The checks of xapi. `restarts` counts the restarts since the last good check; `restart` is True if one is next."""
+    """The checks of xapi. `restarts` counts the restarts since the last good check; `restart` is True if one is next.
+
+    `unchecked`, `not_restarted`: why this host cannot run the check, or the restart that xapi needs; else ''.
+    """
 
     ticket: Ticket | None = None
     began: Instant = Instant(0)
@@ -43,6 +46,8 @@ class XapiHealth:
     restart: bool = False
     restarts: int = 0
     error: str = ""
+    unchecked: str = ""
+    not_restarted: str = ""
     latency: Latency = Latency()
 
 

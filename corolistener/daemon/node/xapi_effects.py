@@ -1,7 +1,7 @@
 """The effects of xapi mode: the checkpoint, the state file with the heartbeat disk behind it, and the programs for xapi."""
 
 import asyncio
-import os
+import signal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
@@ -21,6 +21,8 @@ from corolistener.settings.schema import Settings
 
 CLOSE_S = 2.0
 """How long a stop waits for an access in flight. xapi detaches the device next."""
+NOT_RUN = (126, 127, 128 + signal.SIGKILL)
+"""How a shell or the loader ends if a command cannot be executed, is missing, or was killed for lack of memory."""
 
 
 class XapiEffects:
@@ -36,7 +38,7 @@ class XapiEffects:
         self._pool: Pool | None = None
         self._devices: tuple[RawDevice, Heartbeat] | None = None
         self._busy: set[asyncio.Future[None]] = set()
-        self._unchecked = False
+        self._unable: set[str] = set()
 
     def recall(self, boot: str) -> XapiRecalled:
         """Return the checkpoint of the former process. Raises EffectError, because a guess could break a promise."""
@@ -99,19 +101,24 @@ class XapiEffects:
         return Outcome(Result.DONE)
 
     async def _check(self, action: CheckXapi) -> Outcome:
-        """Run the check or the restart. A check that is not installed says nothing about xapi, so it fences no host."""
+        """Run the check or the restart. The result is SUPERSEDED if it cannot be run, which says nothing about xapi."""
         xapi = self._settings.xapi
         argv = xapi.restart if action.restart else (xapi.health_check,)
-        if not action.restart and not os.access(argv[0], os.X_OK):
-            if not self._unchecked:
-                self._log.say("xapi-unchecked", path=argv[0])
-            self._unchecked = True
-            return Outcome(Result.SUPERSEDED)
         try:
             done = await self._programs.run(argv, {}, b"")
-        except OSError as error:
-            raise EffectError(argv[0], f"{argv[0]}: {error.strerror}") from None
+        except Exception as error:  # noqa: BLE001 - any other way out is FAILED, and a cause that all hosts share would fence all
+            why = error.strerror if isinstance(error, OSError) else None
+            return self._not_run(argv[0], why or repr(error))
+        if done.code < 0 or done.code in NOT_RUN:
+            return self._not_run(argv[0], done.last_line() or how(done.code))
+        self._unable.discard(argv[0])
         return Outcome(Result.FAILED, done.last_line() or f"{argv[0]}: {how(done.code)}") if done.code else Outcome(Result.DONE)
+
+    def _not_run(self, path: str, why: str) -> Outcome:
+        if path not in self._unable:
+            self._log.say("xapi-unchecked", path=path, why=why)
+        self._unable.add(path)
+        return Outcome(Result.SUPERSEDED, f"{path}: {why}")
 
     def close(self) -> None:
         """Stop using the device. The checkpoint and the snapshot stay for the next process."""

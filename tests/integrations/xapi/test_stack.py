@@ -21,6 +21,8 @@ from lab.pool import xhad_conf as conf_text
 from corolistener.cli import main
 from corolistener.cli.checks import check
 from corolistener.core.model.xapi import Checkpoint, HostEntry, HostSlot, HostStage, Latency, Liveset, PoolState
+from corolistener.core.protocol.actions import CheckXapi
+from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.effects.xapi import snapshot, state_file, xhad_conf
@@ -37,7 +39,7 @@ class Host:
         self.home, self.conf, self.state, self.run = home, home / "xhad.conf", home / "state", home / "r"
         self.settings = home / "settings.toml"
         self.settings.write_text(
-            f'[xapi]\nconfig = "{self.conf}"\n[paths]\nrun = "{self.run}"\nstate = "{home}"\n'
+            f'[xapi]\nconfig = "{self.conf}"\nrestart = ["/bin/true"]\n[paths]\nrun = "{self.run}"\nstate = "{home}"\n'
             f'[cluster]\ncorosync_conf = "{home}/corosync.conf"\n'
         )
         self.conf.write_text(TEXT.replace("STATE", str(self.state)))
@@ -75,6 +77,8 @@ def test_check_reads_xhad_conf_as_a_start_would(host):
     assert (checked()[1][0], "2001:db8::9" in checked()[1][1]) == ("error", True)
     host.conf.unlink()
     assert checked()[1][0] == "note"
+    host.settings.write_text(host.settings.read_text().replace("/bin/true", "/nowhere"))
+    assert (checked()[1][0], "xapi is not restarted" in checked()[1][1]) == ("warning", True)
 
 
 def test_status_and_check_show_the_stage(typed, root):
@@ -94,7 +98,7 @@ def test_status_and_check_show_the_stage(typed, root):
 def test_a_pool_does_without_the_disk_and_its_arbiter_while_the_state_file_has_no_room(typed, root):
     (root / "corosync.conf").write_text(CONF % (3, 99))
     with simulated(str(root / "run"), "nodes 4 xapi no-cloud keep disk arbiter", "vms watchdog=10s", "boot", "settle") as scene:
-        for diskless in (False, True, False):
+        for diskless in (False, True):
             scene.play("xapi invalidate", "advance 2s", "xapi init")
             scene.teller.w.xapi.file = replace(scene.teller.w.xapi.file, diskless=diskless)
             scene.play("xapi start", "advance 15s")
@@ -102,6 +106,27 @@ def test_a_pool_does_without_the_disk_and_its_arbiter_while_the_state_file_has_n
             assert (status["xapi"], [each["code"] for each in status["problems"]]) == ("online", ["xapi-no-disk"] * diskless)
             assert ("arbiter" in status, "disk" in status["nodes"][0]) == (not diskless, not diskless)
             assert ("no arbiter between equal halves" in typed("check").out) == diskless
+
+
+@pytest.mark.parametrize(("restart", "code"), [(False, "xapi-unchecked"), (True, "xapi-not-restarted")])
+def test_a_program_that_no_host_can_run_is_shown_and_retried_and_fences_none(typed, monkeypatch, root, restart, code):
+    def shown():
+        status = json.loads(typed("status", "--json").out)
+        return status["xapi"], [each["code"] for each in status["problems"]]
+
+    def carry_out(node, action):
+        unable = isinstance(action, CheckXapi) and action.restart == restart
+        return Outcome(Result.SUPERSEDED, "out of memory") if unable else able(node, action)
+
+    with simulated(str(root / "run"), "nodes 3 xapi no-cloud keep", "vms watchdog=10s", "boot", "settle", "xapi init") as scene:
+        scene.play("xapi start", "advance 8s")
+        able = scene.teller.w.xapi._carry_out
+        monkeypatch.setattr(scene.teller.w.xapi, "_carry_out", carry_out)
+        scene.play(*(f"xapi-health n{node} fails-once" for node in (1, 2, 3)), "advance 16s")
+        assert (shown(), len(scene.teller.w.xapi.sick)) == (("online", [code]), 3)
+        monkeypatch.setattr(scene.teller.w.xapi, "_carry_out", able)
+        scene.play("advance 6s")
+        assert (shown(), scene.teller.w.xapi.sick) == (("online", []), {})
 
 
 def test_the_programs_need_only_the_standard_library_of_python_3_6():

@@ -9,7 +9,7 @@ import pytest
 
 from lab import disk as lab_disk
 from lab.disk import Manner
-from lab.pool import CONF, SICK, STATE_FILE, Pool
+from lab.pool import CHECK, CONF, RESTART, SCRIPTS, SICK, STATE_FILE, Pool
 from lab.stories import status
 from lab.waiting import stays, wait_for
 
@@ -232,6 +232,32 @@ def test_the_state_file_fails():
         pool.unarmed(n1, n2, n3)
         n3.path(STATE_FILE).unlink()
         pool.call(n3, "set_excluded", code=8)
+
+
+def test_programs_that_cannot_be_run_on_any_host_harm_none():
+    with Pool(3) as pool:
+        pool.enable()
+        wait_for(lambda: all(pool.query(node).latencies["Xapi_healthcheck_latency"] >= 0 for node in pool.nodes), "checks ran")
+
+        def shown(*codes):
+            wait_for(lambda: all(problems(node) == list(codes) for node in pool.nodes), f"the problems are {codes}", 30)
+            stays(lambda: not any(node.dog.bitten for node in pool.nodes), "no host is reset", 4)
+
+        for node, text in zip(pool.nodes, ("#!/nowhere\n", "#!/usr/bin/env nothing\n", "#!/bin/sh\nkill -9 $$\n"), strict=True):
+            node.path(CHECK).write_text(text)
+        shown("xapi-unchecked")
+        assert not any("xapi-unhealthy" in node.log_text() for node in pool.nodes)
+        assert [node.log_text().count("xapi-unchecked") for node in pool.nodes] == [1, 1, 1]
+
+        for node in pool.nodes:
+            node.path(RESTART).chmod(0o644)
+            node.path(CHECK).write_text(SCRIPTS[CHECK])
+            node.path(SICK).touch()
+        shown("xapi-not-restarted")
+        for node in pool.nodes:
+            node.path(RESTART).chmod(0o755)
+        shown()
+        assert [node.path("/var/log/xapi-restarts").read_text() for node in pool.nodes] == ["restart\n"] * 3
 
 
 def test_hosts_fence_themselves():
