@@ -149,7 +149,12 @@ class Program:
         finally:
             os.close(theirs)
         _expose(self._process.pid)
-        self._watched = kernel.Process(self._process.pid)
+        try:
+            self._watched = kernel.Process(self._process.pid)
+        except OSError:  # the caller is told that the program cannot be run, so it must not go on; `subprocess` reaps it later
+            self.signal(signal.SIGKILL)
+            os.close(self._stderr)
+            raise
         self._watched.watch(self._loop, self._exit)
         self._loop.add_reader(self._stderr, self._hear)
 
