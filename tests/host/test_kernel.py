@@ -16,10 +16,13 @@ from types import SimpleNamespace
 import pytest
 from lab import old_kernel
 
+from corolistener.cli.checks import vms
+from corolistener.cli.checks.findings import Found
 from corolistener.effects.service import checks, lockfiles, processes
 from corolistener.effects.vm.devices import probe
 from corolistener.host import kernel
 from corolistener.host.programs import Programs
+from corolistener.settings.schema import Settings, Vms
 
 PACKAGE = Path(kernel.__file__).parent.parent
 ABSENT = re.compile(
@@ -151,6 +154,26 @@ def test_an_open_file_that_cannot_be_borrowed_is_not_called_dead(on_host, tmp_pa
         image.unlink()
         image.write_bytes(bytes(4096))
         assert on_host(lambda: examination.run(lambda _: None))["vda"][0] == probe.Verdict.DOUBTFUL
+
+
+def test_check_says_if_open_files_cannot_be_borrowed(on_host, request):
+    found = Found(Settings(vms=Vms(uri="qemu:///system")), None, None)
+    levels = [each.level for each in on_host(lambda: list(vms._open_files(found)))]
+    assert levels == ([] if request.node.callspec.id == "new" else ["warning"])
+
+
+def test_a_program_that_cannot_be_watched_does_not_go_on(monkeypatch):
+    started, real = [], kernel.Process
+
+    def fail(pid):
+        started.append(real(pid))
+        raise OSError(errno.ENFILE, "no descriptor")
+
+    monkeypatch.setattr(kernel, "Process", fail)
+    with pytest.raises(OSError, match="no descriptor"):
+        asyncio.run(Programs().run(["sleep", "60"], {}, b""))
+    with started[0] as process:
+        assert process.wait(30)
 
 
 def test_only_one_module_uses_what_old_hosts_lack():

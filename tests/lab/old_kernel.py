@@ -4,6 +4,7 @@
 Newer flags of old calls and newer files in /proc and /sys are not hidden. This file needs only the standard library.
 """
 
+import _signal  # `signal` takes longer to import
 import ctypes
 import errno
 import os
@@ -41,9 +42,7 @@ def command(*words: str) -> list[str]:
 
 
 if __name__ == "__main__":
-    import signal
-
     confine()
-    for number in (signal.SIGPIPE, signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
-        signal.signal(number, signal.SIG_DFL)
+    for number in (_signal.SIGPIPE, _signal.SIGXFSZ):  # Python ignores these, and the command would inherit that
+        _signal.signal(number, _signal.SIG_DFL)
     os.execvp(sys.argv[1], sys.argv[1:])

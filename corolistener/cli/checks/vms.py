@@ -12,7 +12,8 @@ from pathlib import Path
 from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.host import kernel
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
 from corolistener.settings.schema import Settings
@@ -36,6 +37,7 @@ def checks(found: Found) -> list[Check]:
         *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),
         Check("vms", _hook, "the directory of libvirt's hooks"),
         Check("vms", _own_memory, "the hypervisor's boot options"),
+        Check("vms", _open_files),
         Check("vms", ownership.check, ownership.QEMU_CONF),
         Check("vms", _guests, "systemd"),
         Check("vms", _rivals),
@@ -95,6 +97,18 @@ def _own_memory(found: Found) -> Iterator[Finding]:
     if "dom0_mem=" not in line:
         text = "Domain-0 has all memory that no guest uses, so no VM fits on this node: boot Xen with dom0_mem=4G,max:4G"
         yield Finding(ERROR, "vms", text)
+
+
+def _open_files(found: Found) -> Iterator[Finding]:
+    """Check that the kernel lets the daemon read through the files that a QEMU has open."""
+    if kind_of(found.settings.vms.uri) is not QEMU:
+        return
+    try:
+        with kernel.Process(os.getpid()) as process, open(os.devnull, "rb") as file:
+            os.close(process.borrow(file.fileno()))
+    except OSError:
+        text = "a VM with a stale file open is not restarted, because that test needs Linux 5.6 and a Python built for it"
+        yield Finding(WARNING, "vms", f"{text}: if `status` shows I/O errors of a VM, relocate the VM")
 
 
 def hook_of(settings: Settings) -> str:
