@@ -54,6 +54,7 @@ def proceed(s: XapiScope, joins: bool, now: Instant) -> None:
     elif not stack.wish and stage is not HostStage.FENCING and _released(s, online):
         stack.change(bound=False)
     _tell(s, online)
+    _tell_of_disk(s)
     _others(s)
     if stage is HostStage.FENCING:
         _doomed(s)
@@ -64,14 +65,18 @@ def _released(s: XapiScope, online: bool) -> bool:
     return s.guard.mute and announced(s) and (online or not (s.has_row and s.xapi.row(s.me).armed))
 
 
-def _tell(s: XapiScope, online: bool) -> None:
+def _tell_of_disk(s: XapiScope) -> None:
     assert s.config.xapi is not None
     guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
-    guard.bound, guard.doomed = own.bound, own.stage is HostStage.FENCING
-    guard.armed, guard.engaged = own.bound or guard.doomed or online, own.bound or own.stage in ENGAGED
     unread = own.stage is HostStage.STARTING and s.xapi.file.good is None  # only the state file says whether it has a disk
     guard.detached = s.config.xapi.shares_disk and (unread or not (own.present and stored.present))
     guard.diskless = s.config.xapi.shares_disk and own.diskless
+
+
+def _tell(s: XapiScope, online: bool) -> None:
+    guard, own, stored = s.guard, s.xapi.own, s.xapi.stored or s.xapi.own
+    guard.bound, guard.doomed = own.bound, own.stage is HostStage.FENCING
+    guard.armed, guard.engaged = own.bound or guard.doomed or online, own.bound or own.stage in ENGAGED
     speaks = (s.xapi.wish or guard.doomed) and own.bound and stored.bound and not s.watchdog.resting
     s.out.hello = s.out.hello or (guard.mute == speaks and bool(s.watchdog.timeout_ms))
     guard.mute = not speaks
