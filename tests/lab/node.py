@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -25,6 +26,8 @@ watchdog, while the nodes of other tests keep this machine busy."""
 NOTES_S = 0.01
 """The daemon's timer for log lines (daemon/node/node.py). Not imported, because scripts/lab runs without corolistener's
 packages."""
+CONFINED = ThreadPoolExecutor(1, initializer=old_kernel.confine)
+"""A thread whose children inherit the filter. `old_kernel.command` would cost the start of an interpreter for each command."""
 LOCKS = (".lock.vmmgr.service", ".lock.vmmgr.relocated")
 
 
@@ -75,7 +78,9 @@ class Node(Machine):
         return f"02:c0:00:00:00:{self.number:02x}"
 
     def popen(self, argv: Sequence[str], **options: Any) -> Entered:
-        return super().popen(old_kernel.command(*argv) if self.cluster.old_kernel else argv, **options)
+        if self.cluster.old_kernel:
+            return CONFINED.submit(super().popen, argv, **options).result()
+        return super().popen(argv, **options)
 
     # -- power and link
 
