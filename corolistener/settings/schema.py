@@ -389,7 +389,8 @@ class Settings:
     def xapi_mode(self) -> XapiConfig | None:
         """Return the core's settings for xapi mode. Fence agents can replace a watchdog that is not required."""
         needed = self.fencing.watchdog == "required" or (self.fencing.watchdog == "automatic" and not self.agents)
-        return XapiConfig(needed, self.disk.device is None) if self.xapi.config is not None else None
+        patient = "fencing.watchdog_timeout_ms" not in self.lines
+        return XapiConfig(needed, self.disk.device is None, patient) if self.xapi.config is not None else None
 
     def facts(self) -> dict[str, str]:
         """Return the values that are passed to every hook. A hook can use `program` and `settings` to call corolistener."""

@@ -18,7 +18,7 @@ QUERY_NOTE = (
     " daemon is killed and restarted, and xapi's master loses its power and boots, again and again."
 )
 DEAD_NOTE = (
-    "Until `liveness` FALSE: three hosts with the default [fencing] and a token of 1000 ms; another host runs the query in a"
+    "Until `liveness` FALSE: three hosts with fast timers (10 s) and a token of 1000 ms; another host runs the query in a"
     " loop. The agent is the lab's power switch. The host loses its power, or its network for the proof by the disk."
 )
 LOOP = """
@@ -72,7 +72,7 @@ def _restart(node: Node) -> None:
 def dead(proof: str, rounds: int, progress: Progress) -> Figure:
     """Measure from the failure of a host until another host shows it as dead."""
     found = []
-    with Pool(3, agents=proof == "agent", fencing={}, faults=False, watch_s=None) as pool:
+    with Pool(3, agents=proof == "agent", fencing={"watchdog_timeout_ms": 10_000}, faults=False, watch_s=None) as pool:
         n1, _, n3 = pool.nodes
         pool.enable(n1)
         for number in range(1, rounds + 1):

@@ -89,6 +89,9 @@ class DogLine:
     def shorten(self, timeout_ms: int) -> int:
         return self._ask("shorten", timeout_ms=timeout_ms)["timeout_ms"]
 
+    def retime(self, timeout_ms: int) -> int:
+        return self._ask("retime", timeout_ms=timeout_ms)["timeout_ms"]
+
     def stop(self) -> None:
         self._ask("stop")
 
@@ -137,9 +140,9 @@ class Watch:
             case "feed" if self._fed_at is not None:
                 self._fed_at = time.monotonic()
                 return {}
-            case "shorten" if self._fed_at is not None:
+            case "shorten" | "retime" as verb if self._fed_at is not None:
                 self.timeout_ms, self._fed_at = question["timeout_ms"], time.monotonic()
-                self.note(f"shortened {self.timeout_ms}")
+                self.note(f"{'shortened' if verb == 'shorten' else 'armed'} {self.timeout_ms}")
                 return {"timeout_ms": self.timeout_ms}
             case "stop" if self.holder is asking:
                 self._fed_at = None

@@ -20,13 +20,13 @@ STEPS = (
 def commands(seed):
     dice = Random(seed)
     hosts, words = dice.choice(((2, "two_node disk arbiter"), (3, "disk"), (3, ""), (4, "disk arbiter"), (2, "two_node")))
-    yield f"nodes {hosts} xapi no-cloud keep {words} seed={seed}"
+    yield f"nodes {hosts} {'xapi=20s' if seed % 2 else 'xapi'} no-cloud keep {words} seed={seed}"
     yield "vms watchdog=10s boots=20s" + " agents" * (words == "two_node" or dice.random() < 0.3)
     yield from ("boot", "settle", "xapi init", "xapi start", "advance 15s")
     for _ in range(20):
         yield from dice.choice(STEPS).format(f"n{dice.randint(1, hosts)}").split("; ")
         yield f"advance {dice.choice((1, 20, 300, 2000, 8000))}ms"
-    yield from ("heal", "state-file back", "advance 30s", "boot", *(f"daemon-start n{n + 1}" for n in range(hosts)))
+    yield from ("heal", "state-file back", "advance 45s", "boot", *(f"daemon-start n{n + 1}" for n in range(hosts)))
     yield from ("advance 15s", "xapi stop", "advance 16s", "xapi start", "advance 20s")
 
 

@@ -172,7 +172,8 @@ def times(found: Found) -> Iterator[Finding]:
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
     deadline = timing.holder_deadline_ms + fencing.watchdog_timeout_ms + fencing.margin_ms
     terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
-    yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
+    if (xapi := settings.xapi_mode()) is None or not xapi.patient:
+        yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:
         yield from outages.findings(found, timing)
 

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.status import Status
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.core.xapi.guard import LONGEST_MS
 from corolistener.effects.xapi import xhad_conf
 from corolistener.text import render
 
@@ -29,6 +30,19 @@ def look(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR, TOPIC, str(error))
     else:
         yield Finding(OK, TOPIC, f"{xapi.config}: its hosts ({len(pool.hosts)}) are the nodes of corosync.conf")
+        yield from _outage(found, pool.heartbeat_watchdog_s * 1000)
+
+
+def _outage(found: Found, wanted_ms: int) -> Iterator[Finding]:
+    """Name the online hosts that an outage of the network resets sooner than xhad.conf says."""
+    if "fencing.watchdog_timeout_ms" in found.settings.lines:
+        text = "fencing.watchdog_timeout_ms chooses fast timers: a host may be fenced before xapi's timeout"
+        yield Finding(NOTE, TOPIC, text, *found.settings.place("fencing.watchdog_timeout_ms"))
+    elif found.status is not None and found.status.get("xapi") == "online":
+        for row in found.status["nodes"]:
+            if 0 < (row["watchdog_ms"] or 0) < min(wanted_ms, LONGEST_MS):
+                text = f"the watchdog of node {row['id']} has {row['watchdog_ms']} ms, and xhad.conf asks for {wanted_ms} ms"
+                yield Finding(WARNING, TOPIC, f"{text}: an outage resets it early; see its device, settings and version")
 
 
 def stage(status: Status) -> Iterator[Finding]:

@@ -52,8 +52,16 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
 
 
 def _waited(s: FencingScope, node: NodeId, now: Instant) -> bool:
-    """Return whether the delays are over: after a cluster startup, after a manual reload of corosync, and of a slave."""
-    return start_grace.over(s, node, now) and now >= max(s.fencing.spared_until.get(node, now), alone.fences_at(s, node))
+    """Return whether the delays are over: after a cluster startup, after a manual reload of corosync, of a slave, of xapi."""
+    at = max(s.fencing.spared_until.get(node, now), alone.fences_at(s, node), _patient_until(s, node, now))
+    return start_grace.over(s, node, now) and now >= at
+
+
+def _patient_until(s: FencingScope, node: NodeId, now: Instant) -> Instant:
+    """Return when xapi's timeout ends for a lost host. A slave's delay follows it. xapi mode makes a pass every second."""
+    if not s.guard.patience_ms or node not in s.guard.live:
+        return now
+    return Instant(max(s.fencing.gone.get(node, now), alone.fences_at(s, node)) + s.guard.patience_ms)
 
 
 def _to_fence(s: FencingScope) -> list[NodeId]:

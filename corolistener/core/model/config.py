@@ -380,10 +380,15 @@ class DiskConfig:
 
 @dataclass(frozen=True, slots=True)
 class XapiConfig:
-    """The settings of xapi mode. `shares_disk`: True if the heartbeat disk is on the device of xapi's state file."""
+    """The settings of xapi mode.
+
+    - `shares_disk`: True if the heartbeat disk is on the device of xapi's state file.
+    - `patient`: True if xapi's timeouts say how long an outage may last; False if the settings choose their own timers.
+    """
 
     needs_watchdog: bool = True
     shares_disk: bool = True
+    patient: bool = False
 
 
 @dataclass(frozen=True, slots=True)

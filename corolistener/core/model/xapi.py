@@ -226,6 +226,8 @@ class Guard:
     - `detached`: the heartbeat disk is on the state file's device, and xapi may have detached that.
     - `diskless`: the heartbeat disk would be on that device, but has no room there.
     - `live`: the hosts that count as live until there is a proof. `fenceable`: the hosts that may be switched off.
+    - `timeout_ms`: the timeout that the watchdog should have; 0 if it keeps that of the settings.
+    - `patience_ms`: how long a live host may be absent before an agent switches it off; 0 with fast timers.
     """
 
     armed: bool = False
@@ -238,6 +240,8 @@ class Guard:
     diskless: bool = False
     live: frozenset[NodeId] = frozenset()
     fenceable: frozenset[NodeId] = frozenset()
+    timeout_ms: int = 0
+    patience_ms: int = 0
 
     def starves(self, leased: bool) -> bool:
         """Return whether the watchdog must not be fed. Only a reset ends the VMs of xapi."""

@@ -425,10 +425,14 @@ class KillNode:
 
 @dataclass(frozen=True, slots=True)
 class FeedWatchdog:
-    """Feed the watchdog. `until` is None if no VM depends on the lease. Lane `watchdog`."""
+    """Feed the watchdog. `until` is None if no VM depends on the lease. Lane `watchdog`.
+
+    With `timeout_ms`, feed it by setting at most that timeout. The outcome then has the facts `timeout_ms` and `asked_ms`.
+    """
 
     ticket: Ticket
     until: Until | None
+    timeout_ms: int = 0
 
 
 @dataclass(frozen=True, slots=True)

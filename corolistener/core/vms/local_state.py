@@ -42,6 +42,15 @@ class Watchdog:
     """True if the last action `switching` has stopped the watchdog."""
     stuck: bool = False
     """True if the device runs after the last action `switching`, for example because it cannot be stopped (nowayout)."""
+    coming_ms: int = 0
+    """While the timeout is being changed: the longest that the device may be given. Otherwise 0."""
+    asked_ms: int = 0
+    """The last timeout that this process has asked of the device, which may have accepted only a shorter one."""
+
+    @property
+    def longest_ms(self) -> int:
+        """The timeout that other nodes may rely on; 0 if the node has no watchdog."""
+        return self.timeout_ms and max(self.timeout_ms, self.coming_ms)
 
 
 @dataclass(slots=True)

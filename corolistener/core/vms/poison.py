@@ -23,7 +23,8 @@ def obey(s: VmsScope, now: Instant) -> None:
     mail = s.disk.mail.get(s.me)
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return
-    if left_behind(s, now) and current(s, mail) and not s.arming.spares:
+    spared = s.arming.spares or s.guard.patience_ms  # to obey would reset a host of xapi before xapi's timeout
+    if left_behind(s, now) and current(s, mail) and not spared:
         s.out.note(NoteCode.POISONED, by=mail.by)
         s.lease.void(now)
         promise.give(mail.token, now)

@@ -18,6 +18,7 @@ from corolistener.ids import Instant, Ticket
 def feed(s: VmsScope, now: Instant) -> None:
     """Feed the watchdog if this node has a lease and is admitted, or if nothing runs here that other nodes may start."""
     s.watchdog.private = s.watchdog.private and len(s.group.ring_nodes) <= 1
+    _announce_new(s)
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.feed_ms(s.watchdog.timeout_ms))
@@ -31,7 +32,24 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.watchdog.starving = None
     s.out.told.pop("starving", None)
     s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
-    s.out.do(FeedWatchdog(s.watchdog.feeding, until))
+    s.out.do(FeedWatchdog(s.watchdog.feeding, until, _new_ms(s, until is not None)))
+
+
+def _announce_new(s: VmsScope) -> None:
+    if retimes(s) and s.guard.timeout_ms > s.watchdog.coming_ms:
+        s.watchdog.coming_ms, s.out.hello = s.guard.timeout_ms, True
+
+
+def _new_ms(s: VmsScope, leased: bool) -> int:
+    """Return the timeout that this feed must set, or 0. The ledger must have it first (safety rule 33)."""
+    known = leased and s.watchdog.coming_ms and not s.out.hello and admission.known(s, replication.committed(s))
+    return s.guard.timeout_ms if known else 0
+
+
+def retimes(s: VmsScope) -> bool:
+    """Return True if the device has yet to get the timeout that xapi mode wants."""
+    dog, wanted = s.watchdog, s.guard.timeout_ms
+    return bool(dog.timeout_ms and wanted) and (bool(dog.coming_ms) or wanted not in (dog.timeout_ms, dog.asked_ms))
 
 
 def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
@@ -100,6 +118,9 @@ def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     dog = s.watchdog
     if ticket != dog.switching:
         dog.feeding = None
+        if facts := dict(outcome.facts):
+            dog.timeout_ms, dog.asked_ms, dog.coming_ms = int(facts["timeout_ms"]), int(facts["asked_ms"]), 0
+            s.out.hello = True
         return True
     dog.switching = None
     dog.stopped = not dog.waking and outcome.result is Result.DONE

@@ -9,7 +9,7 @@ from corolistener.core.membership import admission
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
-from corolistener.core.model.xapi import ENGAGED, HostStage
+from corolistener.core.model.xapi import ENGAGED, HostStage, Pool
 from corolistener.core.protocol.actions import Multicast, ShortenWatchdog
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import NoteCode
@@ -21,6 +21,25 @@ from corolistener.ids import Instant
 
 SHORT_MS = 2000
 """The watchdog's timeout on a host that fences itself. It leaves time for the answer on the heartbeat disk."""
+LONGEST_MS = 600_000
+"""The longest timeout that a watchdog gets, as in the settings. Some drivers overflow silently."""
+USUAL_MS = 60_000
+"""xapi's default timeout."""
+
+
+def wanted_ms(s: XapiScope, pool: Pool) -> int:
+    """Return the timeout that this xhad.conf gives the watchdog; 0 with fast timers, or if a restart would not fit into it."""
+    timeout_ms = min(pool.heartbeat_watchdog_s * 1000, LONGEST_MS)
+    return timeout_ms if s.config.xapi is not None and s.config.xapi.patient and timeout_ms > s.config.timing.restart_ms else 0
+
+
+def _patience_ms(s: XapiScope) -> int:
+    """Return xapi's timeout; 0 with fast timers. A master whose stack is not started takes it from the announced watchdogs."""
+    if s.config.xapi is None or not s.config.xapi.patient:
+        return 0
+    if s.xapi.own.present:
+        return s.xapi.pool.heartbeat_timeout_s * 1000
+    return max((known.watchdog_ms for known in s.replica.ledger.known.values()), default=0) or USUAL_MS
 
 
 def leaving(s: XapiScope) -> bool:
@@ -53,6 +72,7 @@ def proceed(s: XapiScope, joins: bool, now: Instant) -> None:
         stack.change(bound=True)
     elif not stack.wish and stage is not HostStage.FENCING and _released(s, online):
         stack.change(bound=False)
+    s.guard.timeout_ms, s.guard.patience_ms = wanted_ms(s, stack.pool) if stack.own.present else 0, _patience_ms(s)
     _tell(s, online)
     _tell_of_disk(s)
     _others(s)
@@ -109,7 +129,7 @@ def _doomed(s: XapiScope) -> None:
     if s.me in s.group.peers and stack.declared.changed(s.group.ring, s.group.epoch):
         s.out.do(Multicast(Absent(s.group.ring, s.me)))
     if stack.stored == stack.own and stack.shortening is None and not s.watchdog.resting:
-        s.guard.reset_ms = stack.short_ms or s.watchdog.timeout_ms
+        s.guard.reset_ms = stack.short_ms or s.watchdog.longest_ms
 
 
 def shortened(s: XapiScope, outcome: Outcome) -> None:

@@ -3,6 +3,7 @@
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter
 from corolistener.core.model.xapi import ENGAGED, JOINED, ExitCode, HostStage, Pool, PoolState
+from corolistener.core.vms import watchdog
 from corolistener.core.xapi import guard, rows, state_file
 from corolistener.core.xapi.scope import XapiScope
 from corolistener.ids import Instant
@@ -21,7 +22,7 @@ def unfit(s: XapiScope, pool: Pool) -> Refusal | None:
     if lease_ms >= pool.heartbeat_timeout_s * 1000:
         lease = f"the lease of {lease_ms} ms (corosync's token + consensus + delivery)"
         return ExitCode.INVALID_CONFIG, f"HeartbeatTimeout {pool.heartbeat_timeout_s} s must be longer than {lease}"
-    if watchdog_ms > pool.heartbeat_watchdog_s * 1000:
+    if watchdog_ms > pool.heartbeat_watchdog_s * 1000 and guard.wanted_ms(s, pool) in (0, s.watchdog.asked_ms):
         limit = f"HeartbeatWatchdogTimeout {pool.heartbeat_watchdog_s} s"
         return ExitCode.INVALID_CONFIG, f"{limit} is shorter than the watchdog's timeout of {watchdog_ms} ms"
     if s.config.xapi.needs_watchdog and not watchdog_ms:
@@ -67,7 +68,8 @@ def done(s: XapiScope, now: Instant) -> bool:
     ties = tie_break.wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.unready(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
-    return stack.file.written and stack.own.bound and guard.settled(s) and s.lease.valid(now) and shown(s, True)
+    armed = stack.own.bound and guard.settled(s) and not watchdog.retimes(s)
+    return stack.file.written and armed and s.lease.valid(now) and shown(s, True)
 
 
 def shown(s: XapiScope, live: bool) -> bool:

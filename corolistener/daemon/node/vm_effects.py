@@ -174,12 +174,12 @@ class VmEffects:
 
     async def _watch(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out an action of the watchdog. If a required watchdog cannot be armed again, the node gets no more VMs."""
-        if not isinstance(action, SwitchWatchdog):
+        if isinstance(action, DisarmWatchdog | ShortenWatchdog):
             return await self.watchdog.perform(action)
         try:
             outcome = await self.watchdog.perform(action)
         except EffectError as error:
-            if action.on and self.settings.fencing.watchdog == "required":
+            if isinstance(action, SwitchWatchdog) and action.on and self.settings.fencing.watchdog == "required":
                 self._bar(error)
             raise
         if outcome.facts:

@@ -17,7 +17,7 @@ import os
 import time
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 from functools import partial
 from typing import Protocol, TypeVar
@@ -77,6 +77,9 @@ class Device(Protocol):
     def shorten(self, timeout_ms: int) -> int:
         """Set a shorter timeout, which also feeds the device. Return the timeout that was read back."""
 
+    def retime(self, timeout_ms: int) -> int:
+        """Feed the device, and set the longest timeout up to this one that it has. Return the timeout that was read back."""
+
     def stop(self) -> None:
         """Stop the device. Raises EffectError if it cannot be stopped."""
 
@@ -110,7 +113,7 @@ class Watchdog:
         self._mode, self._device, self._timeout_ms, self._longer_than_ms = mode, device, timeout_ms, longer_than_ms
         self._kept, self._keep, self._forget = kept, keep, forget
         self._thread = ThreadPoolExecutor(1, "watchdog", _go_before_others)
-        self._feeding: Future[None] | None = None
+        self._feeding: Future[Facts] | None = None
         self._taken: Taken | None = None
         self._resting: Taken | None = None
         self.found: Facts = ()
@@ -140,9 +143,8 @@ class Watchdog:
     async def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out one action of lane `watchdog`. Raises EffectError with the device's error."""
         match action:
-            case FeedWatchdog():
-                await self._feed()
-                return Outcome(Result.DONE)
+            case FeedWatchdog(timeout_ms=timeout_ms):
+                return Outcome(Result.DONE, facts=await self._feed(timeout_ms))
             case SwitchWatchdog(on=on):
                 changed = await self._in_thread(self._wake if on else self._rest)
                 why = "it cannot be stopped" if not on and self._taken is not None else ""
@@ -156,20 +158,27 @@ class Watchdog:
                 await self._in_thread(partial(self._disarm, self._taken))
                 return Outcome(Result.DONE, facts=(("stopped", "yes"),))
 
-    async def _feed(self) -> None:
+    async def _feed(self, timeout_ms: int) -> Facts:
         if self._resting is not None:
-            return
+            return ()
         if self._taken is None:
             raise EffectError("FeedWatchdog", "no watchdog is armed")
         if self._feeding is not None and not self._feeding.done():
             raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
-        self._feeding = self._thread.submit(self._device.feed)
-        await asyncio.wrap_future(self._feeding)
+        self._feeding = self._thread.submit(self._fed, timeout_ms)
+        return await asyncio.wrap_future(self._feeding)
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
 
     # -- from here on, everything runs in the thread
+
+    def _fed(self, asked_ms: int) -> Facts:
+        if not asked_ms or self._taken is None:
+            self._device.feed()
+            return ()
+        self._taken = replace(self._taken, timeout_ms=self._device.retime(asked_ms))
+        return ("timeout_ms", str(self._taken.timeout_ms)), ("asked_ms", str(asked_ms))
 
     def _rest(self) -> bool:
         """Disarm the watchdog if that is possible, and return whether it was disarmed. Otherwise it is fed as before."""

@@ -104,6 +104,22 @@ class DeviceFile:
         except OSError as error:
             raise self._refusal("shorten", error) from error
 
+    def retime(self, timeout_ms: int) -> int:
+        """Feed the device, and set the longest timeout up to this one that it has. Return the timeout. Raises EffectError.
+
+        A driver refuses what is out of its range, or rounds it. A device with a fixed timeout keeps that.
+        """
+        self.feed()
+        try:
+            for seconds in range(timeout_ms // 1000, 0, -1):
+                with contextlib.suppress(OSError):
+                    fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))
+                    if self._ms(WDIOC_GETTIMEOUT) <= timeout_ms:
+                        break
+            return self._ms(WDIOC_GETTIMEOUT)
+        except OSError as error:
+            raise self._refusal("retime", error) from error
+
     def stop(self) -> None:
         """Stop the device, even if other processes have it open. Raises EffectError if it cannot be stopped (nowayout)."""
         try:

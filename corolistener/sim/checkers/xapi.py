@@ -87,11 +87,15 @@ class XapiChecker(VmRule):
                 if xapi.file.state is not PoolState.INVALID and same:
                     return f"the query on host {node} says that no daemon is present"
                 del self.running[node]
-            elif node in xapi.sick and node not in self.unarmed and self.world.heap.now > xapi.sick[node][0] + OVERDUE_MS:
+            elif node in xapi.sick and node not in self.unarmed and self._sick_ms(node, xapi) > OVERDUE_MS:
                 return f"xapi has failed on host {node}, and the host is not fenced"
             elif self._rests(node, xapi):
                 return f"host {node} is online, and its watchdog is stopped"
         return None
+
+    def _sick_ms(self, node: NodeId, xapi: Xapi) -> int:
+        """Return how long xapi has failed on a running host. Nothing checks it before the start."""
+        return self.world.heap.now - max(xapi.sick[node][0], self.running[node])
 
     def _rests(self, node: NodeId, xapi: Xapi) -> bool:
         """Return whether a host's watchdog is stopped, although neither xapi nor the end of a daemon has disarmed it."""

@@ -11,11 +11,13 @@ class Watchdog:
     """The watchdog of one machine.
 
     - `timeout_ms`: the timeout, or 0 if the machine has no watchdog.
+    - `first_ms`: the timeout that a new daemon sets. `most_ms`: the longest that the device accepts.
     - `works`: False if the watchdog is defective: it never resets the machine, although the cluster relies on the reset.
     """
 
     def __init__(self, heap: Heap, timeout_ms: int, bite: Callable[[], None]) -> None:
         self.heap, self.timeout_ms, self.bite = heap, timeout_ms, bite
+        self.first_ms, self.most_ms = timeout_ms, 600_000
         self.works = True
         self.fed_at: int | None = None
         self.armed_at = 0
@@ -25,20 +27,24 @@ class Watchdog:
     def armed(self) -> bool:
         return self.fed_at is not None
 
-    def open(self) -> int:
+    def open(self, timeout_ms: int = 0) -> int:
         """Arm the watchdog, unless it is still armed from a previous daemon. Returns the device's timeout in ms."""
         if self.timeout_ms and not self.armed:
-            self.armed_at = self.heap.now
+            self.armed_at, self.timeout_ms = self.heap.now, timeout_ms or self.first_ms
             self._feed()
         return self.timeout_ms
 
     def perform(self, action: FeedWatchdog | DisarmWatchdog | SwitchWatchdog | ShortenWatchdog) -> Outcome:
         """Carry out an action of the lane `watchdog`."""
         match action:
+            case FeedWatchdog(timeout_ms=asked_ms) if asked_ms and self.armed:
+                self.timeout_ms = min(asked_ms, self.most_ms)
+                self._feed()
+                return Outcome(Result.DONE, facts=(("timeout_ms", str(self.timeout_ms)), ("asked_ms", str(asked_ms))))
             case FeedWatchdog():
                 self.feed()
             case SwitchWatchdog(on=True):
-                self.open()
+                self.open(self.timeout_ms)
             case ShortenWatchdog(timeout_ms=timeout_ms):
                 if self.armed:
                     self._feed(self.timeout_ms - timeout_ms)

@@ -203,8 +203,12 @@ class VmVerbs:
 
     def do_watchdog(self, name: str, state: str) -> None:
         """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the
-        cluster relies on the reset."""
-        self.vm_world.nodes[_node(name)].watchdog.works = state == "works"
+        cluster relies on the reset. `most=30s` limits the timeouts that the device accepts."""
+        watchdog = self.vm_world.nodes[_node(name)].watchdog
+        if state.startswith("most="):
+            watchdog.most_ms = span_ms(state.removeprefix("most=")) or 0
+        else:
+            watchdog.works = state == "works"
 
     def do_storage(self, name: str, state: str) -> None:
         """Remove or restore a node's access to the shared storage: `storage n1 lost|back`."""

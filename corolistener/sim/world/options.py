@@ -125,6 +125,8 @@ class Options:
     """If set, the servers have data, a client writes, and this many standbys confirm each commit (sim/world/databases)."""
     disk: DiskConfig | None = None
     xapi: bool = False
+    xapi_timeout_ms: int = 0
+    """xapi's timeout, if the hosts follow it. With 0, it is 10 s, and the settings choose fast timers."""
     repeats: int = 0
     """If set, one of this many skipped passes is repeated on a copy (sim/checkers/twins/passes)."""
 

@@ -27,8 +27,8 @@ VMS = (
     " balance=rules balance=memory hold-off= overcommit="
 )
 NODES = (
-    "priority= replication= seed= later= keep database commits= two_node xapi repeats= votes= expected= device= disk arbiter"
-    f" prefer= postgresql manager told no-cloud {' '.join(FLAGS)} {TIMING}"
+    "priority= replication= seed= later= keep database commits= two_node xapi xapi= repeats= votes= expected= device= disk"
+    f" arbiter prefer= postgresql manager told no-cloud {' '.join(FLAGS)} {TIMING}"
 )
 HANGS = " ".join(
     (
@@ -57,7 +57,7 @@ COMMANDS = {
     "share": f"_ {TIMING}",
     "database-server": "_ on off",
     "vm": f"_ NAME {VM}",
-    "watchdog": "_ works broken",
+    "watchdog": "_ works broken most=",
     "storage": "_ lost back",
     "memory": "_ full reserve room",
     "fence": "_ _ at NODE",

@@ -59,7 +59,8 @@ class World(Nodes):
 
     def configured(self, config: Config) -> Config:
         agents = self.vm_world is not None and self.vm_world.options.agents
-        config = replace(config, disk=self.options.disk, xapi=XapiConfig(not agents) if self.options.xapi else None)
+        xapi = XapiConfig(not agents, patient=bool(self.options.xapi_timeout_ms)) if self.options.xapi else None
+        config = replace(config, disk=self.options.disk, xapi=xapi)
         config = self.shared.configured(config)
         return config if self.vm_world is None else self.vm_world.configured(config)
 

@@ -31,10 +31,11 @@ class Xapi:
         self.calls: dict[int, tuple[NodeId, XapiCall]] = {}
 
     def initialize(self) -> None:
-        """Write a new xhad.conf, with the timeouts for T = 10 and a short health check, and run `ha_set_pool_state init`."""
+        """Write a new xhad.conf, with xapi's timeouts and a short health check, and run `ha_set_pool_state init`."""
         generation = f"generation-{int(self.pool.generation.partition('-')[2] or 0) + 1}"
         hosts = tuple((node, f"host-{node}") for node in self.world.machines)
-        self.pool = Pool(generation, hosts, "", "/dev/state", "", 10, 2, 10, 10, 25, 70, 70, 5, 5, 1, 5)
+        t = self.world.options.xapi_timeout_ms // 1000 or 10
+        self.pool = Pool(generation, hosts, "", "/dev/state", "", t, 2, t, t, t + 15, 70, 70, 5, 5, 1, 5)
         self.file = StateFile(PoolState.INIT, generation)
 
     def pool_of(self, node: NodeId) -> Pool:

@@ -1,6 +1,7 @@
 """Tests when the watchdog is used and which calls it gets, without hardware. tests/lab/kernel_guest.py uses a real kernel."""
 
 import asyncio
+import errno
 import os
 import threading
 from collections.abc import Callable
@@ -11,6 +12,7 @@ import pytest
 
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
 from corolistener.core.protocol.events import Result
+from corolistener.effects.fencing import watchdog_device
 from corolistener.effects.fencing.watchdog import Mode, Taken, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile
 from corolistener.errors import EffectError
@@ -128,6 +130,36 @@ def test_it_does_not_wake_with_a_longer_timeout_than_was_announced() -> None:
 
     asyncio.run(story())
     assert device.done == ["arm", "stop", "release"] * 2
+
+
+@pytest.mark.parametrize(
+    ("takes", "has_s"),
+    [(lambda s: s, 60), (lambda s: s if s <= 31 else 0, 31), (lambda s: -(-s // 8) * 8, 56), (lambda s: 0, 10)],
+)
+def test_a_new_timeout_is_the_longest_that_the_device_has(takes, has_s: int, monkeypatch) -> None:
+    """The driver accepts all, has a limit, rounds up, or has a fixed timeout. The new timeout outlasts a rest."""
+    timeout_s = 10
+
+    def ioctl(_: int, request: int, argument: bytes) -> bytes:
+        nonlocal timeout_s
+        if request == watchdog_device.WDIOC_GETSUPPORT:
+            return watchdog_device.INFO.pack(watchdog_device.WDIOF_MAGICCLOSE, 0, b"drawn")
+        if request == watchdog_device.WDIOC_SETTIMEOUT:
+            if not (taken_s := takes(watchdog_device.NUMBER.unpack(argument)[0])):
+                raise OSError(errno.EINVAL, "Invalid argument")
+            timeout_s = taken_s
+        return watchdog_device.NUMBER.pack(timeout_s * (request == watchdog_device.WDIOC_GETTIMEOUT))
+
+    async def story() -> None:
+        dog = Watchdog(Mode.REQUIRED, DeviceFile(os.devnull), 10_000)
+        await dog.open()
+        assert dict((await dog.perform(replace(FEED, timeout_ms=60_000))).facts)["timeout_ms"] == str(has_s * 1000)
+        for action in (REST, WAKE, DISARM):
+            await dog.perform(action)
+
+    monkeypatch.setattr(watchdog_device.fcntl, "ioctl", ioctl)
+    asyncio.run(story())
+    assert timeout_s == has_s
 
 
 def test_close_leaves_it_ticking() -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from lab import disk as lab_disk
 from lab.disk import Manner
-from lab.pool import CHECK, CONF, RESTART, SCRIPTS, SICK, STATE_FILE, Pool
+from lab.pool import CHECK, CONF, QUICK, RESTART, SCRIPTS, SICK, STATE_FILE, Pool
 from lab.stories import status
 from lab.waiting import stays, wait_for
 
@@ -44,6 +44,27 @@ def test_the_master_is_cut_off_and_a_slave_takes_over():
         assert sorted(pool.each(lambda node: pool.call(node, "propose_master"), (n2, n3))) == ["FALSE", "TRUE"]
         pool.disable_with_state_file(n2)
         pool.unarmed(n2, n3)
+
+
+def test_an_outage_may_last_as_long_as_xapis_timeout():
+    with Pool(3, agents=True, fencing=QUICK | {"watchdog_timeout_ms": None}) as pool:
+        n1, n2, n3 = pool.nodes
+        pool.enable(n1, HeartbeatTimeout=30, HeartbeatWatchdogTimeout=30)
+        restart_daemon(n2)
+        assert ["armed 30000" in node.dog.told for node in pool.nodes] == [True] * 3
+        for cut in (pool.nodes, [n3]):
+            for node in cut:
+                node.cut()
+            stays(lambda: all(node.on for node in pool.nodes), "no host is fenced", 23)
+            for node in cut:
+                node.heal()
+            stays(lambda: all(node.on for node in pool.nodes), "no host is fenced after the outage", 12)
+            pool.shows("liveness", pool.nodes)
+        assert "xhad.conf asks for" not in n1.cli("check", check=False).stdout
+        n3.cut()
+        stays(lambda: pool.uuids[n3] in pool.query(n1).having("liveness"), "the host is live until the timeout", 28, 0.5)
+        pool.dead(n3)
+        assert not n3.on
 
 
 def test_one_host():

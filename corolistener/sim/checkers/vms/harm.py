@@ -5,6 +5,8 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
 - An operator, the VM's user, or a failure of the VM or its node caused it.
 - A timeout is a proof about the node, and the outage was longer than the time that `check` states.
 
+In xapi mode, nothing but a host's own failure or an operator justifies a loss before xapi's timeout.
+
 testing.md#harm lists what counts as each of them.
 """
 
@@ -24,6 +26,7 @@ from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.shared_disk import Path
 from corolistener.sim.world import accounts
 from corolistener.sim.world.options import STORAGE
+from corolistener.sim.world.xapi import Xapi
 
 LOOK_MS = 100
 NO_HEIR = "although no other side has a quorum, a network and the storage"
@@ -37,6 +40,7 @@ class HarmChecker(VmRule):
     - `failed`: for each node, the last time at which its hypervisor, or the core of its daemon, had a fault.
     - `stalled`: the same for a fault of its daemon, its corosync or its service, or an order to leave without a quorum.
     - `unflushed`: for each node, the last time at which it had pending writes or no storage, in too long an outage.
+    - `united`: for each node, the last time at which it was in the only side.
     - `fenced`: the nodes whose last fence was justified when its agent was started.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
@@ -54,6 +58,7 @@ class HarmChecker(VmRule):
         self.failed: dict[NodeId, int] = {}
         self.stalled: dict[NodeId, int] = {}
         self.unflushed: dict[NodeId, int] = {}
+        self.united: dict[NodeId, int] = {}
         self.fenced: set[NodeId] = set()
         self.forfeit: set[Instance] = set()
         self.moving: set[VmName] = set()
@@ -73,6 +78,8 @@ class HarmChecker(VmRule):
         self.next_at = now + LOOK_MS
         self.sides.look()
         self.daemons |= world.daemons
+        if len(self.sides.now) == 1:
+            self.united |= {node: now for node, at in self.sides.served.items() if at == now}
         self.moving = {name for name in self.moving if not self._arrived(name)}
         if not all(map(self._beats, world.machines)):
             self.unbeaten_at = now
@@ -117,6 +124,7 @@ class HarmChecker(VmRule):
     def _fails(self, machine: Machine) -> bool:
         hypervisor, daemon = self.vm_world.nodes[machine.id].hypervisor, self.world.daemons.get(machine.id)
         unseen = not hypervisor.answers or machine.id in self.vm_world.blind
+        unseen = unseen or (self.world.xapi is not None and machine.id in self.world.xapi.sick)
         return unseen or hypervisor.full or bool(machine.hung) or (daemon is not None and daemon.poisoned)
 
     def _stalls(self, machine: Machine) -> bool:
@@ -227,9 +235,9 @@ class HarmChecker(VmRule):
     # Machines
 
     def loses_power(self, node: NodeId, how: str) -> str | None:
-        if self.world.xapi is not None:
-            return None
         self._record()
+        if self.world.xapi is not None:
+            return self._host_loses_power(self.world.xapi, node, how)
         if "shut down" in how:
             instances = self.vm_world.nodes[node].hypervisor.instances
             lost = [name for name, each in sorted(instances.items()) if not self._memory_may_go(node, each)]
@@ -238,11 +246,37 @@ class HarmChecker(VmRule):
             return None
         return f"node {node} loses its power ({how}), {NO_HEIR}"
 
+    def _host_loses_power(self, xapi: Xapi, node: NodeId, how: str) -> str | None:
+        """Judge in xapi mode, where only a reset ends the VMs of a host. So the watchdog's timeout limits every outage."""
+        justified = (node in self.fenced or self._power_may_go(node)) if "agent" in how else self._expires(xapi, node)
+        if justified or "shut down" in how:
+            return None
+        return f"host {node} loses its power ({how}) after an outage of only {self._apart_ms(node)} ms"
+
+    def _expires(self, xapi: Xapi, node: NodeId) -> bool:
+        """Return whether the host has failed or was given up, or its outage is too long for the timeout that it should have."""
+        options, dog = self.world.options, self.vm_world.nodes[node].watchdog
+        timeout_ms = min(options.xapi_timeout_ms, dog.most_ms) or self.vm_world.options.watchdog_ms
+        starved_at = max(0, self.world.heap.now - timeout_ms - SLACK_MS)
+        if max(self.failed.get(node, -1), self.stalled.get(node, -1)) >= starved_at or xapi.file.slot(node).excluded:
+            return True
+        if not options.xapi_timeout_ms and self.replaceable.get(node, -1) >= starved_at:
+            return True  # fast timers: a poison request
+        survived_ms = timeout_ms - options.timing.feed_ms(timeout_ms) - endurance.REJOIN_MS
+        return node in self.vm_world.to_fence or self._apart_ms(node) > survived_ms
+
+    def _apart_ms(self, node: NodeId) -> int:
+        return self.world.heap.now - self.united.get(node, 0)
+
     def _power_may_go(self, node: NodeId) -> bool:
+        if node not in self.vm_world.to_fence and self._apart_ms(node) < self.world.options.xapi_timeout_ms:
+            return False
         return node in self.vm_world.to_fence or self._lately(self.replaceable, node) or self._lately(self.succeeded, node)
 
     def _just_back(self, node: NodeId) -> bool:
         """Return whether the node has only just returned to a side, whose master may still see it as lost."""
+        if self._apart_ms(node) < self.world.options.xapi_timeout_ms:
+            return False
         return self._lately(self.sides.lacked, node) and self.sides.includes(node) and bool(self.sides.heirs(node))
 
     def _lately(self, times: dict[NodeId, int], node: NodeId) -> bool:
