@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from typing import Any, NoReturn
 
 from corolistener.answers.status import Status
-from corolistener.core.protocol.actions import Answer
-from corolistener.core.protocol.events import RequestMade
+from corolistener.core.protocol.actions import Answer, CheckXapi
+from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
@@ -158,3 +158,19 @@ def simulated(run_dir: str, *commands: str, me: int = 1) -> Iterator[Scene]:
             living.cancel()
             if not living.cancelled():
                 living.result(60)
+
+
+@contextmanager
+def unable(xapi: Any, restart: bool) -> Iterator[None]:
+    """Keep all hosts from running the health check of the simulated xapi, or its restart."""
+    able = xapi._carry_out
+
+    def carry_out(node: NodeId, action: object) -> Any:
+        fails = isinstance(action, CheckXapi) and action.restart == restart
+        return Outcome(Result.SUPERSEDED, "out of memory") if fails else able(node, action)
+
+    xapi._carry_out = carry_out
+    try:
+        yield
+    finally:
+        xapi._carry_out = able

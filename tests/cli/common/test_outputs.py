@@ -5,13 +5,14 @@ import ast
 import json
 import re
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import json_page
 import pytest
 from daemon.chronicled import Chronicled
-from daemon.simulated import simulated
+from daemon.simulated import simulated, unable
 from json_page import Entries, Entry
 
 import corolistener
@@ -95,6 +96,21 @@ def asked(typed: Type, commands: Iterable[str]) -> set[tuple[str, str]]:
     return found
 
 
+def of_xapi(typed: Type, root: Path) -> set[tuple[str, str]]:
+    """Return the keys of a host without a heartbeat disk that cannot run the restart of xapi, and then its check."""
+    found = set[tuple[str, str]]()
+    with simulated(str(root / "run"), "nodes 1 xapi no-cloud keep", "vms watchdog=10s", "boot", "settle", "xapi init") as scene:
+        xapi: Any = scene.teller.w.xapi
+        xapi.file = replace(xapi.file, diskless=True)
+        scene.play("xapi start", "advance 8s")
+        for restart in (True, False):
+            with unable(xapi, restart):
+                scene.play("xapi-health n1 fails-once", "advance 6s")
+                found |= asked(typed, ("status",))
+                scene.play("xapi-health n1 works", "advance 1s")
+    return found
+
+
 @pytest.fixture
 def journal(root: Path) -> Path:
     """Create a journal in which one recorded decision differs from what the current code decides."""
@@ -146,8 +162,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), "nodes 2 disk", "boot", "advance 7s", "fault disk-slow n1 4000", "advance 6s"):
         found |= asked(typed, ("status",))
-    with simulated(str(root / "run"), "nodes 1 xapi no-cloud", "boot", "settle"):
-        found |= asked(typed, ("status",))
+    found |= of_xapi(typed, root)
     with simulated(str(root / "run"), "nodes 3", "boot", "settle", "kill n2 n3", "advance 20s"):
         found |= asked(typed, ("recover --without n2,n3 --dry-run",))
     with simulated(str(root / "run"), *WITNESS):

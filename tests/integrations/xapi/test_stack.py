@@ -14,15 +14,13 @@ from pathlib import Path
 
 import pytest
 from cli.setup.test_config import CONF
-from daemon.simulated import simulated
+from daemon.simulated import simulated, unable
 from lab import liveset
 from lab.pool import xhad_conf as conf_text
 
 from corolistener.cli import main
 from corolistener.cli.checks import check
 from corolistener.core.model.xapi import Checkpoint, HostEntry, HostSlot, HostStage, Latency, Liveset, PoolState
-from corolistener.core.protocol.actions import CheckXapi
-from corolistener.core.protocol.events import Outcome, Result
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.effects.xapi import snapshot, state_file, xhad_conf
@@ -109,22 +107,16 @@ def test_a_pool_does_without_the_disk_and_its_arbiter_while_the_state_file_has_n
 
 
 @pytest.mark.parametrize(("restart", "code"), [(False, "xapi-unchecked"), (True, "xapi-not-restarted")])
-def test_a_program_that_no_host_can_run_is_shown_and_retried_and_fences_none(typed, monkeypatch, root, restart, code):
+def test_a_program_that_no_host_can_run_is_shown_and_retried_and_fences_none(typed, root, restart, code):
     def shown():
         status = json.loads(typed("status", "--json").out)
         return status["xapi"], [each["code"] for each in status["problems"]]
 
-    def carry_out(node, action):
-        unable = isinstance(action, CheckXapi) and action.restart == restart
-        return Outcome(Result.SUPERSEDED, "out of memory") if unable else able(node, action)
-
     with simulated(str(root / "run"), "nodes 3 xapi no-cloud keep", "vms watchdog=10s", "boot", "settle", "xapi init") as scene:
         scene.play("xapi start", "advance 8s")
-        able = scene.teller.w.xapi._carry_out
-        monkeypatch.setattr(scene.teller.w.xapi, "_carry_out", carry_out)
-        scene.play(*(f"xapi-health n{node} fails-once" for node in (1, 2, 3)), "advance 16s")
-        assert (shown(), len(scene.teller.w.xapi.sick)) == (("online", [code]), 3)
-        monkeypatch.setattr(scene.teller.w.xapi, "_carry_out", able)
+        with unable(scene.teller.w.xapi, restart):
+            scene.play(*(f"xapi-health n{node} fails-once" for node in (1, 2, 3)), "advance 16s")
+            assert (shown(), len(scene.teller.w.xapi.sick)) == (("online", [code]), 3)
         scene.play("advance 6s")
         assert (shown(), scene.teller.w.xapi.sick) == (("online", []), {})
 
