@@ -1,7 +1,6 @@
 """Checks of the managed VMs: their definitions, disks and volumes, and whether the VM witness can ping them."""
 
 import contextlib
-import importlib.util
 import os
 import shutil
 from collections.abc import Iterator, Sequence
@@ -11,10 +10,10 @@ from corolistener.answers.vms import Vm, Vms
 from corolistener.cli.checks import locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
-from corolistener.cli.common import session
+from corolistener.cli.common import modules, session
 from corolistener.client import ClientError, connect_to_read
 from corolistener.effects.ledger.definitions import Definitions
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import has_libvirt, kind_of
 from corolistener.effects.vm.storages import POOL, Disk, storage_of, written_disks
 from corolistener.errors import EffectError
 from corolistener.host.local_node import node_here
@@ -53,7 +52,7 @@ def _some(names: Sequence[str]) -> str:
 
 def _definitions(found: Found) -> Iterator[Finding]:
     """Compare this node with the stored definitions, which only root can read. The daemon checks bridges, networks and CPUs."""
-    if importlib.util.find_spec("libvirt") is None or (told := _ask(found)) is None:
+    if not has_libvirt() or (told := _ask(found)) is None:
         return
     from corolistener.effects.vm.audit import audited
     from corolistener.effects.vm.connections import Fault
@@ -81,7 +80,7 @@ def _texts(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
 
 def _disks(found: Found) -> Iterator[Finding]:
     """Check that QEMU can open the disks of every VM that may start here, managed or not."""
-    if importlib.util.find_spec("libvirt") is None or os.geteuid() != 0 or not ownership.is_off():
+    if not has_libvirt() or os.geteuid() != 0 or not ownership.is_off():
         return
     from corolistener.effects.vm.audit import uses
     from corolistener.effects.vm.connections import Fault
@@ -97,7 +96,7 @@ def _locks(found: Found) -> Iterator[Finding]:
     settings = found.settings.vms
     if settings.release_locks and not os.access(settings.storage_hook, os.X_OK):
         yield Finding(ERROR, "locks", "no program exists at this path, or it is not executable", settings.storage_hook)
-    if importlib.util.find_spec("libvirt") is None or found.facts is None or (told := _ask(found)) is None:
+    if not has_libvirt() or found.facts is None or (told := _ask(found)) is None:
         return
     me, pools = node_here(found.facts.nodes), _pools(found)
     away = {vm["name"]: vm for vm in told["vms"] if vm["state"] == "running" and vm["node"] != me and vm["to"] is None}
@@ -165,7 +164,7 @@ def _misplaced(vm: Vm, names: dict[int, str]) -> Iterator[Finding]:
 def _witness(found: Found) -> Iterator[Finding]:
     """Check that fping is installed, and that each VM that should run has an address. Nothing is pinged."""
     if shutil.which("fping", path=ENVIRONMENT["PATH"]) is None:
-        yield Finding(ERROR, "witness", "this node cannot ping VMs: apt-get install fping")
+        yield Finding(ERROR, "witness", f"this node cannot ping VMs: {modules.advice('fping')}")
     if not found.settings.agents:
         yield Finding(WARNING, "witness", "it has no effect, because it only delays fence agents, and this node has none")
     if (told := _ask(found)) is None:

@@ -1,6 +1,5 @@
 """Checks for nodes that run VMs: libvirt and its hook, shared storage, the watchdog and fence agents."""
 
-import importlib.util
 import os
 import subprocess
 import sys
@@ -12,7 +11,7 @@ from pathlib import Path
 from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
-from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
 from corolistener.host import kernel
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
@@ -49,8 +48,8 @@ def checks(found: Found) -> list[Check]:
 
 def _libvirt(found: Found) -> Iterator[Finding]:
     """Connect to libvirt in a separate process, because a libvirtd that hangs must not block the check."""
-    if importlib.util.find_spec("libvirt") is None:
-        yield Finding(ERROR, "vms", "libvirt's Python library is missing: install corolistener with [vms]")
+    if not has_libvirt():
+        yield Finding(ERROR, "vms", "libvirt's Python library is missing: install libvirt, and corolistener with [vms]")
         return
     uri = str(found.settings.vms.uri)
     words = [sys.executable, "-c", CONNECT, uri]

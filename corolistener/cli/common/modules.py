@@ -1,7 +1,10 @@
-"""Explains how to get a Python module that is not installed."""
+"""Explains how to get a Python module or a package that is not installed."""
+
+import shutil
 
 PACKAGES = {"psycopg2": "python3-psycopg2", "libvirt": "python3-libvirt"}
 """The modules that the Debian package only recommends."""
+RPM_NAMES = {"fence-agents": "fence-agents-all", "postgresql": "postgresql-server"}
 
 
 def missing(error: ModuleNotFoundError) -> str:
@@ -10,3 +13,9 @@ def missing(error: ModuleNotFoundError) -> str:
     if module in PACKAGES:
         return f"the Python module {module} is missing: apt-get install {PACKAGES[module]}"
     return f"the Python module {error.name} is missing: install corolistener again, with its dependencies"
+
+
+def advice(package: str) -> str:
+    """Return the command that installs what Debian calls `package`."""
+    tool = next(filter(shutil.which, ("apt-get", "dnf", "yum")), "apt-get")
+    return f"{tool} install {package if tool == 'apt-get' else RPM_NAMES.get(package, package)}"

@@ -14,7 +14,7 @@ from pathlib import Path
 from corolistener.answers.status import Database, Status
 from corolistener.cli.checks import check
 from corolistener.cli.checks.findings import ERROR, WARNING
-from corolistener.cli.common import session
+from corolistener.cli.common import modules, session
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.setup import steps
 from corolistener.core.model import databases
@@ -93,7 +93,8 @@ def _debians_only() -> str:
     found = [named[1] for text in texts if (named := re.search(r"(?m)^[ \t]*data_directory\s*+=?\s*+'(.*?)'", text))]
     if len(found) != 1:
         many = f"PostgreSQL has several clusters here: choose one with --directory ({', '.join(found)})"
-        raise RequestRefused("refused", many if found else "PostgreSQL has no cluster here: apt-get install postgresql")
+        none = f"PostgreSQL has no cluster here: {modules.advice('postgresql')}, or name its data with --directory"
+        raise RequestRefused("refused", many if found else none)
     return found[0]
 
 

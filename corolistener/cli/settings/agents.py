@@ -5,7 +5,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from corolistener.cli.common import session
+from corolistener.cli.common import modules, session
 from corolistener.cli.common.outputs import ListedAgent
 from corolistener.cli.common.parser import Parser, complain, optional, seconds, some_nodes
 from corolistener.cli.common.printing import print_lines
@@ -88,7 +88,7 @@ def _nodelist(config: str | None) -> dict[int, str]:
 
 def _programs(args: argparse.Namespace) -> int:
     found = sorted(path.name for path in Path(kinds.AGENTS).glob("fence_*") if not is_powerless(agent_facts.real(str(path))))
-    print_lines(found or [f"{kinds.AGENTS} has no fence agents: apt-get install fence-agents"])
+    print_lines(found or [f"{kinds.AGENTS} has no fence agents: {modules.advice('fence-agents')}"])
     return 0
 
 

@@ -5,7 +5,7 @@ import shutil
 import socket
 from pathlib import Path
 
-from corolistener.cli.common import session
+from corolistener.cli.common import modules, session
 from corolistener.cli.setup import edits, steps
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.rewrite import with_device, without_device
@@ -61,7 +61,7 @@ def _objection(facts: Facts, host: str, tls: bool) -> str:
     if any(host in (*node.addresses, node.name) for node in facts.nodes):
         return f"{host} is a node of this cluster: corosync-qnetd must run on another machine"
     if shutil.which(PROGRAM) is None:
-        return f"{PROGRAM} is not installed: `apt-get install {PROGRAM}` on every node"
+        return f"{PROGRAM} is not installed: `{modules.advice(PROGRAM)}` on every node"
     if tls and not CERTIFICATES.is_dir():
         return f"{CERTIFICATES} is missing: make the certificates with `{PROGRAM}-net-certutil -Q`, or give --no-tls"
     return ""

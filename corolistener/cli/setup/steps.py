@@ -15,7 +15,7 @@ from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.status import Status
 from corolistener.cli.checks import check, ownership, ports
 from corolistener.cli.checks.findings import ERROR, WARNING
-from corolistener.cli.common import session, tls, waiting
+from corolistener.cli.common import modules, session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.hooks import hooks
@@ -155,7 +155,7 @@ def corosync_version() -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise RequestRefused("no-corosync", f"`corosync -v` does not work: {error}") from None
     if version is None:
-        raise RequestRefused("no-corosync", "corosync is not installed: apt-get install corosync")
+        raise RequestRefused("no-corosync", f"corosync is not installed: {modules.advice('corosync')}")
     if why := corosync_check.too_old(version):
         raise RequestRefused("old-corosync", why)
     return ".".join(map(str, version))

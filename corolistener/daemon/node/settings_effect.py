@@ -4,7 +4,6 @@ The text comes over the port of `config pull`. So it is encrypted even if the ri
 """
 
 import asyncio
-import importlib.util
 import os
 import random
 import time
@@ -18,6 +17,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.ring.membership import Timers
 from corolistener.effects.peer.pull import Pull, compare
+from corolistener.effects.vm.settings import has_libvirt
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
 from corolistener.host.corosync_conf import Versions
@@ -65,7 +65,7 @@ class SettingsEffect:
         for program in sorted(set(fresh.programs()) - set(present.programs())):
             if not (os.path.isfile(program) and os.access(program, os.X_OK)):
                 raise ConfigError(program, 0, "no program exists at this path, or it is not executable")
-        if fresh.vms.uri and importlib.util.find_spec("libvirt") is None:
+        if fresh.vms.uri and not has_libvirt():
             raise ConfigError(*fresh.place("vms.uri"), "vms.uri needs libvirt's Python library, which is missing")
         if fresh.fencing != present.fencing:
             fresh.timing(*self._timers())

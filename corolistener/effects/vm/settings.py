@@ -1,5 +1,6 @@
 """The administrator's settings for VMs: the hypervisor, which VMs the cluster manages, and the resource limits per node."""
 
+import importlib.util
 from dataclasses import dataclass
 from enum import Enum
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
@@ -139,3 +140,13 @@ def target(migrate_uri: str, kind: Kind, address: str, tls: bool = False, via: s
     unsafe = any(key == UNSAFE and value not in ("", "0") for key, value in words)
     query = urlencode([pair for pair in words if pair[0] != UNSAFE], safe="/")
     return Target(urlunsplit(parts._replace(query=query)), f"tcp://{data}", unsafe, tls, address if via and tls else "")
+
+
+def has_libvirt() -> bool:
+    """Return whether libvirt's Python library can be used. The RPM has it also on hosts without libvirt."""
+    import ctypes
+
+    try:
+        return importlib.util.find_spec("libvirt") is not None and bool(ctypes.CDLL("libvirt.so.0"))
+    except OSError:
+        return False

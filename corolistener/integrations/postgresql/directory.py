@@ -27,7 +27,9 @@ from corolistener.integrations.postgresql.contract import LATER, USAGE, Failure,
 FIRST_USER_OID = 16384
 SHUT_DOWN = 1
 """The state in pg_control after the clean shutdown of a primary."""
-BINARIES, CONFIGURATIONS = "/usr/lib/postgresql", "/etc/postgresql"
+CONFIGURATIONS = "/etc/postgresql"
+BINARIES = (("/usr/lib/postgresql", ""), ("/usr", "pgsql-"))
+"""Debian and PGDG have a directory for each version: its parent, and the start of its name."""
 
 
 def read(path: str) -> str:
@@ -219,8 +221,9 @@ class Directory:
 
     def program(self, name: str) -> str:
         """Return the path of a PostgreSQL program for the data's version, or of the newest version if there is no data."""
-        newest = sorted((each for each in entries(BINARIES) if each.isdigit()), key=int, reverse=True)
-        paths = (f"{BINARIES}/{version}/bin/{name}" for version in (self.version, *newest))
+        found = (each.removeprefix(start) for place, start in BINARIES for each in entries(place))
+        versions = [self.version] if self.version else sorted(filter(str.isdigit, found), key=int, reverse=True)
+        paths = (f"{place}/{start}{version}/bin/{name}" for version in versions for place, start in BINARIES)
         return next((path for path in paths if os.path.exists(path)), name)
 
     def debian(self) -> str:

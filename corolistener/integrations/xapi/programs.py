@@ -17,7 +17,9 @@ LAUNCHER = """\
 # Written by `corolistener xapi install`. Every end that is no code of xapi's table becomes 127.
 trap 'kill $! 2>/dev/null; exit 127' HUP INT QUIT PIPE ALRM TERM USR1 USR2 XCPU XFSZ
 case $0 in */*) here=${0%%/*} ;; *) here=. ;; esac
-python3 -I -S "$here/stack.py" %(words)s "$@" &
+python=%(python)s
+[ -x "$python" ] || python=python3
+"$python" -I -S "$here/stack.py" %(words)s "$@" &
 wait $!
 code=$(($? - %(shift)d))
 [ $code -ge 0 ] && [ $code -le 19 ] && exit $code
@@ -28,7 +30,8 @@ exit 127
 def files(run: str, program: str, settings: str) -> dict[str, tuple[bytes, int]]:
     """Return the content and the mode of each file, by name."""
     found = {"stack.py": (Path(stack.__file__).read_bytes(), 0o644), "ha_supported_srs": (SUPPORTED_SRS, 0o644)}
+    python = shlex.quote(str(Path(program).with_name("python3")))  # a host of xapi may have no other
     for name in PROGRAMS:
-        text = LAUNCHER % {"words": shlex.join((run, program, settings, name)), "shift": stack.SHIFT}
+        text = LAUNCHER % {"words": shlex.join((run, program, settings, name)), "shift": stack.SHIFT, "python": python}
         found[name] = text.encode(errors="surrogateescape"), 0o755
     return found

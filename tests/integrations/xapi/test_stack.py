@@ -197,7 +197,7 @@ def test_the_state_file_without_a_daemon(host):
 def test_every_end_is_a_code_of_the_table(host):
     assert host.call("set_pool_state", "--help").returncode == 1
     assert host.call("query_liveset").returncode == 14
-    assert host.call("query_liveset", path="/nowhere").returncode == 127
+    assert host.call("query_liveset", path="/nowhere").returncode == 14  # it takes the Python beside corolistener
     (host.run / snapshot.LIVESET).write_bytes(BOOT.encode() + b"\0a\0no number")
     assert host.call("query_liveset").returncode == 127
     hangs = host.home / "hangs"
@@ -210,6 +210,7 @@ def test_every_end_is_a_code_of_the_table(host):
             time.sleep(0.01)
         running.send_signal(signal.SIGTERM)
         assert running.wait() == 127
+    assert subprocess.run([program], env={"PATH": "/nowhere"}, capture_output=True).returncode == 127
     assert subprocess.run([program], env={"PATH": "/usr/bin:/bin", "LIMIT": "1"}, capture_output=True).returncode == 3
     hangs.unlink()
     assert host.call("start_daemon").returncode == 2
