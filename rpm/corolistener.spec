@@ -1,0 +1,92 @@
+# Packs the tree that rpm/build has made. rpm 4.11 must be able to read the result.
+%global _binary_payload w3.xzdio
+%global _binary_filedigest_algorithm 8
+%global _rpmformat 4
+%global _build_id_links none
+%global __spec_install_post %{nil}
+%global _build_name_fmt %%{NAME}-%%{VERSION}-%%{RELEASE}.%%{ARCH}.rpm
+%global _buildhost localhost
+%global use_source_date_epoch_as_buildtime 1
+%global clamp_mtime_to_source_date_epoch 1
+%global units corolistener-keeper.service corolistener.service corolistener-web.service
+%global stack /usr/libexec/xapi/cluster-stack/corolistener
+
+Name: corolistener
+Version: %{given_version}
+Release: 1
+Summary: High availability for clusters of virtual machines on corosync
+License: BSD-3-Clause and Python-2.0 and Apache-2.0 and MIT and LGPL-2.1-or-later and LGPL-3.0-or-later and others
+Group: System Environment/Daemons
+AutoReqProv: no
+Requires: corosync >= 3.1.3
+
+%description
+corolistener is a companion daemon of corosync and runs on every node. The
+daemons agree on one master, and start the virtual machines of a lost node on
+other nodes after a proof that they run nowhere else. They can also be the
+cluster stack of xapi.
+
+The package has its own Python. It starts nothing: the node needs its settings
+first.
+
+%install
+cp -a "%{tree}/." "%{buildroot}"
+
+%pre
+# The daemon opens its client socket to this group. Only corolistener-web.service has it. systemd 219 cannot make its user.
+getent group corolistener-web >/dev/null || groupadd --system corolistener-web || :
+getent passwd corolistener-page >/dev/null || useradd --system --user-group --home-dir / --shell /sbin/nologin corolistener-page || :
+
+%post
+if [ -d /run/systemd/system ]; then
+    systemd-tmpfiles --create /usr/lib/tmpfiles.d/corolistener.conf || :
+    systemctl daemon-reload || :
+fi
+
+%posttrans
+# The installed hook of libvirt has the version of the program. So have xapi's programs, if they were written for other paths.
+if [ -e /etc/libvirt/hooks/qemu.d/corolistener ] || [ -e /etc/libvirt/hooks/libxl.d/corolistener ]; then
+    /usr/bin/corolistener hooks install || :
+fi
+if [ -e %{stack}/ha_query_liveset.rpmnew ]; then
+    /usr/bin/corolistener xapi install && rm %{stack}/*.rpmnew || :
+fi
+# The next process takes everything over. A stop before the upgrade would move the VMs and the master to other nodes.
+if [ -d /run/systemd/system ]; then
+    systemctl try-restart %{units} || :
+fi
+
+%preun
+[ "$1" = 0 ] || exit 0
+if [ -d /run/systemd/system ]; then
+    systemctl stop %{units} || :
+fi
+systemctl --no-reload disable corolistener.service corolistener-web.service >/dev/null 2>&1 || :
+# Without the program, libvirt's hook would refuse to start VMs.
+for hook in /etc/libvirt/hooks/qemu.d/corolistener /etc/libvirt/hooks/libxl.d/corolistener; do
+    if grep -q "^# libvirt's qemu hook: a VM in the cluster's care" "$hook" 2>/dev/null; then rm "$hook"; fi
+done
+link=/usr/local/mgr5/sbin/corolistener
+if [ "$(readlink "$link")" = /usr/lib/corolistener/bin/corolistener ]; then rm "$link"; fi
+
+%postun
+if [ -d /run/systemd/system ]; then
+    systemctl daemon-reload || :
+fi
+
+%files
+%defattr(-,root,root,-)
+/etc/corolistener
+%config(noreplace) /etc/logrotate.d/corolistener
+/usr/bin/corolistener
+/usr/lib/corolistener
+/usr/lib/systemd/system/*
+/usr/lib/tmpfiles.d/corolistener.conf
+%dir %{stack}
+%config(noreplace) %{stack}/ha_*
+%{stack}/stack.py
+/usr/share/bash-completion/completions/corolistener
+/usr/share/corolistener
+%doc /usr/share/doc/corolistener
+/usr/share/licenses/corolistener
+%doc /usr/share/man/*/*
