@@ -23,6 +23,7 @@ from lab.node import Node
 from lab.stories import status
 
 PYTHON, STACK = "/usr/lib/corolistener/bin/python3", "/usr/libexec/xapi/cluster-stack/corolistener"
+pytestmark = pytest.mark.hosts  # so that only one part of scripts/test builds the RPM
 UNIT = "corolistener.service"
 GLIBC = {f"lib{name}" for name in ("c.so.6", "dl.so.2", "m.so.6", "pthread.so.0", "resolv.so.2", "rt.so.1", "util.so.1")}
 OF_HOST = GLIBC | {"ld-linux-x86-64.so.2", "libgcc_s.so.1", "libz.so.1"}
