@@ -105,14 +105,3 @@ def test_examples_of_settings_are_valid(page: Path, tmp_path: Path) -> None:
     for example in manual.settings(page.read_text(encoding="utf-8")):
         (tmp_path / "settings.toml").write_text(example)
         assert problems(str(tmp_path / "settings.toml")) == []
-
-
-def test_the_figures_of_the_readme_are_from_the_measured_run() -> None:
-    readme, measured = ((TOP / name).read_text(encoding="utf-8") for name in ("README.md", "docs/performance.md"))
-    peers = re.findall(r"(?m)^\|  \| (.+) \|$", readme)[0].split(" | ")
-    compared = re.findall(r"(?m)^\| ([^|]+) \([^|]+\) \| (\d.+) \|$", readme)
-    assert compared
-    for name, cells in compared:
-        for peer, median in zip(peers, cells.split(" | "), strict=True):
-            row = rf"(?m)^\| {re.escape(name)}(: {re.escape(peer)})? \|( \d+ \|)? {re.escape(median)} \|"
-            assert not median or re.search(row, measured), (name, peer)

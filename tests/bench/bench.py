@@ -1,5 +1,4 @@
-"""Measures corolistener on real nodes: the time of a takeover, the time until VMs of a lost node run elsewhere, and the cost of
-`corolistener -l` and of an idle daemon. The planner, the simulator and a large ledger are measured without nodes."""
+"""Measures corolistener on real nodes, and the planner, the simulator and a large ledger without nodes."""
 
 import argparse
 import json
@@ -8,6 +7,7 @@ import sys
 import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -18,13 +18,13 @@ from sim.runs.large import opens_within, started
 
 from bench import (
     clients,
-    cost,
     database,
     disk,
     history,
     install,
     monitor,
     pacemaker,
+    pages,
     peers,
     place,
     planner,
@@ -39,17 +39,8 @@ from bench.scene import Scene, Takeover
 from bench.stamps import MS
 
 STOPWATCH = Path(__file__).with_name("stopwatch.py")
-FORBIDDEN = ("asyncio", "dataclasses", "libvirt", "logging", "msgspec", "pyroute2", "sqlalchemy")
-BINDINGS = "corolistener.corosync"
 ROUNDS = {"takeover": 30, "stop": 15, "list": 40}
-IDLE_S, QUICK_IDLE_S = 60.0, 3.0
-LOADED = """
-import contextlib, io, json, sys
-from corolistener.cli import main
-with contextlib.redirect_stdout(io.StringIO()):
-    main(["-l"])
-print(json.dumps(sorted(sys.modules)))
-"""
+IDLE_S, QUICK_IDLE_S = 20.0, 3.0
 QUORUM_NOTE = (
     "Quorum callback: the time at which the daemon or a probe on the new master received corosync's callback, whichever was"
     " earlier. The probe is a separate client of corosync's quorum service, and runs at the daemon's priority."
@@ -63,10 +54,6 @@ WITNESS_NOTE = (
 LIST_NOTE = (
     "-l: each process is timed on a node from spawn to exit. The commands alternate in one run, at the same real-time priority."
 )
-IDLE_NOTE = (
-    "Proportional memory understates the use of a single daemon, because the three daemons on one machine share their"
-    " libraries. Resident memory is the upper bound for one daemon."
-)
 
 Progress = Callable[[str], None]
 
@@ -74,8 +61,8 @@ Progress = Callable[[str], None]
 class Bench:
     """Data that the parts share: options and the figures so far."""
 
-    def __init__(self, rounds: int | None, quick: bool, progress: Progress, store: bool = True) -> None:
-        self.rounds, self.quick, self.progress, self.store = rounds, quick, progress, store
+    def __init__(self, rounds: int | None, quick: bool, progress: Progress) -> None:
+        self.rounds, self.quick, self.progress = rounds, quick, progress
         self.idle_s = QUICK_IDLE_S if quick else IDLE_S
         self.figures: list[Figure] = []
 
@@ -119,19 +106,19 @@ def cuts(bench: Bench, scene: Scene) -> None:
     taken = bench.repeat("cut", scene.cut, bench.count("takeover"))
     report(bench, "link cut", taken)
     values = [ms(each.lost, each.gone) for each in taken]
-    bench.add("isolated master: own first callback → address gone", "ms", values, WITNESS_NOTE, median=5)
+    bench.add("isolated master: own first callback → address gone", "ms", values, WITNESS_NOTE)
 
 
 def report(bench: Bench, cause: str, taken: list[Takeover]) -> None:
     """Add the figures of takeovers with one cause."""
     values = [ms(each.quorum, each.address) for each in taken]
-    bench.add(f"{cause}: quorum callback → address on the device", "ms", values, QUORUM_NOTE, median=1, most=5)
+    bench.add(f"{cause}: quorum callback → address on the device", "ms", values, QUORUM_NOTE)
     values = [ms(each.quorum, each.arp) for each in taken]
     bench.add(f"{cause}: quorum callback → first gratuitous ARP on the wire", "ms", values, WITNESS_NOTE, median=5)
     first = [each.seen_by for each in taken].count("probe")
     values = [ms(each.news or each.quorum, each.address) for each in taken]
     note = FIRST_NOTE.format(cause=cause.capitalize(), probe=first, count=len(taken))
-    bench.add(f"{cause}: daemon sees the node leave → address on the device", "ms", values, note, median=2)
+    bench.add(f"{cause}: daemon sees the node leave → address on the device", "ms", values, note)
     bench.add(f"{cause}: failure → address on the device", "ms", [ms(each.began, each.address) for each in taken])
 
 
@@ -139,7 +126,7 @@ def clean_stop(bench: Bench, scene: Scene) -> None:
     """Stop the master's node cleanly. Measures from SIGTERM to the address on the next node, and corosync's part of it."""
     taken = bench.repeat("stop", scene.stop, bench.count("stop"))
     values = [ms(each.began, each.address) for each in taken]
-    bench.add("clean stop of the master's node: SIGTERM → address on the next master", "ms", values, median=20)
+    bench.add("clean stop of the master's node: SIGTERM → address on the next master", "ms", values)
     bench.add("  of which the daemon's shutdown: SIGTERM → exit", "ms", [ms(each.began, each.ended) for each in taken])
     values = [ms(each.ended, each.quorum) for each in taken]
     bench.add("  of which corosync: its SIGTERM → quorum callback on the next master", "ms", values)
@@ -171,52 +158,12 @@ def raced(bench: Bench, node: Node, how: str) -> None:
     )
 
 
-def imports(bench: Bench, scene: Scene) -> None:
-    """Count the forbidden modules that `-l` imports, with and without a daemon."""
-    _, node = scene.calm()
-    with_daemon = loaded(node)
-    node.stop_daemon()
-    without = loaded(node)
-    node.start_daemon()
-    scene.calm()
-    for how, modules, forbidden in (("with", with_daemon, (*FORBIDDEN, BINDINGS)), ("without", without, FORBIDDEN)):
-        bad = [name for name in modules if any(name == each or name.startswith(f"{each}.") for each in forbidden)]
-        note = f"Imported by -l {how} a daemon and not allowed: {', '.join(bad)}." if bad else ""
-        bench.add(f"forbidden modules imported by -l, {how} a daemon", "modules", [float(len(bad))], note, most=0)
-        bench.add(f"modules imported by -l in total, {how} a daemon", "modules", [float(len(modules))])
-
-
-def loaded(node: Node) -> list[str]:
-    """Return the modules that `-l` imports on the node."""
-    found: list[str] = json.loads(node.run([sys.executable, "-P", "-c", LOADED]).stdout)
-    return [name for name in found if name not in ("contextlib", "io")]
-
-
-def idle(bench: Bench, scene: Scene) -> None:
-    """Measure memory and CPU time of the daemons in an idle cluster."""
-    scene.calm()
-    time.sleep(0 if bench.quick else 5)
-    seconds = bench.idle_s
-    bench.progress(f"idle for {seconds:g} s")
-    pids = [pid for node in scene.cluster.nodes if (pid := node.pid("daemon"))]
-    shares = cost.shares(pids, seconds)
-    memory = [cost.rollup(pid) for pid in pids]
-    bench.add("idle daemon, three nodes: proportional memory", "MB", [each["Pss"] for each in memory], IDLE_NOTE, median=45)
-    bench.add("idle daemon, three nodes: resident memory", "MB", [each["Rss"] for each in memory], IDLE_NOTE)
-    bench.add(f"idle daemon, three nodes: CPU over {seconds:g} s", "% of a core", shares, "", median=0.3)
-    every = [each for node in scene.cluster.nodes for each in node.processes()]
-    keepers = [cost.rollup(each.pid) for each in every if "corolistener.effects.keeper" in " ".join(each.argv)]
-    bench.add("idle keeper: resident memory", "MB", [each["Rss"] for each in keepers], "", median=10)
-    both = [daemon["Pss"] + keeper["Pss"] for daemon, keeper in zip(memory, keepers, strict=True)]
-    bench.add("idle daemon and its keeper: proportional memory", "MB", both, IDLE_NOTE, median=45)
-
-
 def planned(bench: Bench) -> Iterator[Figure]:
     """Measure relocation plans for 1,000 nodes and up to 100,000 VMs, `plan --any`, and `balance`."""
     rounds = bench.turns(planner.ROUNDS)
     yield from (found := planner.figures(rounds))
     yield from (*planner.any_losses(False, rounds), *planner.any_losses(True, rounds))
-    bench.figures += [*planner.against_earlier(rounds), *planner.balancing(rounds)]
+    yield from planner.balancing(rounds)
     bench.progress(planner.growth(found))
 
 
@@ -230,16 +177,21 @@ def ledgers(bench: Bench) -> Iterator[Figure]:
 Measure = Callable[[Bench], Iterable[Figure]]
 
 
-def staged(timers: Mapping[str, int], *steps: Callable[[Bench, Scene], None]) -> Measure:
-    """Return a measurement that runs the steps on three nodes with these timers. The steps add their figures themselves."""
+def staged(*steps: Callable[[Bench, Scene], None]) -> Measure:
+    """Return a measurement that runs the steps on three nodes with the tuned timers. The steps add their figures themselves."""
 
     def measure(bench: Bench) -> Iterable[Figure]:
-        with Scene(**timers, settings={} if bench.store else {"store": {"url": "off"}}) as scene:
+        with Scene(**TUNED) as scene:
             for step in steps:
                 step(bench, scene)
         return ()
 
     return measure
+
+
+def stored(kind: str, bench: Bench) -> Iterator[Figure]:
+    """Measure a VM's failover on one kind of storage."""
+    return storage.figures(kind, bench.turns(storage.ROUNDS), bench.progress)
 
 
 class Part(NamedTuple):
@@ -253,25 +205,32 @@ class Part(NamedTuple):
 
 
 WITH_VMS = (cannot, vms.cannot)
+WITH_PEERS = (cannot, pacemaker.fetch)
 PARTS = {
-    "peers": Part(
-        "against Pacemaker and keepalived",
-        lambda b: peers.figures(b.turns(peers.ROUNDS), b.idle_s, b.quick, b.progress),
-        (*WITH_VMS, pacemaker.fetch),
+    "peers/address": Part(
+        "the address, against Pacemaker and keepalived", lambda b: peers.address(b.turns(peers.ROUNDS), b.progress), WITH_PEERS
     ),
-    "takeover": Part("the address after a kill and a cut of the master", staged(TUNED, takeover, cuts)),
-    "isolated": Part("only the cuts of `takeover`", staged(TUNED, cuts)),
-    "clean-stop": Part("the address after a clean stop of the master", staged(TUNED, clean_stop)),
-    "list": Part("`corolistener -l` against corosync-quorumtool", staged(TUNED, listing)),
-    "import": Part("the modules that `-l` imports", staged(TUNED, imports)),
-    "idle": Part("memory and processor time of an idle daemon", staged(vms.ORDINARY, idle)),
-    "vms": Part(
-        "VMs: lost, migrated, suspended, idle", lambda b: vms.figures(b.rounds, b.idle_s, b.quick, b.progress), WITH_VMS
+    "peers/vm": Part(
+        "a VM's failover, against Pacemaker", lambda b: peers.vm(b.turns(peers.ROUNDS), b.progress), (*WITH_VMS, *WITH_PEERS)
     ),
+    "peers/rest": Part(
+        "memory and processor time at rest", lambda b: peers.rest(b.turns(peers.ROUNDS), b.idle_s, b.progress), WITH_PEERS
+    ),
+    "peers/load": Part("false takeovers under full load", lambda b: peers.load(b.quick, b.progress), WITH_PEERS),
+    "takeover": Part("the steps of a takeover after a kill and a cut of the master", staged(takeover, cuts)),
+    "clean-stop": Part("the steps of a takeover after a clean stop of the master", staged(clean_stop)),
+    "list": Part("`corolistener -l` against corosync-quorumtool", staged(listing)),
+    "vms/kill": Part("the steps of a VM's failover", lambda b: vms.kills(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
+    "vms/moves": Part(
+        "30 lost VMs, and live migrations", lambda b: vms.moves(b.turns(vms.MANY_ROUNDS), b.quick, b.progress), WITH_VMS
+    ),
+    "vms/suspend": Part("10 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
+    "vms/idle": Part("a daemon with 100 VMs at rest", lambda b: vms.idle(b.idle_s, b.quick, b.progress), WITH_VMS),
     "disk": Part("the heartbeat disk", lambda b: disk.figures(b.rounds, b.idle_s, b.quick, b.progress), WITH_VMS),
-    "storage": Part(
-        "a VM's failover on NFS, iSCSI and Ceph", lambda b: storage.figures(b.turns(storage.ROUNDS), b.progress), (rack.cannot,)
-    ),
+    **{
+        f"storage/{kind}": Part(f"a VM's failover on {title}", partial(stored, kind), (rack.cannot,))
+        for kind, title in storage.KINDS.items()
+    },
     "xapi": Part("xapi's query, and the time until a host is dead", lambda b: xapi.figures(b.rounds, b.quick, b.progress)),
     "install": Part("the installation on Debian hosts", lambda b: install.figures(b.turns(install.ROUNDS), b.progress)),
     "clients": Part("messages through ports, 1,200 clients", lambda b: clients.figures(b.rounds or 5, b.quick, b.progress)),
@@ -282,23 +241,25 @@ PARTS = {
     "simulator": Part("cost against size: adoption in the simulator", lambda b: swarm.figures(b.turns(1), b.quick), ()),
     "ledger": Part("opening a ledger of 100,000 VMs", ledgers, ()),
     "events": Part("the store of events", lambda b: history.figures(b.count("list"), b.quick), ()),
-    "monitor": Part("the web page and the metrics", lambda b: monitor.figures(b.turns(10), b.idle_s, b.progress), ()),
+    "monitor": Part("the web page and the metrics", lambda b: monitor.figures(b.turns(5), b.idle_s, b.progress), ()),
 }
 """All parts, in the order in which they run. A part that yields its figures keeps the earlier ones if it fails."""
 
 
 def chosen(words: Sequence[str]) -> dict[str, Part]:
-    """Return the parts for words NAME or NAME:ROUNDS, in the order of PARTS. Raises ValueError for any other word."""
+    """Return the parts for words NAME or NAME:ROUNDS, in the order of PARTS. `vms` means all parts `vms/...`.
+
+    Raises ValueError for any other word.
+    """
     wanted = dict(PARTS) if not words or "all" in words else {}
     for word in (each for each in words if each != "all"):
         name, colon, rounds = word.partition(":")
-        if name not in PARTS:
+        meant = [each for each in PARTS if name in (each, each.partition("/")[0])]
+        if not meant:
             raise ValueError(f"no part named {word!r}; there are: {' '.join(PARTS)} all")
         if colon and not (rounds.isdecimal() and int(rounds)):
             raise ValueError(f"{word}: expected a number of rounds after the colon, as in {name}:3")
-        wanted[name] = PARTS[name]._replace(rounds=int(rounds) if colon else None)
-    if "takeover" in wanted:
-        wanted.pop("isolated", None)
+        wanted |= {each: PARTS[each]._replace(rounds=int(rounds) if colon else None) for each in meant}
     return {name: wanted[name] for name in PARTS if name in wanted}
 
 
@@ -308,20 +269,31 @@ def obstacle(parts: Iterable[Part]) -> str:
     return next(filter(None, (need() for need in needs)), "")
 
 
-def run(bench: Bench, parts: Mapping[str, Part], wait_s: float) -> list[str]:
-    """Run the parts, and return the names of those that failed. Ctrl-C ends the run, and keeps the figures so far."""
+def run(bench: Bench, parts: Mapping[str, Part], wait_s: float, command: str = "") -> list[str]:
+    """Run the parts, and return the names of those that failed. Ctrl-C ends the run, and keeps the figures so far.
+
+    With a `command`, each part is recorded as soon as it has finished.
+    """
     failed, rounds = [], bench.rounds
     for position, (name, part) in enumerate(parts.items()):
         bench.rounds = part.rounds or rounds
         try:
             place.quiet(wait_s, bench.progress)
             bench.progress(f"{name} begins")
-            began = time.monotonic()
+            began, first = time.monotonic(), len(bench.figures)
+            commit, load = place.commit(), place.load()
             for figure in part.measure(bench):
                 bench.figures.append(figure)
             bench.progress(f"{name} took {time.monotonic() - began:.0f} s")
+            if command:
+                found = [figure for figure in bench.figures[first:] if figure.values]
+                loads, rows = f"{load:.1f} before, {place.load():.1f} after", [figure.row() for figure in found]
+                pages.record({name: place.Run(command, commit, place.machine(), loads, rows, notes(found))})
         except KeyboardInterrupt:
             return [*failed, *list(parts)[position:]]
+        except pages.RefusedError as error:
+            bench.progress(f"{name}: {error}")
+            failed.append(name)
         except Exception:  # noqa: BLE001
             bench.progress(f"{name} failed: {traceback.format_exc()}")
             failed.append(name)
@@ -337,30 +309,36 @@ def lines(bench: Bench) -> Iterator[str]:
 
 def parser() -> argparse.ArgumentParser:
     """Return the parser of the command line."""
-    listed = "parts:" + "".join(f"\n  {name:12}{part.about}" for name, part in PARTS.items())
+    listed = "parts:" + "".join(f"\n  {name:18}{part.about}" for name, part in PARTS.items())
     top = argparse.ArgumentParser("scripts/bench", None, __doc__, listed, formatter_class=argparse.RawDescriptionHelpFormatter)
-    top.add_argument("parts", nargs="*", metavar="PART", help="the parts to run, or all (the default); PART:N runs N rounds")
     top.add_argument(
-        "--rounds",
-        type=int,
-        metavar="N",
-        help="rounds per measurement (default: 30 takeovers per cause, 15 stops, 9 plans;"
-        " for vms, 5 kills and cuts, and 3 for a node with 30 VMs)",
+        "parts",
+        nargs="*",
+        metavar="PART",
+        help="the parts to run, or all (the default); `vms` means vms/*; PART:N runs N rounds",
     )
+    top.add_argument("--rounds", type=int, metavar="N", help="rounds per measurement (default: each part has its own number)")
     top.add_argument("--idle", type=float, metavar="S", help=f"seconds of each period at rest (default: {IDLE_S:g})")
     top.add_argument("--quick", action="store_true", help="quick test: one or two rounds, and short periods of rest and load")
     top.add_argument("--wait", type=float, default=0, metavar="S", help="wait up to S seconds until the machine is idle")
-    top.add_argument("--no-store", action="store_true", help="takeover, idle: switch the store off, to see what it costs")
     top.add_argument("--json", action="store_true", help="print JSON instead of a table")
-    top.add_argument(
-        "--readme", action="store_true", help="also write the table into docs/performance.md, and a summary into README.md"
-    )
+    top.add_argument("--record", action="store_true", help=f"also write the figures into {place.DATA}, and update the pages")
     return top
 
 
 def tell(text: str) -> None:
     """Report progress."""
     print(f"bench: {text}", file=sys.stderr, flush=True)
+
+
+def check_recordable(parts: Mapping[str, Part], rounds: int | None, quick: bool) -> None:
+    """Raise ValueError if `pages.record` would refuse the run after all its work."""
+    if quick:
+        raise ValueError("--quick only tests the bench, so it cannot be used with --record")
+    shown = {part for part, _ in pages.SHOWN} - {pages.ONE_PERIOD}
+    for name, part in parts.items():
+        if name in shown and (part.rounds or rounds or pages.LEAST_ROUNDS) < pages.LEAST_ROUNDS:
+            raise ValueError(f"{name} is shown in {pages.PAGE}: --record needs at least {pages.LEAST_ROUNDS} rounds")
 
 
 def main() -> int:
@@ -370,26 +348,26 @@ def main() -> int:
         parts = chosen(options.parts)
         if not all(value is None or 0 < value <= 3600 for value in (options.rounds, options.idle)):
             raise ValueError("--rounds and --idle must be above 0, and at most 3600")
+        if options.record:
+            check_recordable(parts, options.rounds, options.quick)
     except ValueError as error:
         tell(str(error))
         return 2
     if reason := obstacle(parts.values()):
         tell(reason)
         return 1
-    start = place.here()
-    bench = Bench(options.rounds, options.quick, tell, not options.no_store)
+    start = f"{place.machine()}; load average {place.load():.1f} before"
+    bench = Bench(options.rounds, options.quick, tell)
     bench.idle_s = options.idle or bench.idle_s
-    failed = run(bench, parts, options.wait)
+    failed = run(bench, parts, options.wait, shlex.join(["scripts/bench", *sys.argv[1:]]) if options.record else "")
     bench.figures = [figure for figure in bench.figures if figure.values]
-    where = f"{start}; load average {place.load():.1f} after"
+    where = f"{start}, {place.load():.1f} after"
     if failed:
         where += f". These parts did not finish: {', '.join(failed)}"
     if options.json:
         print(json.dumps({"where": where, "figures": [figure.plain() for figure in bench.figures]}, indent=2))
     else:
         print(where, "", *lines(bench), sep="\n")
-    if options.readme and bench.figures:
-        place.write_pages(bench.figures, where, shlex.join(["scripts/bench", *sys.argv[1:]]))
     return 1 if failed else 0
 
 

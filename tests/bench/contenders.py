@@ -9,7 +9,7 @@ import os
 import random
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from lab.agents import Power
@@ -58,10 +58,11 @@ class Contender:
     """Three nodes with a floating address. `unit`: the program's name in the lab; `timers`: corosync's, if it uses that."""
 
     unit: str
+    service: Mapping[str, Any] = {"check_interval_s": 10}
 
     def __init__(self, name: str, **timers: Any) -> None:
         self.name, self.ring = name, bool(timers)
-        settings: dict[str, Any] = {"cluster": {"on_takeover": "keep"}, "service": {"check_interval_s": 10}}
+        settings: dict[str, Any] = {"cluster": {"on_takeover": "keep"}, "service": self.service}
         self.cluster = Cluster(3, prios=PRIOS, settings=settings, **timers)
         self.heir, _, self.victim = self.cluster.nodes
         self._pids: tuple[int | None, int | None] = (None, None)
@@ -169,6 +170,12 @@ class Corolistener(Contender):
 
     def told(self, since: int) -> list[int]:
         return [line.wall for line in stamps.lines(self.heir.log_text(), since) if line.code in ("left", "view")]
+
+
+class WithoutService(Corolistener):
+    """corolistener with only the address, like its peers."""
+
+    service: Mapping[str, Any] = {"hook": None, "unit": "none"}
 
 
 class Pacemaker(Contender):

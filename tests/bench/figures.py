@@ -1,15 +1,28 @@
 """Figures: measured values, their goals, and how they are printed."""
 
 import statistics
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
+
+
+class Row(NamedTuple):
+    """A figure as it is printed and recorded."""
+
+    name: str
+    n: str
+    median: str
+    min: str
+    max: str
+    unit: str
+    target: str
+    reached: str
 
 
 @dataclass(frozen=True, slots=True)
 class Figure:
     """Values of one kind. `median` and `most`: the goals for the median and the maximum, or None; `note`: how the values were
-    measured; `cell`: row and column in the README's comparison with the peers."""
+    measured."""
 
     name: str
     unit: str
@@ -17,7 +30,6 @@ class Figure:
     median: float | None = None
     most: float | None = None
     note: str = ""
-    cell: tuple[str, str] | None = None
 
     @property
     def reached(self) -> bool | None:
@@ -34,11 +46,11 @@ class Figure:
         parts += [f"worst ≤ {self.most:g}"] if self.most is not None else []
         return ", ".join(parts)
 
-    def cells(self) -> tuple[str, ...]:
-        """Return name, count, median, minimum, maximum, unit, goal, and whether the goal was reached."""
-        shown = [number(value) for value in (statistics.median(self.values), min(self.values), max(self.values))]
+    def row(self) -> Row:
+        """Return the figure as text."""
+        median, least, most = map(number, (statistics.median(self.values), min(self.values), max(self.values)))
         verdict = {None: "", True: "yes", False: "NO"}[self.reached]
-        return (self.name, str(len(self.values)), *shown, self.unit, self.goal, verdict)
+        return Row(self.name, str(len(self.values)), median, least, most, self.unit, self.goal, verdict)
 
     def plain(self) -> dict[str, Any]:
         """Return the figure as a value for JSON."""
@@ -49,9 +61,6 @@ class Figure:
         }  # fmt: skip
 
 
-HEADS = ("figure", "n", "median", "min", "max", "unit", "target", "reached")
-
-
 def number(value: float) -> str:
     """Return the number with about three significant digits and without exponent."""
     whole = isinstance(value, int) or abs(value) >= 100
@@ -60,20 +69,13 @@ def number(value: float) -> str:
 
 def table(figures: Iterable[Figure]) -> list[str]:
     """Return aligned columns for a terminal: numbers to the right, text to the left."""
-    rows = [HEADS, *(figure.cells() for figure in figures)]
-    widths = [max(len(row[column]) for row in rows) for column in range(len(HEADS))]
+    rows = [Row._fields, *(figure.row() for figure in figures)]
+    widths = [max(len(row[column]) for row in rows) for column in range(len(Row._fields))]
     right = range(1, 5)
     return [
         "  ".join(cell.rjust(widths[at]) if at in right else cell.ljust(widths[at]) for at, cell in enumerate(row)).rstrip()
         for row in rows
     ]
-
-
-def markdown(figures: Sequence[Figure]) -> list[str]:
-    """Return a table for docs/performance.md."""
-    rows = [HEADS, tuple("---:" if 1 <= at <= 4 else "---" for at in range(len(HEADS)))]
-    rows += [figure.cells() for figure in figures]
-    return ["| " + " | ".join(row) + " |" for row in rows]
 
 
 def notes(figures: Iterable[Figure]) -> list[str]:

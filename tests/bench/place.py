@@ -1,35 +1,42 @@
-"""The machine on which the figures were measured, and the place where they are written."""
+"""The machine and the commit on which figures are measured, and the data file that keeps them."""
 
+import json
 import os
 import platform
 import re
-import statistics
+import subprocess
 import time
-from collections.abc import Callable, Sequence
-from dataclasses import replace
+import tomllib
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from lab.machine import CHECKOUT
 
-from bench.figures import Figure, markdown, notes, number
+from bench.figures import Row
 
 QUIET = 0.7
 """If the load average of the last minute is below this, the machine is free. A lab alone causes about 0.2."""
-TITLE = "## Figures"
-PAGE = "docs/performance.md"
-HEADLINES = (
-    "node killed, token 1000: SIGKILL → its VM runs elsewhere",
-    "master killed: quorum callback → database writable",
-)
-"""README.md shows these figures below the comparison with the peers, in the same table."""
-PEERS = (
-    "corolistener and Pacemaker have the same [tuned timers](docs/fencing.md#tuned-timers). keepalived is shown with two\n"
-    "intervals of its adverts. It has no quorum, and runs no VMs."
-)
+DATA = "tests/bench/figures.toml"
+HEAD = f"""\
+# Written by `scripts/bench --record PART`: the last run of each part. docs/performance.md shows a selection.
+# A figure is: {", ".join(Row._fields)}.
+"""
 
 
-def here() -> str:
-    """Return processor, memory, system and load of this machine."""
+class Run(NamedTuple):
+    """The recorded run of a part. `load`: the load average before and after it; `notes`: how the figures were measured."""
+
+    command: str
+    commit: str
+    machine: str
+    load: str
+    figures: list[Row]
+    notes: list[str]
+
+
+def machine() -> str:
+    """Return processor, memory and system of this machine."""
     model = re.search(r"^model name\s*:\s*(.*)$", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
     total = re.search(r"^MemTotal:\s*(\d+)", Path("/proc/meminfo").read_text(), re.MULTILINE)
     system = re.search(r'^PRETTY_NAME="(.*)"$', Path("/etc/os-release").read_text(), re.MULTILINE)
@@ -39,9 +46,18 @@ def here() -> str:
         system[1] if system else "",
         f"Linux {platform.release()}",
         f"Python {platform.python_version()}",
-        f"load average {load():.1f} before",
     ]
     return ", ".join(part for part in parts if part)
+
+
+def commit(top: Path = CHECKOUT) -> str:
+    """Return the checkout's commit, and whether its code has changed since. Pages and figures do not count as code."""
+
+    def git(*words: str) -> str:
+        return subprocess.run(["git", "-C", top, *words], capture_output=True, text=True, check=False).stdout.strip()
+
+    changed = git("status", "--porcelain", "--", ":!*.md", f":!{DATA}")
+    return (git("rev-parse", "--short=8", "HEAD") or "unknown") + (" with changes" if changed else "")
 
 
 def load() -> float:
@@ -57,46 +73,25 @@ def quiet(wait_s: float, progress: Callable[[str], None]) -> None:
         time.sleep(min(10, max(0.1, end - time.monotonic())))
 
 
-def section(figures: Sequence[Figure], where: str, command: str = "scripts/bench") -> str:
-    """Return the section for PAGE."""
-    below = [f"{each}  " for each in notes(figures)]
-    return "\n".join([TITLE, "", f"`{command}` on {where}.", "", *markdown(figures), "", *below]).rstrip() + "\n"
+def read(top: Path = CHECKOUT) -> dict[str, Run]:
+    """Return the recorded runs, by part."""
+    tables = tomllib.loads((top / DATA).read_text(encoding="utf-8"))
+    return {part: Run(**{**table, "figures": [Row(*row) for row in table["figures"]]}) for part, table in tables.items()}
 
 
-def put(text: str, section: str) -> str:
-    """Return the page with this section instead of the old one, or at the end."""
-    old = re.search(rf"^{TITLE}\n.*?(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
-    if old is None:
-        return f"{text.rstrip()}\n\n{section}"
-    rest = text[old.end() :]
-    return text[: old.start()] + section + (f"\n{rest}" if rest else "")
+def write(runs: Mapping[str, Run], top: Path = CHECKOUT) -> None:
+    """Write the data file, with a line for each figure."""
+    lines = [HEAD]
+    for part, run in sorted(runs.items()):
+        lines.append(f"[{_toml(part)}]")
+        for key, value in run._asdict().items():
+            if isinstance(value, list) and value:
+                lines += [f"{key} = [", *(f"  {_toml(each)}," for each in value), "]"]
+            else:
+                lines.append(f"{key} = {_toml(value)}")
+        lines.append("")
+    (top / DATA).write_text("\n".join(lines), encoding="utf-8")
 
 
-STORAGE = """The VMs' disks are in a local directory, whose locks end with their node. On NFSv4, a VM also waits for
-[the server's lease](docs/storage.md#the-time-of-a-failover)."""
-
-
-def headlines(figures: Sequence[Figure]) -> str:
-    """Return the section for README.md."""
-    own = [replace(each, cell=(each.name, "corolistener")) for name in HEADLINES for each in figures if each.name == name]
-    intro = f"Medians from the run in [{PAGE}]({PAGE}), which has the machine, the method and all other figures."
-    peers = [PEERS] if any(each.cell for each in figures) else []
-    return "\n".join([TITLE, "", intro, STORAGE, *peers, *comparison([*figures, *own])]) + "\n"
-
-
-def comparison(figures: Sequence[Figure]) -> list[str]:
-    """Return the lines of a table with a column for each program that the run has measured."""
-    cells = {each.cell: each for each in figures if each.cell}
-    units = {row: each.unit for (row, _), each in cells.items()}
-    columns = list(dict.fromkeys(column for _, column in cells))
-    shown = {cell: number(statistics.median(each.values)) for cell, each in cells.items()}
-    rows = [["", *columns], ["---", *["---:"] * len(columns)]]
-    rows += [[f"{row} ({unit})", *(shown.get((row, column), "") for column in columns)] for row, unit in units.items()]
-    return ["", *(f"| {' | '.join(row)} |" for row in rows)] if cells else []
-
-
-def write_pages(figures: Sequence[Figure], where: str, command: str, top: Path = CHECKOUT) -> None:
-    """Replace the figures in PAGE and README.md, so that both show the same run."""
-    for name, new in ((PAGE, section(figures, where, command)), ("README.md", headlines(figures))):
-        path = top / name
-        path.write_text(put(path.read_text(), new))
+def _toml(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False)

@@ -5,19 +5,14 @@ There are four clusters. `mixed` is typical: a fifth of the VMs has its own stor
 the same size. In `limited`, the nodes with the most free memory have reached their VM limit.
 
 `any_losses` measures `plan --any N` from the daemon's snapshot on, for 32 nodes with 1,000 `mixed` VMs in 75 % of their memory.
-`against_earlier` compares the planner with that of the commit EARLIER, and `balancing` measures the plan of `balance`.
+`balancing` measures the plan of `balance`.
 """
 
 import random
-import subprocess
-import sys
-import tempfile
 import time
 from collections import Counter
 from collections.abc import Sequence
-from contextlib import ExitStack
 from dataclasses import replace
-from pathlib import Path
 
 from bench.figures import Figure
 from corolistener.core.model import preferences
@@ -33,21 +28,6 @@ from corolistener.wire.control.layout import packed
 GIB = 1 << 20
 NODES, LOST, ROUNDS = 1000, 1000, 9
 FLAVOURS = (1, 1, 2, 2, 2, 4, 4, 8, 16)
-EARLIER = "dcdd61cb"
-"""The last commit whose planner had no scores."""
-TOP = Path(__file__).resolve().parents[2]
-TIMER = """
-import gc, sys, time
-sys.path[:0] = sys.argv[1], sys.argv[1] + "/tests"
-from bench import planner
-assert sys.modules[planner.plan.__module__].__file__.startswith(sys.argv[1])
-case = planner.cluster("mixed", int(sys.argv[2]))
-for _ in sys.stdin:
-    gc.collect()  # or a full collection would hit some rounds of one planner, and others of the other
-    begin = time.process_time()
-    planner.plan(*case)
-    print((time.process_time() - begin) * 1000, flush=True)
-"""
 Case = tuple[list[Capacity], list[Placement], list[Vm]]
 
 
@@ -114,34 +94,6 @@ def growth(found: Sequence[Figure]) -> str:
     """Return the growth from 10,000 to 100,000 VMs, computed from the shortest times."""
     small, large = (min(figure.values) for figure in found[:2])
     return f"growth from 10,000 to 100,000 VMs: {large / small:.1f} times"
-
-
-def against_earlier(rounds: int = ROUNDS, count: int = 100_000) -> list[Figure]:
-    """Return the processor time of a plan, relative to EARLIER. Each planner has a process, and they take turns.
-
-    Returns nothing if the history of this checkout lacks that commit.
-    """
-    tree = subprocess.run(
-        ["git", "-C", TOP, "archive", EARLIER, "corolistener", "tests/bench"], capture_output=True, check=False
-    )
-    if tree.returncode:
-        print(f"no comparison with {EARLIER}: {tree.stderr.decode().strip()}", file=sys.stderr)
-        return []
-    with ExitStack() as stack:
-        earlier = stack.enter_context(tempfile.TemporaryDirectory())
-        subprocess.run(["tar", "-xC", earlier], input=tree.stdout, check=True)
-        commands = ([sys.executable, "-c", TIMER, str(top), str(count)] for top in (earlier, TOP))
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
-        timers = [stack.enter_context(subprocess.Popen(each, **pipes)) for each in commands]
-        times = [[_timed(each) for each in timers] for _ in range(rounds + 1)][1:]  # in the first, the other is still starting
-    note = f"{EARLIER} took at least {min(old for old, _ in times):.0f} ms, this planner {min(new for _, new in times):.0f} ms."
-    name = f"plan, mixed, {NODES} nodes, {count} VMs, {LOST} lost, against {EARLIER}"
-    return [Figure(name, "times", tuple(new / old for old, new in times), median=1.3, note=note)]
-
-
-def _timed(timer: subprocess.Popen) -> float:
-    timer.stdin.write("\n")
-    return float(timer.stdout.readline())
 
 
 def unbalanced(count: int) -> tuple[list[Capacity], list[Resident]]:

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable, Iterator
 from datetime import datetime
+from itertools import pairwise
 from typing import NamedTuple
 
 from lab.rack.computer import Computer
@@ -10,7 +11,7 @@ from lab.rack.rack import Rack
 
 from bench.figures import Figure
 
-ROUNDS = 3
+ROUNDS = 5
 KINDS = {
     "nfs4": "NFSv4",
     "released": "NFSv4 with release_locks",
@@ -18,11 +19,6 @@ KINDS = {
     "iscsi": "iSCSI and LVM",
     "ceph": "Ceph",
 }
-NOTE = (
-    "Storage: three nodes of the rack, with the timers of `init` and a watchdog of 30 s as the proof. Detection ends with the"
-    " new ring. Lock ends when libvirt launches the QEMU that boots, so it includes libvirt's preparation. Start ends when the"
-    " server has the guest's first write. The nodes are User-Mode Linux, on which programs start about ten times slower."
-)
 
 
 class Failover(NamedTuple):
@@ -47,8 +43,8 @@ def launched(node: Computer) -> float:
     return datetime.fromisoformat(last.partition(": ")[0]).timestamp()
 
 
-def failover(rack: Rack) -> Failover:
-    """Let the VM's node lose its power, and boot it again after the failover."""
+def failover(rack: Rack, again: bool) -> Failover:
+    """Let the VM's node lose its power, and measure the failover. `again`: boot the node for another round."""
     old, starts = rack.settle(), rack.witness.counts.starts
     lost = time.time()
     old.power_off()
@@ -56,22 +52,24 @@ def failover(rack: Rack) -> Failover:
     first = next(write.at for write in rack.witness.writes if write.counts.starts > starts)
     new = rack.wait_for(rack.holder, "the cluster knows where the VM runs")
     found = Failover(lost, logged(new, "ring", lost), logged(new, "proven", lost), launched(new), first)
-    rack.repair()
+    if again:
+        rack.repair()
     rack.witness.assert_no_step_back()
     return found
 
 
-def split(title: str, taken: list[Failover]) -> Iterator[Figure]:
-    """Return the whole time of these failovers, and its parts."""
-    yield Figure(f"{title}: power loss → the VM writes again", "s", tuple(each.start - each.lost for each in taken), note=NOTE)
-    for place, part in enumerate(Failover._fields[1:]):
-        yield Figure(f"  of which {part}", "s", tuple(each[place + 1] - each[place] for each in taken))
+NAMES = (*Failover._fields[1:], "in all")
 
 
-def figures(rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
-    """Measure each kind of storage in a rack of its own."""
-    for kind, title in KINDS.items():
-        progress(f"{title}: the rack boots")
-        with Rack(kind) as rack:
-            rack.found()
-            yield from split(title, [failover(rack) for _ in range(rounds)])
+def figures(kind: str, rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
+    """Measure the steps of a failover on one of KINDS, and the whole time. docs/performance.md has the method."""
+    taken = []
+    progress(f"{KINDS[kind]}: the rack boots")
+    with Rack(kind) as rack:
+        rack.found()
+        for number in range(1, rounds + 1):
+            moments = failover(rack, again=number < rounds)
+            taken.append([*(end - begin for begin, end in pairwise(moments)), moments.start - moments.lost])
+            progress(f"{KINDS[kind]} {number}/{rounds}: {', '.join(f'{each:.1f}' for each in taken[-1])} s")
+    for name, values in zip(NAMES, zip(*taken, strict=True), strict=True):
+        yield Figure(name, "s", values)

@@ -1,14 +1,16 @@
-"""Figures: when a goal counts as reached, and the sections of the pages that contain them."""
+"""Figures: when a goal counts as reached, and the data file and the pages that contain them."""
 
 import json
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from lab.cluster import LabError
 
-from bench import pacemaker, place
-from bench.bench import PARTS, Bench, Part, chosen, run
-from bench.figures import Figure, markdown, notes, table
+from bench import pages, place
+from bench.bench import PARTS, Bench, Part, check_recordable, chosen, run
+from bench.figures import Figure, notes, table
 from bench.peers import Match
 
 
@@ -27,44 +29,62 @@ def test_tables() -> None:
     figures = [Figure("f", "ms", (0.25, 123.4), 3.0, 20.0, "one way"), Figure("a longer name", "×", (1.5,), note="one way")]
     assert len({line.index("ms") for line in table(figures)[1:2]}) == 1
     assert table(figures)[1].split()[:5] == ["f", "2", "61.8", "0.25", "123"]
-    assert markdown(figures)[2].startswith("| f | 2 | 61.8 | 0.25 | 123 | ms | median ≤ 3, worst ≤ 20 | NO |")
     assert notes(figures) == ["one way"]
 
 
-def test_a_page_keeps_one_section() -> None:
-    text = "# it\n\nwords\n"
-    once = place.put(text, place.section([Figure("f", "ms", (1.0,))], "a machine"))
-    assert once.startswith(text)
-    assert once.count(place.TITLE) == 1
-    followed = once + "\n## License\n\nBSD\n"
-    again = place.put(followed, place.section([Figure("g", "ms", (2.0,))], "another"))
-    assert again.count(place.TITLE) == 1
-    assert "| g |" in again
-    assert "| f |" not in again
-    assert again.endswith("\n\n## License\n\nBSD\n")
+def test_the_pages_agree_with_the_data_file() -> None:
+    runs = place.read()
+    assert runs.keys() <= PARTS.keys()
+    for path, text in pages.rendered(runs):
+        assert path.read_text() == text, "run in tests/: python -m bench.pages"
 
 
-def test_both_pages_get_the_same_run(tmp_path: Path) -> None:
-    (tmp_path / "docs").mkdir()
-    for name in (place.PAGE, "README.md"):
-        (tmp_path / name).write_text((place.CHECKOUT / name).read_text())
-    figures = [Figure(name, "ms", (1.0, 7.0, 9.0)) for name in ("other", *place.HEADLINES)]
-    place.write_pages(figures, "a machine", "scripts/bench --readme", tmp_path)
-    readme, page = ((tmp_path / name).read_text() for name in ("README.md", place.PAGE))
-    assert [name for name in ("other", *place.HEADLINES) if f"| {name} (ms) | 7.00 |" in readme] == list(place.HEADLINES)
-    assert readme.count("| ---: |\n") == 1, "the README has one table of figures"
-    assert page.count("| 3 | 7.00 | 1.00 | 9.00 |") == len(figures)
-    assert "\n## Pages\n" in readme
-    assert "\n## Method\n" in page
-    assert "`scripts/bench --readme` on a machine." in page
-    assert page.count("| figure | n |") == 1, "a table of another run is left"
+@pytest.fixture
+def top(tmp_path: Path) -> Path:
+    """A copy of the data file and the pages."""
+    for name in (place.DATA, pages.PAGE, pages.README):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(place.CHECKOUT / name, tmp_path / name)
+    return tmp_path
 
 
-def test_the_readme_has_a_column_for_each_peer() -> None:
-    cells = (("kill", "ours", (1.0, 2.0, 9.0)), ("kill", "theirs", (300.0,)), ("VM", "ours", (0,)))
-    figures = [Figure("f", "ms", values, cell=(row, column)) for row, column, values in cells]
-    shown = place.headlines([*figures, Figure("other", "ms", (1.0,))]).splitlines()
-    assert shown[-4:] == ["|  | ours | theirs |", "| --- | ---: | ---: |", "| kill (ms) | 2.00 | 300 |", "| VM (ms) | 0 |  |"]
+def measured(part: str, rounds: int) -> dict[str, place.Run]:
+    """Return a run that has the part's figures of the page, and another one."""
+    names = [*(name for each, name in pages.SHOWN if each == part), 'a "detail"']
+    rows = [Figure(name, "ms", (7654.0,) * rounds, median=1).row() for name in names]
+    return {part: place.Run("scripts/bench --record", "abcd1234", "a machine", "0.1 before, 0.2 after", rows, ["a note"])}
+
+
+def test_a_part_replaces_only_its_own_figures(top: Path) -> None:
+    before, new = place.read(top), measured("peers/vm", 5)
+    pages.record(new, top)
+    assert place.read(top) == {**before, **new}
+    page, readme = ((top / name).read_text() for name in (pages.PAGE, pages.README))
+    assert all("| node killed → its VM runs (ms) | 7654 | 7654 |  |  |\n" in text for text in (page, readme))
+    assert ": corolistener : Pacemaker | 7654 ms | 7654 to 7654 | ≤ 1 ms | no |\n" in page
+    assert "| `peers/vm` | abcd1234 | a machine |\n" in page
+    assert "detail" not in page
+    pages.record({"peers/vm": before["peers/vm"]._replace(figures=new["peers/vm"].figures)}, top)
+    assert "abcd1234" not in (top / pages.PAGE).read_text()
+
+
+def test_a_page_shows_no_figure_with_fewer_than_five_rounds(top: Path) -> None:
+    before = place.read(top)
+    for part in ("peers/vm", "storage/ceph", "database"):
+        with pytest.raises(pages.RefusedError, match="needs 5 rounds"):
+            pages.record(measured(part, 4), top)
+        assert not any("7654" in text for _, text in pages.rendered(measured(part, 4)))
+        assert any("7654" in text for _, text in pages.rendered(measured(part, 5)))
+    assert place.read(top) == before
+    pages.record({**measured(pages.ONE_PERIOD, 1), **measured("xapi", 1)}, top)
+    assert "in one period of 300 s of full load (ms) | 7654 |" in (top / pages.PAGE).read_text()
+
+
+def test_too_few_rounds_are_refused_before_the_run() -> None:
+    check_recordable(chosen(["storage", "xapi:1", "peers/load:1"]), None, quick=False)
+    for word, rounds, quick in (("storage:4", None, False), ("peers/vm", 1, False), ("xapi", None, True)):
+        with pytest.raises(ValueError, match="--record"):
+            check_recordable(chosen([word]), rounds, quick)
 
 
 def test_a_part_that_fails_loses_no_figure() -> None:
@@ -80,22 +100,23 @@ def test_a_part_that_fails_loses_no_figure() -> None:
     assert any("no quorum" in line for line in told)
 
 
-def test_a_peer_that_fails_is_left_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_peer_that_fails_is_left_out() -> None:
     def hangs() -> int:
         calls.append("theirs")
         raise AssertionError("no takeover")
 
     calls: list[str] = []
-    monkeypatch.setattr(pacemaker, "version", str)
     match = Match(3, lambda text: None)
-    assert match.alternate("kill", {"theirs": hangs, "ours": lambda: 1}, 3600) == {"ours": [1, 1, 1]}
+    assert match.alternate("kill", {"theirs": hangs, "ours": lambda: 1}) == {"ours": [1, 1, 1]}
     assert match.failed == calls == ["theirs"]
-    assert match.alternate("cut", {"ours": lambda: 1}, 0) == {"ours": [1]}, "without time, one round is left"
+    with pytest.raises(LabError, match="left out: theirs"):
+        match.check()
 
 
 def test_the_choice_of_parts() -> None:
-    assert {name: part.rounds for name, part in chosen(["vms:2", "list"]).items()} == {"list": None, "vms": 2}
-    assert chosen(["all", "vms:2"]).keys() == chosen([]).keys() == PARTS.keys() - {"isolated"}
+    assert {name: part.rounds for name, part in chosen(["vms/kill:2", "list"]).items()} == {"list": None, "vms/kill": 2}
+    assert list(chosen(["peers"])) == ["peers/address", "peers/vm", "peers/rest", "peers/load"]
+    assert chosen(["all", "vms:2"]).keys() == chosen([]).keys() == PARTS.keys()
     for word in ("takeoff", "vms:0", "vms:", "vms:x", "all:2"):
         with pytest.raises(ValueError, match=word):
             chosen([word])

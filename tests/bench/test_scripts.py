@@ -13,10 +13,13 @@ import pytest
 from lab import hypervisor, manual
 from lab.cluster import CHECKOUT, CLOUD_IP, cannot, wait_for
 
+from bench import pages
+from bench.bench import chosen
+
 pytestmark = pytest.mark.lab
 LIMIT_S = 600
 QUESTION = re.compile(r"corolistener (status|why|incident|vm list)")
-WITHOUT_VMS = ("takeover", "clean-stop", "list", "import", "idle", "planner", "events")
+WITHOUT_VMS = ("takeover", "clean-stop", "list", "planner", "events")
 
 
 @pytest.fixture(autouse=True)
@@ -30,12 +33,14 @@ def script(name: str, *words: str) -> subprocess.CompletedProcess[str]:
 
 
 def have_shape(parts: tuple[str, ...], names: tuple[str, ...]) -> None:
-    """Check that these parts print figures, including the named ones, which have a goal."""
+    """Check that these parts print figures, including those of the page, and the named ones, which have a goal."""
     done = script("bench", "--quick", "--rounds", "1", "--json", *parts)
     assert done.returncode == 0, done.stderr
     found = json.loads(done.stdout)
     assert "load average" in found["where"]
     figures = {figure["name"]: figure for figure in found["figures"]}
+    shown = {name for part, name in pages.SHOWN if part in chosen(parts) and part != pages.ONE_PERIOD}
+    assert shown - figures.keys() == set()
     for name in names:
         figure = figures.pop(name)
         assert 0 <= figure["min"] <= figure["median"] <= figure["max"], figure
@@ -48,16 +53,9 @@ def have_shape(parts: tuple[str, ...], names: tuple[str, ...]) -> None:
 @pytest.mark.long
 def test_every_figure_has_its_shape() -> None:
     names = (
-        "node killed: quorum callback → address on the device",
         "node killed: quorum callback → first gratuitous ARP on the wire",
-        "link cut: quorum callback → address on the device",
-        "isolated master: own first callback → address gone",
-        "clean stop of the master's node: SIGTERM → address on the next master",
         "corolistener -l : corosync-quorumtool -l, with a daemon",
         "corolistener -l : corosync-quorumtool -l, without a daemon",
-        "idle daemon, three nodes: proportional memory",
-        "idle daemon, three nodes: CPU over 3 s",
-        "forbidden modules imported by -l, with a daemon",
         "events --since 1h, of 10000 events",
         "plan, limited, 1000 nodes, 100000 VMs, 1000 lost",
     )
@@ -84,7 +82,7 @@ def test_every_figure_about_vms_has_its_shape() -> None:
 def test_every_peer_is_measured() -> None:
     if reason := hypervisor.cannot():
         pytest.skip(f"no VMs here: {reason}")
-    have_shape(("peers",), ("  corolistener : keepalived 0.1 s", "false takeovers in 5 s of full load: corolistener"))
+    have_shape(("peers",), tuple(name for part, name in pages.GOALS if part.startswith("peers/")))
 
 
 def play(command: str, shown: list[str]) -> str:

@@ -60,21 +60,24 @@ def cannot() -> str:
     return hypervisor.cannot()
 
 
-def figures(rounds: int | None, idle_s: float, quick: bool, progress: Progress) -> Iterator[Figure]:
-    """Yield each figure as soon as it is measured. Raises the same errors as `Vms`."""
-    begun = time.monotonic()
-    few = rounds or (1 if quick else ROUNDS)
+def kills(rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure the loss of a node with one VM, with each profile of timers."""
     for name, timers in PROFILES.items():
-        progress(f"vms: three nodes start, {name}")
         with VmWorld(**timers) as vm_world:
-            yield from killed(vm_world, name, few, progress)
-            if timers is ORDINARY:
-                lost, many = (QUICK_LOST if quick else LOST), rounds or (1 if quick else MANY_ROUNDS)
-                yield from many_lost(vm_world, lost, many, progress)
-                yield from migrated(vm_world, 2 * few, progress)
-                yield from cut(vm_world, few, progress)
-    yield from idle(idle_s, quick, progress)
-    progress(f"vms: {time.monotonic() - begun:.0f} s in total")
+            yield from killed(vm_world, name, rounds, progress)
+
+
+def moves(rounds: int, quick: bool, progress: Progress) -> Iterator[Figure]:
+    """Measure the loss of a node with many VMs, and live migrations."""
+    with VmWorld(**ORDINARY) as vm_world:
+        yield from many_lost(vm_world, QUICK_LOST if quick else LOST, rounds, progress)
+        yield from migrated(vm_world, 2 * rounds, progress)
+
+
+def suspends(rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure how soon a node without quorum has suspended its VMs."""
+    with VmWorld(**ORDINARY) as vm_world:
+        yield from cut(vm_world, rounds, progress)
 
 
 def killed(vm_world: VmWorld, profile: str, rounds: int, progress: Progress) -> Iterator[Figure]:
