@@ -22,6 +22,8 @@ from corolistener.sim.world.world import World
 NODES, VMS = (8, 64), (300, 3000)
 QUICK_NODES, QUICK_VMS = (3,), (6, 60)
 BOOT_MS, STARTS_MS, LIMIT_MS, LOOK_MS = 4000, 1000, 30_000, 100
+VM_KIB = 2 * GIB
+ROOMY = VmOptions(boots_after_ms=None, memory_kib=1024 * GIB, cpus=128)
 MOST_S, GROWTH_MOST = 60.0, 12.0
 NOTE = (
     "Adoption: from the first start until every VM has its label, and every node has stored the committed rows and the"
@@ -40,9 +42,9 @@ class Cost(NamedTuple):
 COSTS = (("processor time", "s"), ("virtual time", "s"), ("ring traffic", "kB"), ("peak memory", "MB"))
 
 
-def booted(nodes: int, older: int = 0) -> World:
+def booted(nodes: int, older: int = 0, vms: VmOptions = ROOMY) -> World:
     """Return a running cluster without VMs. The last `older` nodes have protocol level 3."""
-    made = cluster.world([None] * nodes, Options(vms=VmOptions(boots_after_ms=None, memory_kib=1024 * GIB, cpus=128)), seed=1)
+    made = cluster.world([None] * nodes, Options(vms=vms), seed=1)
     for node, machine in made.machines.items():
         machine.protocol = 3 if node > nodes - older else machine.protocol
         made.power_on(node)
@@ -55,7 +57,7 @@ def adopt(made: World, vms: int) -> None:
     assert made.vm_world is not None
     first, limit = len(made.vm_world.users.vms), made.heap.now + LIMIT_MS
     for number in range(first, first + vms):
-        vm, at = Vm(VmName(f"v{number}"), 2 * GIB, 1, storages=frozenset({STORAGE})), NodeId(1 + number % len(made.machines))
+        vm, at = Vm(VmName(f"v{number}"), VM_KIB, 1, storages=frozenset({STORAGE})), NodeId(1 + number % len(made.machines))
         made.heap.after((number - first) * STARTS_MS // vms, partial(made.vm_world.create, vm, at))
     while not _adopted(made, first + vms):
         assert made.heap.now < limit, f"{vms} VMs are not adopted within {LIMIT_MS} ms"
