@@ -1,13 +1,14 @@
 """The database interface of the store's writer, and its implementation for SQLite. Blocks.
 
-The SQLite implementation imports SQLAlchemy only for a schema upgrade, because the import would add 11 MB of memory to every
-daemon (design.md#store).
+The SQLite implementation needs SQLAlchemy and Alembic only for a schema upgrade. A child process does that, because the imports
+would stay in the daemon's memory for months (design.md#store).
 """
 
 import contextlib
 import gc
 import os
 import sqlite3
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -64,9 +65,7 @@ class SqliteFile:
             ((found,),) = run("SELECT version_num FROM alembic_version").fetchall()
         if found != HEAD:
             check(found, str(self._path))
-            with without_collection():
-                from corolistener.effects.store.upgrade import upgrade_file
-            upgrade_file(self._path)
+            _upgrade(self._path)
 
     @contextlib.contextmanager
     def begin(self) -> Iterator[Run]:
@@ -80,6 +79,16 @@ class SqliteFile:
     def _run(self, sql: str, *rows: Row) -> Any:
         values = [{name: for_sqlite(value) for name, value in row.items()} for row in rows]
         return self._file.executemany(sql, values) if len(values) > 1 else self._file.execute(sql, *values)
+
+
+def _upgrade(path: Path) -> None:
+    """Upgrade the file in a child process that finds the same packages as this one. Raises OSError, sqlite3.Error."""
+    code = "import sys; sys.path[:] = sys.argv[2:]; from corolistener.effects.store.upgrade import main; main(sys.argv[1])"
+    words = [sys.executable, "-I", "-S", "-c", code, str(path), *sys.path]
+    done = subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False)
+    if done.returncode:
+        why = done.stderr.strip().rpartition("\n")[2] or f"exit status {done.returncode}"
+        raise sqlite3.OperationalError(f"the upgrade of the schema failed: {why}")
 
 
 def inserting(table: str, row: Row) -> str:

@@ -1,10 +1,12 @@
 """Brings a store to the newest schema. This module is imported only for an upgrade, because Alembic is large."""
 
+import sys
 from pathlib import Path
 
 from alembic import command
 from alembic.config import Config
 from sqlalchemy import URL, Connection, NullPool, create_engine
+from sqlalchemy.exc import DBAPIError
 
 
 def configuration() -> Config:
@@ -26,3 +28,11 @@ def upgrade_file(path: Path) -> None:
     with create_engine(URL.create("sqlite", database=str(path)), poolclass=NullPool).begin() as connection:
         connection.exec_driver_sql("BEGIN IMMEDIATE")  # sqlite3 does not begin a transaction for schema changes
         upgrade(connection)
+
+
+def main(path: str) -> None:
+    """Run `upgrade_file` as a process. If SQLite refuses, its message is the last line of standard error."""
+    try:
+        upgrade_file(Path(path))
+    except DBAPIError as error:
+        sys.exit(str(error.orig))

@@ -502,3 +502,31 @@ def test_a_killed_writer_loses_nothing_that_was_in_the_store_and_repeats_nothing
     assert seen.keys() <= found.keys()
     assert len(seen) > KILLS / 10, "the kills came too early to prove anything"
     assert sqlite3.connect(path).execute("PRAGMA integrity_check").fetchone() == ("ok",)
+
+
+def first_schema(path: Path) -> str:
+    engine, config = create_engine(f"sqlite:///{path}"), configuration()
+    with engine.begin() as connection:
+        config.attributes["connection"] = connection
+        command.upgrade(config, "0001")
+    engine.dispose()
+    path.chmod(0o600)
+    return str(path)
+
+
+def test_the_upgrade_of_a_file_leaves_no_library_in_the_process(tmp_path: Path) -> None:
+    script = "import sys; from corolistener.effects.store.database import Database, Limits\n"
+    script += "Database(sys.argv[1], Limits(1, 1)).oldest(1); print(*sys.modules)"
+    file = first_schema(tmp_path / "events.db")
+    done = subprocess.run([sys.executable, "-c", script, file], capture_output=True, text=True, timeout=60, check=True)
+    assert sql(file, "SELECT version_num FROM alembic_version") == [(HEAD,)]
+    assert not {"sqlalchemy", "alembic"} & set(done.stdout.split())
+
+
+def test_a_failed_upgrade_of_a_file_is_one_line_and_changes_nothing(tmp_path: Path) -> None:
+    file = first_schema(tmp_path / "events.db")
+    with contextlib.closing(sqlite3.connect(file)) as connection:
+        connection.execute("CREATE TABLE placement (foreign_column)")
+    with pytest.raises(EffectError, match=r"the upgrade of the schema failed: table placement already exists$"):
+        Database(file, Limits(1, 1)).add([row(1)])
+    assert sql(file, "SELECT version_num FROM alembic_version") == [("0001",)]
