@@ -173,6 +173,8 @@ def rest(rounds: int, seconds: float, progress: Progress) -> Iterator[Figure]:
             yield from against(PACEMAKER, what, middle)
             yield from each_of(f"{what}, on the node with the most", unit, most)
             yield from each_of(f"its corosync: {what}", unit, ring)
+    floors = {name: [cost.imported(statement) for _ in range(rounds)] for name, statement in cost.IMPORTS.items()}
+    yield from each_of(f"{MEMORY}, only imported", "MB", floors)
 
 
 def period(units: Sequence[tuple[Contender, str]], seconds: float) -> dict[str, list[list[float]]]:
