@@ -1,5 +1,6 @@
 """What `corolistener -l` may import, because imports are most of its cost."""
 
+import hashlib
 import json
 import subprocess
 import sys
@@ -118,7 +119,7 @@ def test_only_the_verb_web_needs_the_libraries_of_the_monitor() -> None:
 
 
 def test_the_daemon_starts_without_the_libraries_of_mail_and_http() -> None:
-    """A process of its own delivers notifications. ssl cannot be listed here, because asyncio and pyroute2 import it."""
+    """A process of its own delivers notifications. ssl cannot be listed here, because asyncio imports it if it can."""
     script = "import sys; sys.modules.update(dict.fromkeys(['smtplib', 'http'])); import corolistener.daemon.main"
     subprocess.run([sys.executable, "-c", script], check=True)
 
@@ -127,3 +128,14 @@ def test_the_daemon_starts_without_libvirt() -> None:
     """A node without VMs does not need to have it."""
     script = "import sys; sys.modules['libvirt'] = None; import corolistener.daemon.main"
     subprocess.run([sys.executable, "-c", script], check=True)
+
+
+def test_the_daemon_holds_neither_openssl_nor_the_whole_of_pyroute2() -> None:
+    """They would take 11 MB. A later import of OpenSSL, such as by a database's library, must still work."""
+    script = "import sys; from corolistener.cli import run, verbs\n"
+    script += "with run.lean_imports(): import corolistener.daemon.main, corolistener.cli.hooks.hooks\n"
+    script += "print(*sys.modules); import hashlib, ssl; print(hashlib.sha256(b'abc').hexdigest())"
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
+    *modules, digest = done.stdout.split()
+    assert not {"_ssl", "_hashlib", "typing_extensions", "pyroute2.iproute", "pyroute2.config", "unittest"} & set(modules)
+    assert (digest, done.stderr) == (hashlib.sha256(b"abc").hexdigest(), "")

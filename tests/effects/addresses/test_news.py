@@ -48,6 +48,13 @@ def test_notifications_and_a_dump_of_many_datagrams_agree_with_iproute2(segment)
     segment.node.run(story())
 
 
+def test_the_attributes_have_the_numbers_of_the_whole_table_of_pyroute2():
+    from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
+
+    ours = {number: name for number, name, _ in news.CLASSES[news.LINK_CAME].nla_map}
+    assert ours == {number: ifinfmsg.nla_map[number][0] for number in ours}
+
+
 @pytest.mark.parametrize("kind", [ERROR, news.NLMSG_DONE])
 def test_a_dump_that_failed_is_not_taken_for_a_complete_one(kind):
     kernel, line = socket.socketpair(type=socket.SOCK_DGRAM)
