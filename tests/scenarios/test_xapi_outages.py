@@ -4,9 +4,12 @@ import pytest
 from gate import few
 
 from corolistener.core.fencing import agents
+from corolistener.core.protocol.actions import StoreCheckpoint
+from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.xapi import guard
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.runs.script import Teller
+from corolistener.sim.world.xapi import Xapi
 
 ALL_CUT = "cut n1 | n2 | n3"
 POOLS = {
@@ -85,3 +88,23 @@ def test_the_checker_for_harm_notices_an_early_loss(name, monkeypatch):
     hosts, vms, cut = POOLS[name]
     with pytest.raises(Violated, match=r"loses its power .* after an outage of only"):
         played(hosts, vms, f"{cut}; advance 20s")
+
+
+@pytest.mark.parametrize("stores", [True, False], ids=["slowly", "never"])
+def test_a_daemon_that_ends_waits_for_its_checkpoint(monkeypatch, stores):
+    """`ha_stop_daemon` has only the checkpoint then. If that says "bound", the call fails, and xapi fences the host."""
+    begin = Xapi.begin
+
+    def slowly(xapi, daemon, action, finish):
+        if not (isinstance(action, StoreCheckpoint) and daemon.pump.core.leaving):
+            return begin(xapi, daemon, action, finish)
+        if stores:
+            xapi.world.heap.after(700, lambda: begin(xapi, daemon, action, finish))
+        else:
+            xapi.world.heap.after(700, lambda: daemon.do(lambda: finish(Outcome(Result.FAILED, "No space left on device"))))
+        return lambda: None
+
+    monkeypatch.setattr(Xapi, "begin", slowly)
+    world = played("1", "", "daemon-stop n1; advance 4s")
+    assert not world.daemons
+    assert world.xapi.checkpoints[1].bound is not stores

@@ -314,10 +314,10 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
     `held` is True if this node may still hold a duty of the master, such as the service.
     """
     still = not held and _vms_may_stay(s, now)
-    if _blind(s):
+    if _blind(s) and not s.guard.storing:
         s.mode = Mode.LEFT  # send no `Farewell`: it would count as proof that no VM runs here, and this node cannot check that
         s.out.do(Leave())
-    elif s.guard.engaged:
+    elif s.guard.engaged or s.guard.storing:
         return
     elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), watchdog.disarm(s)])):
         _leave(s, now)

@@ -222,6 +222,8 @@ class Guard:
     - `armed`: the watchdog must run. `bound`: it must starve without a lease. `doomed`: it must starve.
     - `mute`: the node must announce that it has no watchdog.
     - `engaged`: xapi may run VMs here, so the node must not say farewell.
+    - `storing`: a changed checkpoint is being stored, so the daemon must not end yet. Without a daemon, xapi's calls have
+      only the checkpoint, and fail if it says that the host is still bound.
     - `reset_ms`: the time within which a doomed host is reset; 0 if that is not certain.
     - `detached`: the heartbeat disk is on the state file's device, and xapi may have detached that.
     - `diskless`: the heartbeat disk would be on that device, but has no room there.
@@ -235,6 +237,7 @@ class Guard:
     doomed: bool = False
     mute: bool = False
     engaged: bool = False
+    storing: bool = False
     reset_ms: int = 0
     detached: bool = False
     diskless: bool = False

@@ -29,6 +29,7 @@ def proceed(s: XapiScope, now: Instant) -> list[Instant]:
     health.proceed(s, now)
     calls.answer(s, now)
     _store(s, now)
+    s.guard.storing = stack.storing is not None and stack.stored != stack.own
     liveset.report(s, now)
     return [stack.store_at, stack.file.at, stack.health.at, Instant(now + REFRESH_MS)]
 
