@@ -17,6 +17,12 @@ def keepers(host: Host) -> list[str]:
     return host.run(["pgrep", "-x", "corokeeper"], check=False).stdout.split()
 
 
+def ended(host: Host) -> int:
+    """Return when systemd last saw the manager end, in ns. Its ExecStopPost cannot record that: a kill may end it too."""
+    lines = host.journal("-u", "manager", "--output=short-unix").splitlines()
+    return int(float([line for line in lines if "]: Stopped " in line][-1].split()[0]) * 1e9)
+
+
 def test_the_keeper_ends_the_unit_of_a_master_whose_daemon_is_gone(rack: Cluster, package: Path) -> None:
     first, second, _ = hosts = rack.add_hosts(3)
     found_cluster(hosts, package)
@@ -37,5 +43,5 @@ def test_the_keeper_ends_the_unit_of_a_master_whose_daemon_is_gone(rack: Cluster
     assert pid(first, "manager") == service
     wait_for(lambda: pid(second, "manager") != "0", "the second host runs the service", 2 * LIMIT_S)
     wait_for(lambda: not first.holds(CLOUD_IP), "the first host has dropped the cloud IP")
-    assert moment(first, "stopped") < moment(second, "started")
+    assert moment(first, "started") < ended(first) < moment(second, "started")
     assert "ending the service" in first.journal("-u", KEEPER)
