@@ -1,6 +1,7 @@
 """scripts/release, with the real files in a temporary repository."""
 
 import os
+import re
 import shutil
 import subprocess
 from datetime import UTC, datetime
@@ -163,6 +164,7 @@ def test_a_new_commit_needs_all_tests_again(repository: Repository, words: tuple
         ("scenarios", "false", 1),
         ("scenarios", "kill -9 $$", 1),
         ("lab", "echo 'SKIPPED [9] conftest.py:36: no lab here: needs root'", 0),
+        ("hosts", "echo 'SKIPPED [1] test_xen_hosts.py:16: no Xen here: not installed: gcc'", 0),
         ("unit", "touch new.txt", 0),
     ],
 )
@@ -171,6 +173,13 @@ def test_a_run_that_fails_skips_the_lab_or_meets_changes_does_not_count(
 ) -> None:
     assert repository.run("env", f"PART={part}", f"DOES={does}", "scripts/test", "all").returncode == status
     repository.git("clean", "-f")
+    assert repository.release("0.2.0") == UNTESTED
+
+
+def test_a_run_without_micromamba_does_not_count(repository: Repository) -> None:
+    (reason,) = re.findall(r'skip\("(.*micromamba.*)"\)', (TOP / "tests/lab/install/test_rpm.py").read_text())
+    done = repository.run("env", "PART=hosts", f"DOES=echo 'SKIPPED [3] test_rpm.py:53: {reason}'", "scripts/test", "all")
+    assert "does not count for a release" in done.stdout
     assert repository.release("0.2.0") == UNTESTED
 
 

@@ -50,7 +50,7 @@ def rpm(tmp_path_factory) -> Path:
     if given := os.environ.get("LAB_RPM"):
         return Path(given)
     if not shutil.which("micromamba") or os.uname().machine != "x86_64":
-        pytest.skip("the RPM needs micromamba and x86_64")
+        pytest.skip("no RPM here: it needs micromamba and x86_64")
     built = tmp_path_factory.mktemp("built")
     return Path(output("env", f"TMPDIR={built}", CHECKOUT / "scripts/package", "--rpm", built).strip())
 
