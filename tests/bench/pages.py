@@ -41,9 +41,9 @@ GOALS = (
     ("vms/suspend", "10 VMs suspended: corolistener : libvirt alone"),
     ("peers/rest", f"{MEMORY}: {OURS} : {PACEMAKER}"),
     ("peers/rest", f"{CPU}: {OURS} : {PACEMAKER}"),
-    ("monitor", "20 open pages while VMs change: added loop delay"),
-    ("loss", "300 of 3000 VMs lost: processor time"),
-    ("loss", "300 of 3000 VMs lost : 30 of 300"),
+    ("monitor", "20 open pages while VMs change: added loop delay at the 99th percentile"),
+    ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
+    ("loss", "a node is lost: 3000 VMs : 300 VMs"),
 )
 OTHERS = (
     ("vms/kill", "node killed, token 1000: SIGKILL → its VM runs elsewhere"),
