@@ -12,7 +12,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Fence, Until
 from corolistener.daemon.start import find_local_node
 from corolistener.effects.fencing.agents import FenceAgents
-from corolistener.effects.peer.links import linked
+from corolistener.effects.peer.hearing import Hearing
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, Ticket
 from corolistener.settings import schema
@@ -25,7 +25,7 @@ async def main(order: str, node: NodeId) -> None:
     me, cluster = find_local_node(given)
     told: list[tuple[str, dict[str, str]]] = []
     names = {entry.id: entry.name for entry in cluster.nodes}
-    effect = FenceAgents(given.agents, names, me, linked, lambda code, fields: told.append((code, dict(fields))))
+    effect = FenceAgents(given.agents, names, me, Hearing().hears, lambda code, fields: told.append((code, dict(fields))))
     came: object
     try:
         if order == "test":

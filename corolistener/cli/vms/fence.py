@@ -86,7 +86,7 @@ def _test(config: str | None, node: str) -> int:
     from corolistener.coroconf.facts import read_facts
     from corolistener.coroconf.tree import parse
     from corolistener.effects.fencing.agents import FenceAgents
-    from corolistener.effects.peer.links import linked
+    from corolistener.effects.peer.hearing import Hearing
     from corolistener.host.corosync_conf import Versions
     from corolistener.host.local_node import node_here
 
@@ -94,7 +94,9 @@ def _test(config: str | None, node: str) -> int:
     cluster, text = Versions(settings.cluster.corosync_conf).load()
     node_id = NodeId(session.meant(node, [(entry.id, entry.name) for entry in cluster.nodes]))
     names = {entry.id: entry.name for entry in cluster.nodes}
-    asked = asyncio.run(FenceAgents(settings.agents, names, NodeId(0), linked, lambda code, fields: None).test(node_id))
+    asked = asyncio.run(
+        FenceAgents(settings.agents, names, NodeId(0), Hearing().hears, lambda code, fields: None).test(node_id)
+    )
     for each in asked:
         print(f"{each.program}: {called(cluster.nodes, node_id)} is {each.words}" if each.ok else each.words)
     here = node_id == node_here(read_facts(parse(text, settings.cluster.corosync_conf)).nodes)

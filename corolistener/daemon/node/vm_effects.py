@@ -41,7 +41,7 @@ from corolistener.effects.fencing.agents import FenceAgents
 from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
-from corolistener.effects.peer.links import linked
+from corolistener.effects.peer.hearing import Hearing
 from corolistener.effects.vm.settings import kind_of
 from corolistener.effects.vm.storages import Disk, lasting, storage_of, unlocked, written_disks
 from corolistener.effects.vm.volumes import StorageHook
@@ -87,7 +87,7 @@ class VmEffects:
         self.weak = ""
         self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
         self.definitions = Definitions(self._state / "definitions")
-        self.agents = FenceAgents(settings.agents, _names(cluster), me, linked, self._say)
+        self.agents = FenceAgents(settings.agents, _names(cluster), me, Hearing().hears, self._say)
         store = watchdog_store(notifier, kept, settings.paths.run)
         self.watchdog = Watchdog(
             Mode(settings.fencing.watchdog)

@@ -8,16 +8,15 @@ masked in the output.
 The agents of a node form levels, which are tried in order. A level is one agent, or all agents of one group, such as one for
 each power supply. A group succeeds only if all its agents report "off" at the same time.
 
-The result "off" is accepted only if all knet links to the node are down, because a connected link shows that the node still
-runs. knet detects a dead link by pings, so a link can appear connected for a moment after the power-off. The links are
-therefore checked repeatedly.
+The result "off" is accepted only if all knet links to the node are down or silent, because a node that is heard still runs.
+Both take a moment to show after the power-off. The links are therefore checked repeatedly.
 """
 
 import asyncio
 import contextlib
 import os
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from corolistener.core.protocol import commands
@@ -108,7 +107,7 @@ class FenceAgents:
     """The fence agents of this node.
 
     - `names`: maps each node id in the nodelist to the node's name.
-    - `linked`: returns whether a corosync link to a node is connected. Raises EffectError if the link state is unknown.
+    - `linked`: returns whether a node may still be heard on corosync's links. Raises EffectError if the link state is unknown.
     - `tell`: writes a log entry.
     """
 
@@ -164,7 +163,7 @@ class FenceAgents:
         return levels(self._agents, node, self._names.get(node, ""))
 
     async def perform(self, action: Fence | CancelFence) -> Outcome:
-        """Power a node off. Returns DONE if all agents of a level report "off" and all links to the node are down.
+        """Power a node off. Returns DONE if all agents of a level report "off" and the node is no longer heard.
 
         Agents with `then = "on"` power the node on again in the background. Cancelling a Fence action terminates the agent. The
         agent may already have powered the node off, so the subsequent CancelFence action powers the node on if the agent has
@@ -178,7 +177,7 @@ class FenceAgents:
         if node == self._me:
             raise EffectError("Fence", "a node cannot fence itself")
         found = self._required(node)
-        async with self._turns.setdefault(node, asyncio.Lock()):
+        async with self._turns.setdefault(node, asyncio.Lock()), self._listening(node):
             await self._stay_down(node)
             failures = []
             for level in found:
@@ -192,6 +191,20 @@ class FenceAgents:
                     return Outcome(Result.DONE, facts=(("agent", " ".join(each.program for each in level)),))
             self._at_work.pop(node, None)
         raise EffectError("Fence", "; ".join(failures))
+
+    @contextlib.asynccontextmanager
+    async def _listening(self, node: NodeId) -> AsyncIterator[None]:
+        """Read the links once while the agents run, so that the silence of a dead node counts from their start."""
+
+        async def listen() -> None:
+            with contextlib.suppress(EffectError):
+                await self._linked(node)
+
+        task = asyncio.create_task(listen())
+        try:
+            yield
+        finally:
+            task.cancel()
 
     async def _cut(self, level: Level, node: NodeId) -> None:
         """Switch off with every agent of a level. Raises EffectError unless the node is then certainly off.
@@ -307,8 +320,8 @@ class FenceAgents:
         return tuple((key, value.replace("{node}", str(node)).replace("{name}", name)) for key, value in options)
 
     async def _contradicted(self, agent: Agent, node: NodeId) -> None:
-        """Wait until all links to the node are down. Raises EffectError if a link is up after LINK_S, or if the state of the
-        links is unknown."""
+        """Wait until the node is no longer heard. Raises EffectError if it still is after LINK_S, or if the state of the links
+        is unknown."""
         loop = asyncio.get_running_loop()
         end, why = loop.time() + LINK_S, "corosync does not say whether a link to it is still connected"
         try:

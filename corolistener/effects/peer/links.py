@@ -1,8 +1,8 @@
 """Monitors corosync's links: between this node and its peers, and among the peers.
 
-A connected link shows that a node is alive. The core needs this information while it waits for a lost node. The information is
-also used to verify that a fenced node is really off. The links among the peers reveal partial connectivity: two nodes cannot
-reach each other, but both reach a third node. corosync cannot form a stable ring in that case (core/membership/connectivity).
+A connected link shows that a node is alive. The core needs this information while it waits for a lost node. The links among
+the peers reveal partial connectivity: two nodes cannot reach each other, but both reach a third node. corosync cannot form a
+stable ring in that case (core/membership/connectivity).
 """
 
 import contextlib
@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import Future
+from typing import TypeVar
 
 from corolistener.core.protocol.events import Linked, LinksSurveyed, RingLinksChanged
 from corolistener.corosync.cmap import Cmap, Map
@@ -29,6 +30,7 @@ FRESH_S, STALE_S = 0.5, 30.0
 PREFIX = "stats.knet.node"
 RING_ADDRESS = re.compile(r"(nodelist\.node\.\d+)\.ring(\d)_addr")
 
+T = TypeVar("T")
 Addresses = Mapping[tuple[NodeId, int], str]
 """The ring addresses by node and link number."""
 
@@ -38,12 +40,20 @@ def linked_nodes() -> tuple[NodeId, ...]:
 
     Raises EffectError if corosync does not report the link state. If corosync hangs, the call blocks without a timeout.
     """
+
+    def ask() -> list[str]:
+        with Cmap(Map.STATS) as counters:
+            return [key for key in counters.keys(PREFIX) if key.endswith(".connected") and _connected(counters, key)]
+
+    return tuple(sorted({NodeId(int(key.removeprefix(PREFIX).partition(".")[0])) for key in patiently(ask)}))
+
+
+def patiently(ask: Callable[[], T]) -> T:
+    """Return the result of a query about links, and repeat the query while corosync is busy. Raises EffectError."""
     until = time.monotonic() + BUSY_S
     while True:
         try:
-            with Cmap(Map.STATS) as counters:
-                keys = [key for key in counters.keys(PREFIX) if key.endswith(".connected") and _connected(counters, key)]
-            return tuple(sorted({NodeId(int(key.removeprefix(PREFIX).partition(".")[0])) for key in keys}))
+            return ask()
         except TryAgain as error:
             if time.monotonic() >= until:
                 raise EffectError("links", f"corosync does not say which links are connected: {error}") from None
@@ -57,11 +67,6 @@ def _connected(counters: Cmap, key: str) -> bool:
         return bool(counters.get(key))
     except NotExist:  # the node has just been removed
         return False
-
-
-async def linked(node: NodeId) -> bool:
-    """Return whether knet has a connected link to the node. Raises EffectError if corosync does not report the link state."""
-    return node in await detached(linked_nodes)
 
 
 async def signs_of_life(answers: Callable[[], Iterable[Answered]]) -> tuple[NodeId, ...]:

@@ -142,7 +142,7 @@ def test_an_agent_that_fails_says_why(stage: Stage, script: str, why: str) -> No
         perform(stage.effect(stage.agent(script)))
     assert raised.value.why == f"{stage.here}/{why}"
     assert stage.told == [("fence-agent-failed", {"node": "2", "why": raised.value.why})]
-    assert stage.looks == 0, "who failed is not contradicted"
+    assert stage.looks <= 1, "who failed is not contradicted: the links are read only at the start"
 
 
 def test_what_an_agent_says_is_told_without_the_options(stage: Stage) -> None:
@@ -237,7 +237,7 @@ def test_a_node_is_fenced_once_at_a_time_and_others_beside_it(stage: Stage) -> N
 
 def test_without_a_link_an_agent_is_believed_at_once(stage: Stage) -> None:
     perform(stage.effect(stage.agent("")))
-    assert stage.looks == 1
+    assert stage.looks == 2, "at the start, and after the agent"
 
 
 def test_a_link_may_outlive_its_node_for_a_moment(stage: Stage) -> None:

@@ -17,7 +17,7 @@ from corolistener.core.protocol.events import QuorumChanged, RingChanged
 from corolistener.corosync import cfg, cmap, cpg, quorum, votequorum
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.ring.membership import Membership
-from corolistener.effects.peer.links import linked
+from corolistener.effects.peer.hearing import Hearing
 from corolistener.host.threads import detached, started
 
 async def main():
@@ -32,7 +32,7 @@ async def main():
         pass
     held = [started(call) for call in (values.keys, nodes.local_get, group.local_nodeid, quorate.getquorate)]
     await detached(lambda: votes.getinfo(0))
-    await linked(2)
+    await Hearing().hears(2)
     print("votes and links are known", flush=True)
     await asyncio.gather(*map(asyncio.wrap_future, held))
     print("all are answered", flush=True)

@@ -1,0 +1,68 @@
+"""Tells whether a node is still heard on its links, to check a fence agent (design.md#hearing-a-fenced-node)."""
+
+import math
+import time
+from functools import partial
+from typing import NamedTuple
+
+from corolistener.coroconf.facts import LINKS
+from corolistener.corosync.cmap import Cmap, Map
+from corolistener.corosync.errors import NotExist
+from corolistener.effects.peer.links import PREFIX, patiently
+from corolistener.host.threads import detached
+from corolistener.ids import NodeId
+
+TICK_MS = 200
+"""knet looks this often whether a ping is due."""
+LATE_MS = 20
+
+
+class Traffic(NamedTuple):
+    """knet's counters, summed over the links to one node. They were read between the times `since` and `until`.
+
+    Within `period_s`, each side pings on every link.
+    """
+
+    connected: bool
+    received: int
+    pings: int
+    period_s: float
+    since: float
+    until: float
+
+
+def traffic(node: NodeId) -> Traffic:
+    """Read the counters. Without knet, no link is connected. Blocks. Raises CsError."""
+    since, connected, received, pings, interval_ms = time.monotonic(), False, 0, 0, 0
+    with Cmap(Map.STATS) as counters, Cmap() as settings:
+        for link in range(LINKS):
+            key = f"{PREFIX}{node}.link{link}"
+            try:
+                up = bool(counters.get(f"{key}.connected"))
+            except NotExist:
+                continue
+            connected = connected or up
+            received += int(counters.get(f"{key}.rx_total_packets"))
+            pings += int(counters.get(f"{key}.tx_ping_packets"))
+            interval_ms = max(interval_ms, int(settings.get(f"runtime.config.totem.interface.{link}.knet_ping_interval")))
+    period_ms = max(1, math.ceil(interval_ms / TICK_MS)) * TICK_MS + LATE_MS
+    return Traffic(connected, received, pings, period_ms / 1000, since, time.monotonic())
+
+
+def silent(first: Traffic, last: Traffic) -> bool:
+    """Return whether nothing has arrived between two readings, although this node has pinged and the other had to."""
+    return first.received == last.received and first.pings < last.pings and last.since - first.until >= last.period_s
+
+
+class Hearing:
+    """Compares each reading of a node's links with the first one since its last packet."""
+
+    def __init__(self) -> None:
+        self._first: dict[NodeId, Traffic] = {}
+
+    async def hears(self, node: NodeId) -> bool:
+        """Return False if the node's links are down or silent. Raises EffectError if corosync does not report their state."""
+        last = await detached(partial(patiently, partial(traffic, node)))
+        if node not in self._first or self._first[node].received != last.received:
+            self._first[node] = last
+        return last.connected and not silent(self._first[node], last)
