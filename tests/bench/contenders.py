@@ -48,9 +48,10 @@ VRRP_PRIORITIES = (253, 100, 254)
 
 
 class Moved(NamedTuple):
-    """The ns from a fault to the address on the heir, and to corosync's first news there (0 without corosync)."""
+    """The ns from a fault to the address on the heir, and to corosync's first news and quorum callback there (or 0)."""
 
     address: int
+    news: int
     quorum: int
 
 
@@ -116,8 +117,8 @@ class Contender:
             announced = _first(sight.wire(), stamps.announced(CLOUD_IP, self.heir.mac), began)
             ring = _first(sight.on(self.heir), self._without_victim, began)
         self.victim.power_off()
-        ring = min([ring, *self.told(began)])
-        return Moved(min(held, announced or held) - began, ring - began if ring else 0)
+        news = min([ring, *self.told(began)])
+        return Moved(*(at - began if at else 0 for at in (min(held, announced or held), news, ring)))
 
     def told(self, since: int) -> list[int]:
         """Return the times at which the program on the heir has logged corosync's news of the fault."""
@@ -214,11 +215,17 @@ class Keepalived(Contender):
 
 
 class CorolistenerVms(VmWorld):
-    """corolistener with a VM on n3."""
+    """corolistener with a VM on n3. `floors`: for each round, the ns of corosync's detection and of libvirt's start alone."""
+
+    def __init__(self, **timers: Any) -> None:
+        super().__init__(**timers)
+        self.floors: list[int] = []
 
     def lose(self) -> int:
         """Kill n3, and restore the cluster. Returns the ns until its VM ran elsewhere."""
         rescue = self.rescued(1)
+        self.clear()
+        self.floors.append(min(rescue.seen, rescue.fencing) - rescue.killed + self.own_starts(rescue.spread))
         self.back()
         return rescue.running[0] - rescue.killed
 

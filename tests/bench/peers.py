@@ -36,6 +36,7 @@ ROUNDS = 5
 LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
 PLAIN = f"{OURS} without a service"
+BARE, CALLBACK = "detection and libvirt alone", "its quorum callback"
 KILL, CUT, STOP, VM = "node killed → address", "link cut → address", "clean stop → address", "node killed → its VM runs"
 MEMORY, CPU, FALSE = "memory at rest", "CPU at rest", "false takeovers in one period of {seconds} s of full load"
 FAULTS = {KILL: Contender.kill, CUT: Contender.cut, STOP: Contender.stop}
@@ -135,9 +136,8 @@ def moved(what: str, found: Mapping[str, Sequence[Moved]]) -> Iterator[Figure]:
     times = {name: [each.address / MS for each in moves] for name, moves in found.items()}
     yield from each_of(what, "ms", times)
     if what == KILL:
-        over = {
-            name: [100 * (each.address / each.quorum - 1) for each in moves if each.quorum] for name, moves in found.items()
-        }
+        over = {name: [100 * (each.address / each.news - 1) for each in moves if each.news] for name, moves in found.items()}
+        over[CALLBACK] = [100 * (each.quorum / each.news - 1) for each in found.get(OURS, ())]
         yield from each_of(f"{what}, more than corosync's own time", "%", over)
         yield from against(KEEPALIVED, what, times)
 
@@ -150,6 +150,8 @@ def vm(rounds: int, progress: Progress) -> Iterator[Figure]:
     times = {name: [each / MS for each in values] for name, values in found.items()}
     yield from each_of(VM, "ms", times)
     yield from against(PACEMAKER, VM, times)
+    floors = [floor / its for floor, its in zip(ours.floors, found.get(PACEMAKER, ()), strict=False)]
+    yield from each_of(VM, "×", {f"{BARE} : {PACEMAKER}": floors})
     match.check()
 
 

@@ -5,13 +5,10 @@ part of the time. The VM witness observes all rounds, and its result (no VM ran 
 """
 
 import itertools
-import re
 import signal
 import time
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from datetime import datetime
-from datetime import time as dt_time
 from pathlib import Path
 from typing import Any, Self
 
@@ -34,24 +31,19 @@ PARALLEL = 4
 USUAL = dict.fromkeys(("grace_ms", "margin_ms", "restart_ms", "watchdog_timeout_ms", "heartbeat_ms"))
 """The daemon's default durations instead of the lab's short ones."""
 OWN = "/var/lib/own"
-KNET_S = 12.0
-"""For this time (s) after a link comes up, knet waits longer than configured before it gives the link up. A fence agent is not
-believed while the link is up, so a node that has just started would distort the figures."""
 SILENCE = "table ip silence { chain out { type filter hook output priority 0; icmp type destination-unreachable drop; }; }"
 """The kernel of a killed node would report corosync's closed port, and knet would give the link up at once."""
-LINK_DOWN = re.compile(r"^\w+ +\d+ ([\d:.]+) .*\[KNET *\] link: host: 3 link: 0 is down", re.MULTILINE)
 
 
 @dataclass(frozen=True, slots=True)
 class Rescue:
-    """Times of one round, wall clock in ns: kill of the node; new view on the master; start of fencing; knet gave up the link;
+    """Times of one round, wall clock in ns: kill of the node; new view on the master; start of fencing;
     proof; libvirt on the new nodes defined the first VM; it started the first VM; each VM ran (`running`, in order of time).
     `spread`: the number of VMs that each node got."""
 
     killed: int
     seen: int
     fencing: int
-    unlinked: int
     proven: int
     told: int
     started: int
@@ -66,12 +58,10 @@ class VmWorld(Vms):
         vms, more = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False}, {"disk": disk} if disk else {}
         super().__init__(timers=timers, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
         self._serial = itertools.count(1)
-        self._settled_at = 0.0
 
     def __enter__(self) -> Self:
         """Start one VM on each node. libvirt inspects QEMU at its first VM, which takes a second and must not count."""
         self.up()
-        self._settled_at = time.monotonic() + KNET_S
         for node in self.cluster.nodes:
             libvirt_own.on("start", PARALLEL, {node: (names := self.apart(node, 1))})
             libvirt_own.on("end", PARALLEL, {node: names})
@@ -155,7 +145,7 @@ class VmWorld(Vms):
         watching = [libvirt_news.start(node, file) for node, file in files.items()]
         try:
             wait_for(lambda: all(stamps.facts(file) for file in files.values()), "the listener for libvirt's events is ready")
-            began = self.kill(max(REST_S, self._settled_at - time.monotonic()))
+            began = self.kill(REST_S)
             running = self.all_are(names, "running", began, lambda name: name != n3.name)
             time.sleep(0.2)
         finally:
@@ -173,7 +163,6 @@ class VmWorld(Vms):
         told = {
             "view": _least(line.wall for line in lines if line.code == "view"),
             "fencing": _least(line.wall for line in lines if line.code == "fencing"),
-            "unlinked": _unlinked(self.cluster.node(1), began),
             "proven": _least(line.wall for line in lines if line.code == "proven" and line.fields.get("node") == "3"),
             "defined": stamps.first(heard, _libvirt("defined", names)),
             "started": stamps.first(heard, _libvirt("started", names)),
@@ -201,7 +190,6 @@ class VmWorld(Vms):
         self.clear()
         n3.power_on(start=True)
         self.whole(n1)
-        self._settled_at = time.monotonic() + KNET_S
 
     def whole(self, asked: Node) -> None:
         """Wait until all three nodes are present and can take VMs."""
@@ -242,27 +230,25 @@ class VmWorld(Vms):
         del self.power.manner[3]
         return told[0], suspended
 
-    def own_suspends(self, names: Sequence[str]) -> int:
-        """Return the ns that libvirt alone needs to suspend these VMs on n3 at once: first call to last VM paused."""
-        n3 = self.cluster.node(3)
-        began, _ = libvirt_own.on("suspend", len(names), {n3: names})
+    def own_suspends(self, names: Sequence[str], cut: bool = False) -> int:
+        """Return the ns that libvirt alone needs to suspend these VMs on n3 at once: first call to last VM paused.
+
+        With `cut`, the calls follow corosync's first callback after a cut of n3's link.
+        """
+        n1, _, n3 = self.cluster.nodes
+        self.power.manner[3] = Manner.FAILS
+        time.sleep(REST_S)
+        began, _ = libvirt_own.on("react" if cut else "suspend", len(names), {n3: names}, n3.cut if cut else tuple)
         last = self.all_are(names, "paused", began, lambda name: name == n3.name)[-1]
+        n3.heal()
+        self.whole(n1)
+        del self.power.manner[3]
         libvirt_own.on("resume", len(names), {n3: names})
         return last - began
 
 
 def _least(found: Iterable[int]) -> int | None:
     return min(found, default=None)
-
-
-def _unlinked(node: Node, since: int) -> int | None:
-    """Return when corosync first logged after `since` that knet's link to n3 is down. Its log has no dates."""
-    day = datetime.fromtimestamp(since / 1e9).date()
-    for found in LINK_DOWN.finditer(node.output("corosync")):
-        wall = int(datetime.combine(day, dt_time.fromisoformat(found[1])).timestamp() * 1e9)
-        if wall >= since:
-            return wall
-    return None
 
 
 def _libvirt(what: str, names: Sequence[str]) -> Callable[[Fact], bool]:

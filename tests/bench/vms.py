@@ -28,9 +28,8 @@ KILL_NOTE = (
     " order: the first log lines `view` and `fencing` of any daemon, and the master's line `proven` (each with the time of"
     " its event); libvirt's event that the VM is defined, received by a process on the new node (so libvirt's time to define"
     " the VM counts as corolistener's); libvirt's event that the VM has started suspended; QEMU's timestamp of the first"
-    " instruction. An agent's result is not accepted while knet reports the link to the node as up. The time of the link"
-    " failure comes from corosync's log on the master. An interval is negative if an event was received late, or if the"
-    " daemon reacted to the node leaving the group before the quorum callback."
+    " instruction. An interval is negative if an event was received late, or if the daemon reacted to the node leaving the"
+    " group before the quorum callback."
 )
 MANY_NOTE = (
     "Lost VMs: from the master's line `proven` to QEMU's timestamp of the last VM's first instruction. For comparison,"
@@ -92,8 +91,7 @@ def killed(vm_world: VmWorld, profile: str, rounds: int, progress: Progress) -> 
         (name, lambda r: r.running[0] - r.killed, reach),
         ("  corosync: SIGKILL → view without the node", lambda r: r.seen - r.killed, None),
         ("  corolistener: view → fencing", lambda r: r.fencing - r.seen, None),
-        ("  agent, and knet's link: fencing → proof", lambda r: r.proven - r.fencing, None),
-        ("    knet: SIGKILL → its link is down", lambda r: r.unlinked - r.killed, None),
+        ("  agent, and the links' silence: fencing → proof", lambda r: r.proven - r.fencing, None),
         ("  corolistener: proof → libvirt on the new node has defined the VM", lambda r: r.told - r.proven, 50),
         ("  libvirt: defined → started, suspended", lambda r: r.started - r.told, None),
         ("  corolistener and libvirt: started → running", lambda r: r.running[0] - r.started, None),
@@ -133,7 +131,9 @@ def migrated(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Fig
 def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure ten VMs on a node whose link is cut, and ten others that libvirt alone suspends."""
     n3 = vm_world.cluster.node(3)
-    names, others = vm_world.populate(n3, CUT), vm_world.started_apart(n3, CUT)
+    others = vm_world.started_apart(n3, CUT)
+    bare = [vm_world.own_suspends(others, cut=True) / MS for _ in range(rounds)]
+    names = vm_world.populate(n3, CUT)
     ours, own = list[float](), list[float]()
     for number in range(1, rounds + 1):
         lost, suspended = vm_world.cut_off(names)
@@ -144,6 +144,8 @@ def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
     yield Figure(f"{CUT} VMs, libvirt's own time to suspend them at once", "ms", tuple(own), note=CUT_NOTE)
     ratios = tuple(mine / its for mine, its in zip(ours, own, strict=True))
     yield Figure(f"{CUT} VMs suspended: corolistener : libvirt alone", "×", ratios, median=1.5, note=CUT_NOTE)
+    ratios = tuple(floor / its for floor, its in zip(bare, own, strict=True))
+    yield Figure(f"{CUT} VMs suspended: a bare client of corosync : libvirt alone", "×", ratios)
 
 
 # -- a hundred idle VMs
