@@ -15,7 +15,8 @@ from corolistener.host import realtime
 from corolistener.host.ticks import tick
 from corolistener.ids import Instant
 
-LOOK_S = 0.5
+LOOK_S, IDLE_S = 0.5, 2.0
+"""The interval of the looks at the keeper with a deadline, and without one."""
 MISSES_MOST = 4
 """The number of looks in which a new keeper must give its first sign of life."""
 PROLONGING_S = 3
@@ -35,6 +36,7 @@ class Keeper:
         self.deadline = Instant(0)
         self.problem = self._unwritten = self._unstarted = ""
         self._misses = 0
+        self._needed = asyncio.Event()
         self._report = files.read(run, files.REPORT)
         self._child: subprocess.Popen[bytes] | None = None
 
@@ -48,6 +50,7 @@ class Keeper:
     def set(self, deadline: Instant) -> None:
         """Write the deadline. If that fails, the keeper enforces the previous deadline."""
         first, self.deadline = not self.deadline, deadline
+        self._needed.set()
         try:
             files.write(self._run, files.DEADLINE, deadline)
             self._unwritten = ""
@@ -80,13 +83,22 @@ class Keeper:
     async def watch(self) -> None:
         """Look at the keeper until cancelled."""
         while True:
-            await tick(LOOK_S)
+            if self.deadline or self._misses or await self._needed_soon():
+                await tick(LOOK_S)
             if self._unwritten:
                 self.set(self.deadline)
             self._look()
             if (report := files.read(self._run, files.REPORT)) not in (None, self._report):
                 self._report = report
                 self._observe(KeeperActed())
+
+    async def _needed_soon(self) -> bool:
+        """Wait for a deadline, at most IDLE_S. Return whether one was set."""
+        self._needed = asyncio.Event()
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(IDLE_S):
+                await self._needed.wait()
+        return self._needed.is_set()
 
     def close(self) -> None:
         """Leave the keeper running."""

@@ -5,6 +5,8 @@ that a hook that hangs cannot stop the keeper. The child first kills the service
 runs `let-go`, which verifies the kill and releases the cloud IP and the locks.
 """
 
+import _signal  # type: ignore[import-not-found]
+import fcntl
 import os
 import sys
 import time
@@ -18,7 +20,8 @@ PYTHON = (sys.executable, "-I", "-S")
 NAME = "corokeeper"
 HELD = "held.json"
 """Copied from effects/service/held, which is slow to import."""
-LOOK_MS = 200
+LOOK_MS, IDLE_MS = 200, 1000
+"""The longest time between two looks with a deadline, and without one. A new deadline ends the second wait at once."""
 RETRY_FIRST_MS, RETRY_MOST_MS = 250, 30_000
 KILL_S, LET_GO_S = 2.0, 30.0
 
@@ -91,10 +94,11 @@ class Watch:
 def main(run: str, daemon: int) -> None:
     """Keep the deadline in the directory `run` until this keeper is no longer needed."""
     _prepare()
-    watch = Watch(run)
+    watch, notified = Watch(run), _follow(run)
     while True:
         try:
             files.store(0, files.now())
+            _signal.sigtimedwait((_signal.SIGIO,), 0)  # this write is no news
             pause_ms = watch.look()
         except OSError as error:  # such as a fork without free memory
             say(str(error))
@@ -102,7 +106,21 @@ def main(run: str, daemon: int) -> None:
         if not watch.child and _needless(watch, daemon):
             return
         _feed_systemd()
-        time.sleep(pause_ms / 1000)
+        if notified and not watch.armed and not watch.child:
+            _signal.sigtimedwait((_signal.SIGIO,), IDLE_MS / 1000)
+        else:
+            time.sleep(pause_ms / 1000)
+
+
+def _follow(run: str) -> bool:
+    """Ask for SIGIO, blocked, after each change in the run directory. Return False if the kernel has no dnotify."""
+    _signal.pthread_sigmask(_signal.SIG_BLOCK, (_signal.SIGIO,))
+    try:
+        changes = fcntl.DN_MODIFY | fcntl.DN_CREATE | fcntl.DN_DELETE | fcntl.DN_MULTISHOT
+        fcntl.fcntl(os.open(run, os.O_RDONLY | os.O_DIRECTORY), fcntl.F_NOTIFY, changes)
+    except OSError:
+        return False
+    return True
 
 
 def _needless(watch: Watch, daemon: int) -> bool:
@@ -141,6 +159,7 @@ def _child(run: str, held: bytes, deadline: int) -> None:
     status = 1
     try:
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # only the keeper itself may hold its lock
+        _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGIO,))
         processes.kill(run, KILL_S / 8)
         status = _release(held, deadline)
     except Exception as error:  # noqa: BLE001 - the child must never return into the keeper's loop

@@ -100,6 +100,19 @@ def test_at_the_deadline_everything_goes_although_the_daemon_holds_its_lock(here
     assert link.Keeper(str(here), events.append).open() == 0, "the next daemon has nothing left to stop"
 
 
+def test_a_keeper_without_a_deadline_sleeps_until_it_gets_one(here) -> None:
+    claimed(here, held(here))
+    hours = "; main.__globals__['IDLE_MS'] = 10**7; main("
+    words = [word.replace("; main(", hours) for word in process.command(str(here), os.getpid())]
+    with open(files.lock(str(here), files.SPAWNED), "rb") as locked, subprocess.Popen(words, stdin=locked) as sleeper:
+        try:
+            until(lambda: "sigtimedwait" in Path(f"/proc/{sleeper.pid}/wchan").read_text())
+            files.write(str(here), files.DEADLINE, deadline := files.now())
+            until(lambda: files.read(str(here), files.REPORT) == deadline)
+        finally:
+            sleeper.kill()
+
+
 def test_the_deadline_holds_after_the_run_directory_is_gone(here, keeper) -> None:
     started(here)
     watching = process.Watch(str(here))
