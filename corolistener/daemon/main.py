@@ -181,6 +181,7 @@ async def _live(
 
 def _endless(node: Node, operators: Operators, history: History, shutdown: Shutdown) -> dict[str, Coroutine[Any, Any, None]]:
     """Return the daemon's permanent background coroutines, by name."""
+    ring_links = RingLinks(node.config.me, lambda: (node.core.ring, node.core.files().own.id), node.observe)
     return {
         "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(node.notifier, node),
@@ -194,7 +195,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "probing": node.probes.run(),
         "database": node.database.run(),
         "echoing": node.addresses.uplinks.run(),
-        "linking": RingLinks(node.config.me, lambda: (node.core.ring, node.core.files().own.id), node.observe).watch(),
+        "linking": ring_links.watch(node.when),
     }
 
 
@@ -222,7 +223,8 @@ def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
 
 async def _survey(node: Node) -> None:
     """Report which nodes have links to each other, while the core needs this data."""
-    await Survey(node.config.me, lambda: node.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe).watch()
+    survey = Survey(node.config.me, lambda: node.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe)
+    await survey.watch(node.when)
 
 
 async def _remind(node: Node) -> None:

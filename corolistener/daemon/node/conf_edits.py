@@ -7,8 +7,9 @@ new corosync.conf, the edited file is replaced, and a backup is kept in the same
 import asyncio
 import contextlib
 import os
-import threading
+import queue
 import time
+from collections.abc import Callable
 from functools import partial
 
 from corolistener.core.model.config import Cluster
@@ -20,7 +21,7 @@ from corolistener.host.threads import detached, started
 from corolistener.host.ticks import tick
 from corolistener.ids import NodeId
 
-LOOK_S, STAT_S = 0.5, 0.4
+LOOK_S, STAT_S = 0.5, 0.8
 SETTLE_S = 0.1
 """How long the file must be unchanged before it is read: an editor may write it in several steps."""
 
@@ -57,12 +58,16 @@ async def watch(node: Node) -> None:
     file.on_replaced = lambda kept: node.log.say("config-edit-replaced", kept=kept)
     with contextlib.suppress(ConfigError):
         file.undone = next(reversed(await detached(file.versions.undone)), None)
-    told = None
-    with contextlib.closing(_Stamps(str(file.versions.path))) as stamps:
+    told: object = None
+
+    def known() -> object:
+        files = node.core.files()
+        return files.own.id, files.in_force, files.agreed
+
+    with contextlib.closing(_Stamps(str(file.versions.path), node.wake)) as stamps:
         while True:
-            files = node.core.files()
-            known = (files.own.id, files.in_force, files.agreed)
-            if (stamps.last, known) != told and (seen := (await detached(stamps.read), known)) != told:
+            await node.when(lambda: (stamps.last, known()) != told)  # noqa: B023 - it is awaited here
+            if (seen := (await detached(stamps.read), known())) != told:
                 await asyncio.sleep(SETTLE_S)
                 if await detached(stamps.read) == seen[0] and not node.core.files().busy:
                     await _look(node)
@@ -105,16 +110,25 @@ async def _record_rollback(node: Node) -> None:
 
 
 class _Stamps:
-    """Keeps `last` up to date from one thread. The disk may hang, and a new thread for each check costs ten times as much."""
+    """Keeps `last` up to date from one thread. The disk may hang, and a new thread for each check costs ten times as much.
 
-    def __init__(self, path: str) -> None:
-        self._path, self._closed = path, threading.Event()
+    `changed` is called in the event loop after each change.
+    """
+
+    def __init__(self, path: str, changed: Callable[[], None]) -> None:
+        self._path, self._closed = path, queue.SimpleQueue[None]()  # a wait for an Event costs twice as much
+        self._changed = partial(asyncio.get_running_loop().call_soon_threadsafe, changed)
         self.last: tuple[int, ...] = ()
         started(self._poll)
 
     def _poll(self) -> None:
-        while not self._closed.wait(STAT_S):
-            self.last = self.read()
+        while True:
+            try:
+                return self._closed.get(timeout=STAT_S)
+            except queue.Empty:
+                if (found := self.read()) != self.last:
+                    self.last = found
+                    self._changed()
 
     def read(self) -> tuple[int, ...]:
         """Return the file's modification time, size and inode, for detecting changes; () if the file does not exist."""
@@ -125,4 +139,4 @@ class _Stamps:
         return look.st_mtime_ns, look.st_size, look.st_ino
 
     def close(self) -> None:
-        self._closed.set()
+        self._closed.put(None)

@@ -28,7 +28,7 @@ from corolistener.daemon.process.alarm import Alarm
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
-from corolistener.daemon.process.waiting import StepCallbacks
+from corolistener.daemon.process.waiting import StepCallbacks, when
 from corolistener.daemon.ring.membership import Membership, Timers
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.config.distribution import ConfigFile
@@ -85,10 +85,14 @@ class Node:
         self.answered: Callable[[Answer], None] = lambda answer: None
         self.stepped: StepCallbacks = []
         """Callbacks that run after the core has handled events. They must not change the core."""
+        self.turned: StepCallbacks = []
+        """Like `stepped`, but not after steps that have only handled heartbeats."""
+        self._turns = -1
         self._listed = cluster.nodes
         self.left = asyncio.Event()
         self.started_ms = now()
         self.alarm = Alarm(self._due)
+        self._armed: Instant | None = None
         self._running = self._told_broken = False
         self._notes: list[tuple[Moment, Note]] = []
         self._links: asyncio.Task[None] | None = None
@@ -174,7 +178,7 @@ class Node:
         self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
         self._watch()
-        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch())
+        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch(self.when))
 
     def _watch(self) -> None:
         """Apply the settings for watching the duties."""
@@ -307,12 +311,14 @@ class Node:
         if self._running:
             return
         self._running = True
-        stamped = self.log.stamp
+        stamped, turned = self.log.stamp, False
         self.log.stamp = stamped or self._moment()
         try:
             self.pump.run(now())
             self._arm()
-            self.vms.tell_managed(*self.core.placements())
+            if self._turns != self.pump.core.turns:
+                turned, self._turns = True, self.pump.core.turns
+                self.vms.tell_managed(*self.core.placements())
         except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
             self.log.say("bug", action="kick", trace=traceback.format_exc())
             self.pump.give_up(escaped("node-runs", error))
@@ -323,13 +329,24 @@ class Node:
         if self.pump.broken is not None and not self._told_broken:
             self._told_broken = True
             self._report(self.pump.broken)
-        self._follow_nodelist()
-        self.checks.follow()
+        if turned or self.pump.broken is not None:
+            self._follow_nodelist()
+            self.checks.follow()
+            self.wake()
         while self.pump.errors:
             place, trace = self.pump.errors.pop(0)
             self.log.say("bug", action=place, trace=trace)
         for callback in self.stepped:
             callback()
+
+    def wake(self) -> None:
+        """Run the callbacks in `turned`."""
+        for callback in self.turned:
+            callback()
+
+    async def when(self, condition: Callable[[], object]) -> None:
+        """Wait until a condition on the core or the settings has been true. Heartbeats neither test it nor wake the caller."""
+        await when(self.turned, condition)
 
     def _follow_nodelist(self) -> None:
         """Pass a changed nodelist to the fence agents, which select nodes by id and by name."""
@@ -357,10 +374,12 @@ class Node:
             self.log.say("bug", action=name, why=repr(task.exception()))
 
     def _arm(self) -> None:
-        deadline = self.pump.deadline()
-        self.alarm.set(None if deadline is None else deadline - now())
+        if (deadline := self.pump.deadline()) != self._armed:
+            self._armed = deadline
+            self.alarm.set(None if deadline is None else deadline - now())
 
     def _due(self) -> None:
+        self._armed = None
         deadline, instant = self.pump.deadline(), now()
         if deadline is not None and instant >= deadline:
             self.pump.post(events.TimePassed())

@@ -20,8 +20,8 @@ async def follow(node: Node, server: PullServer | None) -> None:
     conf, written = Path(node.settings.cluster.corosync_conf), None
     old = await detached(partial(old_nodes.read, conf, _others(node)))
     while True:
-        levels = node.core.levels()
-        old = frozenset(each for each in _others(node) if (levels[each] < SEALED_SINCE if each in levels else each in old))
+        levels, others = node.core.levels(), _others(node)
+        old = frozenset(each for each in others if (levels[each] < SEALED_SINCE if each in levels else each in old))
         if server is not None:
             server.old_nodes = old
         if old != written:
@@ -32,7 +32,12 @@ async def follow(node: Node, server: PullServer | None) -> None:
                 await detached(partial(old_nodes.write, conf, old))
             except EffectError as error:
                 node.log.say("effect-failed", action=error.action, why=error.why)
+        await node.when(partial(_differs, node, levels, others))
         await tick(LOOK_S)
+
+
+def _differs(node: Node, levels: dict[NodeId, int], others: list[NodeId]) -> bool:
+    return node.core.levels() != levels or _others(node) != others
 
 
 def _others(node: Node) -> list[NodeId]:

@@ -1,4 +1,4 @@
-"""Lets a request wait for a state of the core without polling."""
+"""Lets a request or a background task wait for a state of the core without polling."""
 
 import asyncio
 from collections.abc import Callable
@@ -27,3 +27,27 @@ async def until(stepped: StepCallbacks, condition: Callable[[], bool], timeout_s
         return True
     finally:
         stepped.remove(woken.set)
+
+
+async def when(stepped: StepCallbacks, condition: Callable[[], object]) -> None:
+    """Wait until `condition` has been true. It may be false again when this function returns.
+
+    This is for waits that last for months: the callback evaluates the condition, so the task does not wake up after each
+    change. The condition must be cheap.
+    """
+    woken = asyncio.Event()
+
+    def look() -> None:
+        try:
+            if condition():
+                woken.set()
+        except Exception:  # noqa: BLE001 - an exception must reach the waiting task, not the step
+            woken.set()
+
+    stepped.append(look)
+    try:
+        if not condition():
+            await woken.wait()
+            condition()  # raises what `look` has caught
+    finally:
+        stepped.remove(look)

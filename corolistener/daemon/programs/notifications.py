@@ -55,8 +55,8 @@ class Notifications:
         """Run until cancelled."""
         node = self._node
         while not node.settings.notify.channels():
+            await node.when(lambda: self._findings.ended or node.settings.notify.channels())
             self._findings.ended.clear()
-            await tick(TICK_S)
         self._findings.wanted = True
         data, written = await detached(lambda: load(node.settings.paths.state, outbox.MEMORY))
         kept = outbox.recalled(data, time.time() - written)

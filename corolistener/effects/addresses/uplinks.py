@@ -4,6 +4,7 @@ A device's own carrier does not show that. The tap device of any VM keeps the ca
 monitoring never loses its carrier. So the devices below a bridge, bond or VLAN are examined too.
 """
 
+import asyncio
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
@@ -11,7 +12,6 @@ from collections.abc import Callable, Iterable
 from corolistener.core.protocol.events import UplinksChanged
 from corolistener.effects.addresses import echo
 from corolistener.effects.addresses.links import Link, Links
-from corolistener.host.ticks import tick
 
 GUEST = re.compile(r"(vnet|tap|vif|veth|fwpr|fwln|macvtap)")
 """How libvirt, Xen, LXC, Docker and Proxmox begin the names of the ports that lead to guests."""
@@ -71,7 +71,7 @@ class Uplinks:
     def __init__(self, links: Links, observe: Callable[[UplinksChanged], None]) -> None:
         self._links, self._observe = links, observe
         self._device, self._probe, self._misses = "", "", 0
-        self._configured = False
+        self._configured, self._changed = False, asyncio.Event()
         self._connected = frozenset[int]()
         self._told: UplinksChanged | None = None
 
@@ -80,6 +80,7 @@ class Uplinks:
         self._configured = True
         if (device, probe) != (self._device, self._probe):
             self._device, self._probe, self._misses, self._told = device, probe, 0, None
+            self._changed.set()
 
     def look(self) -> None:
         """Report the faults if they have changed. A missing device is not reported here, but by effects/service/probes."""
@@ -98,7 +99,8 @@ class Uplinks:
         """Probe the configured address until cancelled."""
         while True:
             if not self._probe:
-                await tick(2 * ECHO_S)
+                self._changed.clear()
+                await self._changed.wait()
                 continue
             silent = self._misses >= ECHO_MISSES
             self._misses = 0 if await echo.answers(self._probe, self._device, ECHO_S) else self._misses + 1

@@ -19,7 +19,7 @@ from corolistener.corosync.errors import CsError, NotExist, TryAgain
 from corolistener.effects.peer.pull import Answered
 from corolistener.errors import EffectError
 from corolistener.host.threads import detached, started
-from corolistener.host.ticks import tick
+from corolistener.host.ticks import When, tick
 from corolistener.ids import NodeId
 
 BUSY_S, AGAIN_S = 1.0, 0.01
@@ -125,9 +125,10 @@ class Links:
         self._awaited, self._observe = awaited, observe
         self._told: tuple[NodeId, ...] = ()
 
-    async def watch(self) -> None:
+    async def watch(self, when: When) -> None:
         """Poll the links until cancelled. If the query to corosync fails, all nodes are treated as having no link."""
         while True:
+            await when(lambda: self._told or self._awaited())
             await tick(LOOK_S)
             await self.look()
 
@@ -160,7 +161,7 @@ class Survey:
         self._me, self._wanted, self._answers, self._observe = me, wanted, answers, observe
         self._told: LinksSurveyed | None = None
 
-    async def watch(self) -> None:
+    async def watch(self, when: When) -> None:
         """Check the links periodically until cancelled."""
         while True:
             await tick(LOOK_S)
@@ -168,6 +169,7 @@ class Survey:
                 await self.look()
             else:
                 self._told = None
+                await when(self._wanted)
 
     async def look(self) -> None:
         """Poll the links once. If the local corosync is down, every node that answers counts as linked to this node."""
@@ -210,7 +212,7 @@ class RingLinks:
         self._addresses: Addresses = {}
         self._read: tuple[object, float] = (None, 0.0)
 
-    async def watch(self) -> None:
+    async def watch(self, when: When) -> None:
         """Poll until cancelled. A change must be seen twice, because the links of a node never come or go all at once."""
         told = before = RingLinksChanged()
         while True:
@@ -220,11 +222,19 @@ class RingLinks:
                 if found == before != told:
                     self._observe(told := found)
                 before = found
+                if told == found and not self._several():
+                    await when(self._stale)
+
+    def _several(self) -> bool:
+        return len({link for _, link in self._addresses}) > 1
+
+    def _stale(self) -> bool:
+        return self._version() != self._read[0] or time.monotonic() >= self._read[1] + STALE_S
 
     async def _look(self) -> RingLinksChanged:
-        version, now = self._version(), time.monotonic()
-        if version != self._read[0] or now >= self._read[1] + STALE_S:
+        if self._stale():
+            version, now = self._version(), time.monotonic()
             self._addresses, self._read = await detached(ring_addresses), (version, now)
-        if len({link for _, link in self._addresses}) < 2:
+        if not self._several():
             return RingLinksChanged()
         return await detached(lambda: degraded(self._addresses, self._me))

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from corolistener.daemon.process.waiting import StepCallbacks, until
+from corolistener.daemon.process.waiting import StepCallbacks, until, when
 from corolistener.errors import RequestRefused
 
 
@@ -66,3 +66,30 @@ def test_cancelling_one_waiter_does_not_affect_another() -> None:
         assert await asyncio.wait_for(first, 60)
 
     asyncio.run(story())
+
+
+@pytest.mark.parametrize("last", [True, LookupError("no such node")])
+def test_a_long_wait_wakes_its_task_only_once(last: bool | Exception) -> None:
+    stepped: StepCallbacks = []
+    value: bool | Exception = False
+    askers = []
+
+    def condition() -> bool:
+        askers.append(asyncio.current_task())
+        if isinstance(value, Exception):
+            raise value
+        return value
+
+    async def story() -> object:
+        nonlocal value
+        waiter = asyncio.create_task(when(stepped, condition))
+        for each in (False, False, False, last):
+            await asyncio.sleep(0)
+            value = each
+            stepped[0]()
+        (result,) = await asyncio.gather(waiter, return_exceptions=True)
+        assert askers.count(waiter) == 2
+        return result
+
+    assert asyncio.run(story()) is (None if last is True else last)
+    assert not stepped
