@@ -8,6 +8,7 @@ import itertools
 import os
 import random
 import signal
+import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -18,7 +19,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import LIMIT_S, poll, stat, tell
 from lab.stories import status
 
-from bench import pacemaker, stamps
+from bench import empty_loop, pacemaker, stamps
 from bench.sight import Sight
 from bench.vm_scene import REST_S, VmWorld
 
@@ -177,6 +178,21 @@ class WithoutService(Corolistener):
     """corolistener with only the address, like its peers."""
 
     service: Mapping[str, Any] = {"hook": None, "unit": "none"}
+
+
+class EmptyLoop(Contender):
+    """A Python loop with nothing but corolistener's heartbeats (empty_loop.py). It has no address, so it can only rest."""
+
+    unit = "empty"
+
+    def start_all(self) -> None:
+        self.cluster.start_corosync()
+        self.cluster.wait_quorate()
+        for node in self.cluster.nodes:
+            node.start(self.unit, [sys.executable, "-P", empty_loop.__file__])
+
+    def calm(self) -> None:
+        wait_for(lambda: all("ready" in node.output(self.unit) for node in self.cluster.nodes), f"{self.name} runs")
 
 
 class Pacemaker(Contender):

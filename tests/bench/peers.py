@@ -19,6 +19,7 @@ from bench.contenders import (
     Contender,
     Corolistener,
     CorolistenerVms,
+    EmptyLoop,
     Keepalived,
     Moved,
     Pacemaker,
@@ -35,6 +36,7 @@ Step = tuple[str, Callable[[], None]]
 ROUNDS = 5
 LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
+EMPTY = "an empty Python loop with the same heartbeats"
 PLAIN = f"{OURS} without a service"
 BARE, CALLBACK = "detection and libvirt alone", "its quorum callback"
 KILL, CUT, STOP, VM = "node killed → address", "link cut → address", "clean stop → address", "node killed → its VM runs"
@@ -157,7 +159,7 @@ def vm(rounds: int, progress: Progress) -> Iterator[Figure]:
 
 def rest(rounds: int, seconds: float, progress: Progress) -> Iterator[Figure]:
     """Measure memory and processor time in `rounds` periods, of the programs and of their corosync."""
-    with Match(rounds, progress).started(*everyone()) as contenders:
+    with Match(rounds, progress).started(*everyone(), EmptyLoop(EMPTY, **TUNED)) as contenders:
         time.sleep(SETTLE_S)
         units = [(each, each.unit) for each in contenders] + [(each, "corosync") for each in contenders if each.ring]
         progress(f"peers: {rounds} periods of {seconds:g} s at rest")
