@@ -23,8 +23,10 @@ def proceed(s: FencingScope, now: Instant) -> None:
     cancel_for_returned(s)
     if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
-    elif sync.halves(s) and not (s.quorate and s.group.settled):
-        return  # the master keeps its lease until the new ring has been counted, but may be the half that loses
+    elif (sync.halves(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
+        return  # the master keeps its lease until the new ring has been counted, but may be the part that loses
+    elif not (replication.stranded(s) or replication.enough(s, {*s.group.present, *s.group.pending})):
+        return  # a minority that is quorate by the device's votes
     elif s.replica.ledger.panic is None and not settings_row.outdated(s):
         fence_lost(s, now)
 
