@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from corolistener.core.protocol.events import Event, Probed
+from corolistener.host import unit_bus
 from corolistener.host.ticks import tick
 
 EVERY_S = 5.0
@@ -122,6 +123,8 @@ def exists(device: str) -> bool:
 
 def _no_unit(unit: str) -> str:
     """Return why systemd cannot load the unit. Returns '' if the unit can be loaded or if systemd does not respond."""
+    if unit_bus.properties(unit, ["LoadState"]) == {"LoadState": "loaded"}:
+        return ""
     words = ["systemctl", "show", "--property=LoadState", "--", unit]
     try:
         said = subprocess.run(words, capture_output=True, text=True, timeout=ASKING_S, check=False).stdout

@@ -30,6 +30,12 @@ def test_the_keeper_ends_the_unit_of_a_master_whose_daemon_is_gone(rack: Cluster
     for each in hosts:
         wait_for(lambda each=each: keepers(each) == [pid(each, KEEPER)], "only systemd's keeper runs")
 
+    ended_first = pid(first, "manager")
+    wait_for(lambda: "corolistener.service" in first.run(["busctl", "list"]).stdout, "the daemon asks the system bus")
+    first.run(["kill", "-KILL", ended_first])
+    wait_for(lambda: pid(first, "manager") not in ("0", ended_first), "the daemon has started the service again")
+    wait_for(lambda: status(first).get("phase") == "settled", "the first host is still master")
+
     service, killed = pid(first, "manager"), pid(first, KEEPER)
     first.run(["systemctl", "kill", "--signal=KILL", KEEPER])
     wait_for(lambda: keepers(first) == [pid(first, KEEPER)] != [killed], "systemd has started the keeper again")
