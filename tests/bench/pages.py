@@ -9,7 +9,23 @@ from lab.machine import CHECKOUT
 
 from bench import place, storage
 from bench.figures import Row
-from bench.peers import CPU, CUT, FALSE, FASTEST, KEEPALIVED, KILL, MEMORY, OURS, PACEMAKER, PLAIN, STOP, VM
+from bench.peers import (
+    BARE,
+    CALLBACK,
+    CPU,
+    CUT,
+    EMPTY,
+    FALSE,
+    FASTEST,
+    KEEPALIVED,
+    KILL,
+    MEMORY,
+    OURS,
+    PACEMAKER,
+    PLAIN,
+    STOP,
+    VM,
+)
 from bench.place import Run
 
 Runs = Mapping[str, Run]
@@ -45,6 +61,13 @@ GOALS = (
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
 )
+FLOORS = (
+    ("peers/vm", f"{VM}: {BARE} : {PACEMAKER}"),
+    ("peers/address", f"{KILL}, more than corosync's own time: {CALLBACK}"),
+    ("vms/suspend", "10 VMs suspended: a bare client of corosync : libvirt alone"),
+    ("peers/rest", f"{MEMORY}, only imported: the daemon's modules"),
+    ("peers/rest", f"{CPU}: {EMPTY}"),
+)
 OTHERS = (
     ("vms/kill", "node killed, token 1000: SIGKILL → its VM runs elsewhere"),
     ("database", "master killed: quorum callback → database writable"),
@@ -56,6 +79,7 @@ STORAGES = {title: [(f"storage/{kind}", name) for name in storage.NAMES] for kin
 SHOWN = (
     *((part, f"{what}: {program}") for part, what, programs in COMPARED for program in programs),
     *GOALS,
+    *FLOORS,
     *OTHERS,
     *(key for keys in STORAGES.values() for key in keys),
 )
@@ -132,6 +156,7 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
     page = {
         "Against Pacemaker and keepalived": compared(runs),
         "Goals": listed(runs, GOALS, targets=True),
+        "What limits them": listed(runs, FLOORS, targets=False),
         "A failover on real storage": storages(runs),
         "Other figures": listed(runs, OTHERS, targets=False),
         "Measure it yourself": origins(runs),
