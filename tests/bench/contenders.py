@@ -118,11 +118,11 @@ class Contender:
             announced = _first(sight.wire(), stamps.announced(CLOUD_IP, self.heir.mac), began)
             ring = _first(sight.on(self.heir), self._without_victim, began)
         self.victim.power_off()
-        news = min([ring, *self.told(began)])
+        news, ring = min([ring, *self.told(began, "left", "view")]), min([ring, *self.told(began, "view")])
         return Moved(*(at - began if at else 0 for at in (min(held, announced or held), news, ring)))
 
-    def told(self, since: int) -> list[int]:
-        """Return the times at which the program on the heir has logged corosync's news of the fault."""
+    def told(self, since: int, *codes: str) -> list[int]:
+        """Return the times at which the program on the heir has logged corosync's news of the fault, with these codes."""
         return []
 
     def restore(self) -> None:
@@ -170,8 +170,8 @@ class Corolistener(Contender):
         seen = status(self.victim)
         return seen.get("phase") == "settled" and sum(each["eligible"] for each in seen["nodes"]) == len(PRIOS)
 
-    def told(self, since: int) -> list[int]:
-        return [line.wall for line in stamps.lines(self.heir.log_text(), since) if line.code in ("left", "view")]
+    def told(self, since: int, *codes: str) -> list[int]:
+        return [line.wall for line in stamps.lines(self.heir.log_text(), since) if line.code in codes]
 
 
 class WithoutService(Corolistener):
