@@ -14,9 +14,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from corolistener.core.protocol.events import DutyChecked
+from corolistener.effects.service.probes import from_bus
 from corolistener.effects.service.service import NOT_RUNNING, RUNNING, STATUS_S, Service
 from corolistener.errors import EffectError
-from corolistener.host import kernel, unit_bus
+from corolistener.host import kernel
 from corolistener.host.programs import Programs
 from corolistener.host.threads import detached
 
@@ -124,7 +125,7 @@ class Checks:
         return Seen(True)
 
     async def _properties(self, unit: str) -> dict[str, str]:
-        if said := await detached(lambda: unit_bus.properties(unit, PROPERTIES.split(","))):
+        if said := await detached(lambda: from_bus(unit, PROPERTIES.split(","))):
             return said
         with os.fdopen(kernel.memory_file("unit"), "rb") as output:
             try:

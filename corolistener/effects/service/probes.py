@@ -15,7 +15,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
 from corolistener.core.protocol.events import Event, Probed
-from corolistener.host import unit_bus
 from corolistener.host.ticks import tick
 
 EVERY_S = 5.0
@@ -121,9 +120,16 @@ def exists(device: str) -> bool:
         return False
 
 
+def from_bus(unit: str, names: list[str]) -> dict[str, str] | None:
+    """Return properties of a unit, or None if systemctl must be asked. Blocks."""
+    from corolistener.effects.service import unit_bus  # ctypes and libsystemd take 2 MB, which only a unit needs
+
+    return unit_bus.properties(unit, names)
+
+
 def _no_unit(unit: str) -> str:
     """Return why systemd cannot load the unit. Returns '' if the unit can be loaded or if systemd does not respond."""
-    if unit_bus.properties(unit, ["LoadState"]) == {"LoadState": "loaded"}:
+    if from_bus(unit, ["LoadState"]) == {"LoadState": "loaded"}:
         return ""
     words = ["systemctl", "show", "--property=LoadState", "--", unit]
     try:

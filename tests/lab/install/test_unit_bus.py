@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from corolistener.host import unit_bus
+from corolistener.effects.service import unit_bus
 from lab.cluster import Cluster, Host, wait_for
 
 NAMES = ("LoadState", "ActiveState", "SubState", "Result", "MainPID", "NRestarts")
@@ -29,5 +29,8 @@ def test_the_bus_agrees_with_systemctl(rack: Cluster) -> None:
 
     restarted = f"ask = lambda: properties('x', {NAMES}); ask(); os.system('systemctl restart dbus'); assert ask() is None"
     wait_for(lambda: asked(host, UNIT, restarted) == host.show(UNIT, *NAMES), "the next call connects again")
+    host.run(["systemctl", "kill", "--signal=STOP", "dbus"])
+    assert asked(host, UNIT) is None
+    host.run(["systemctl", "kill", "--signal=CONT", "dbus"])
     host.run(["systemctl", "stop", "dbus.socket", "dbus"])
     assert asked(host, UNIT) is None
