@@ -195,7 +195,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "probing": node.probes.run(),
         "database": node.database.run(),
         "echoing": node.addresses.uplinks.run(),
-        "linking": ring_links.watch(node.when),
+        "linking": ring_links.watch(node.turned.when),
     }
 
 
@@ -224,7 +224,7 @@ def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
 async def _survey(node: Node) -> None:
     """Report which nodes have links to each other, while the core needs this data."""
     survey = Survey(node.config.me, lambda: node.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe)
-    await survey.watch(node.when)
+    await survey.watch(node.turned.when)
 
 
 async def _remind(node: Node) -> None:

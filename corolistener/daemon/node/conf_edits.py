@@ -64,9 +64,9 @@ async def watch(node: Node) -> None:
         files = node.core.files()
         return files.own.id, files.in_force, files.agreed
 
-    with contextlib.closing(_Stamps(str(file.versions.path), node.wake)) as stamps:
+    with contextlib.closing(_Stamps(str(file.versions.path), node.turned.wake)) as stamps:
         while True:
-            await node.when(lambda: (stamps.last, known()) != told)  # noqa: B023 - it is awaited here
+            await node.turned.when(lambda: (stamps.last, known()) != told)  # noqa: B023 - it is awaited here
             if (seen := (await detached(stamps.read), known())) != told:
                 await asyncio.sleep(SETTLE_S)
                 if await detached(stamps.read) == seen[0] and not node.core.files().busy:

@@ -1,7 +1,6 @@
 """Runs one node: connects the core's event pump and the effects to the asyncio event loop. This module makes no decisions."""
 
 import asyncio
-import json
 import os
 import secrets
 import time
@@ -19,6 +18,7 @@ from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.questions import Questions
+from corolistener.daemon.node import journal_file
 from corolistener.daemon.node.async_effect import AsyncEffect, ImmediateEffect, Perform
 from corolistener.daemon.node.settings_effect import SettingsEffect
 from corolistener.daemon.node.shared_settings import after_reload, relied_on, use_of
@@ -28,7 +28,7 @@ from corolistener.daemon.process.alarm import Alarm
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
-from corolistener.daemon.process.waiting import StepCallbacks, when
+from corolistener.daemon.process.waiting import StepCallbacks, Turned
 from corolistener.daemon.ring.membership import Membership, Timers
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.config.distribution import ConfigFile
@@ -47,6 +47,7 @@ from corolistener.effects.service.probes import Needs, Probes, directories
 from corolistener.effects.service.service import Service
 from corolistener.effects.store.record import Moment
 from corolistener.engine.lanes import DEADLINES_MS
+from corolistener.engine.ports import Effect
 from corolistener.engine.pump import Pump, escaped
 from corolistener.engine.transport import Heard
 from corolistener.errors import ConfigError, EffectError, InvariantViolation
@@ -85,14 +86,11 @@ class Node:
         self.answered: Callable[[Answer], None] = lambda answer: None
         self.stepped: StepCallbacks = []
         """Callbacks that run after the core has handled events. They must not change the core."""
-        self.turned: StepCallbacks = []
-        """Like `stepped`, but not after steps that have only handled heartbeats."""
-        self._turns = -1
+        self.turned = Turned()
         self._listed = cluster.nodes
         self.left = asyncio.Event()
         self.started_ms = now()
         self.alarm = Alarm(self._due)
-        self._armed: Instant | None = None
         self._running = self._told_broken = False
         self._notes: list[tuple[Moment, Note]] = []
         self._links: asyncio.Task[None] | None = None
@@ -117,17 +115,7 @@ class Node:
         """The error in the settings file while the last valid settings are used instead. Empty if the file is valid."""
         self.incarnation = secrets.token_hex(8)
         self.config = self._config(me, cluster)
-        self.pump = Pump(
-            self.config,
-            {
-                "address": ImmediateEffect(self.addresses.perform, self._kick, log),
-                **{name: AsyncEffect(perform, self._kick, log) for name, perform in self._lanes().items()},
-            },
-            self.membership,
-            self,
-            self._deadlines_ms(),
-            self.vms.starts.goes_on,
-        )
+        self.pump = Pump(self.config, self._effects(), self.membership, self, self._deadlines_ms(), self.vms.starts.goes_on)
         self.core: Questions = self.pump.core
         self.checks = Checks(self.service, self.core.to_check, self.observe)
         log.nodes = lambda: self.core.files().own.nodes
@@ -135,6 +123,12 @@ class Node:
     async def _serve(self, action: TicketedAction) -> events.Outcome:
         perform: Perform = self.service.perform
         return events.Outcome(events.Result.DONE) if self.config.serving.absent else await perform(action)
+
+    def _effects(self) -> dict[LaneKind, Effect]:
+        return {
+            "address": ImmediateEffect(self.addresses.perform, self._kick, self.log),
+            **{name: AsyncEffect(perform, self._kick, self.log) for name, perform in self._lanes().items()},
+        }
 
     def _lanes(self) -> dict[LaneKind, Perform]:
         return {
@@ -178,7 +172,7 @@ class Node:
         self.config = self._config(self.config.me, self.config.cluster)  # add the properties of the opened watchdog
         self.take([events.Configured(self.config), recalled, *checkpoint, *told, found, probed])
         self._watch()
-        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch(self.when))
+        self._links = asyncio.create_task(Links(self.core.awaited, self.observe).watch(self.turned.when))
 
     def _watch(self) -> None:
         """Apply the settings for watching the duties."""
@@ -316,8 +310,7 @@ class Node:
         try:
             self.pump.run(now())
             self._arm()
-            if self._turns != self.pump.core.turns:
-                turned, self._turns = True, self.pump.core.turns
+            if turned := self.turned.by(self.pump.core.turns):
                 self.vms.tell_managed(*self.core.placements())
         except Exception as error:  # noqa: BLE001 - every error that stops event processing must be logged
             self.log.say("bug", action="kick", trace=traceback.format_exc())
@@ -332,21 +325,12 @@ class Node:
         if turned or self.pump.broken is not None:
             self._follow_nodelist()
             self.checks.follow()
-            self.wake()
+            self.turned.wake()
         while self.pump.errors:
             place, trace = self.pump.errors.pop(0)
             self.log.say("bug", action=place, trace=trace)
         for callback in self.stepped:
             callback()
-
-    def wake(self) -> None:
-        """Run the callbacks in `turned`."""
-        for callback in self.turned:
-            callback()
-
-    async def when(self, condition: Callable[[], object]) -> None:
-        """Wait until a condition on the core or the settings has been true. Heartbeats neither test it nor wake the caller."""
-        await when(self.turned, condition)
 
     def _follow_nodelist(self) -> None:
         """Pass a changed nodelist to the fence agents, which select nodes by id and by name."""
@@ -374,12 +358,10 @@ class Node:
             self.log.say("bug", action=name, why=repr(task.exception()))
 
     def _arm(self) -> None:
-        if (deadline := self.pump.deadline()) != self._armed:
-            self._armed = deadline
-            self.alarm.set(None if deadline is None else deadline - now())
+        deadline = self.pump.deadline()
+        self.alarm.set(None if deadline is None else deadline - now())
 
     def _due(self) -> None:
-        self._armed = None
         deadline, instant = self.pump.deadline(), now()
         if deadline is not None and instant >= deadline:
             self.pump.post(events.TimePassed())
@@ -497,19 +479,8 @@ class Node:
         return self.core.reason_not_to_start(name, now(), uuid, sharing)
 
     def save_journal(self, why: str, secrets: bool = False) -> str:
-        """Write the core's journal of steps to a file in the state directory. Passwords are included only if `secrets` is True.
-
-        Returns the file's path, or an error text if writing failed.
-        """
-        path = Path(self.settings.paths.state, f"journal-{why}-{time.strftime('%Y%m%dT%H%M%S')}{'-secrets' * secrets}")
-        try:
-            path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "w") as file:
-                for line in self.pump.journal.lines(secrets):
-                    file.write(line + "\n")
-        except OSError as error:
-            return json.dumps(f"not written: {error.strerror}")
-        return str(path)
+        """Write the core's journal to the state directory (see `journal_file.save`)."""
+        return journal_file.save(self.pump.journal, self.settings.paths.state, why, secrets)
 
 
 def _shown(config: Config) -> str:

@@ -32,7 +32,7 @@ async def follow(node: Node, server: PullServer | None) -> None:
                 await detached(partial(old_nodes.write, conf, old))
             except EffectError as error:
                 node.log.say("effect-failed", action=error.action, why=error.why)
-        await node.when(partial(_differs, node, levels, others))
+        await node.turned.when(partial(_differs, node, levels, others))
         await tick(LOOK_S)
 
 

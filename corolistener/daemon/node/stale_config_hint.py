@@ -27,7 +27,7 @@ def answers(node: Node) -> tuple[Answered, ...]:
 async def tell(node: Node) -> None:
     """While corosync is unreachable, log a warning if another node has a newer corosync.conf. Runs until cancelled."""
     while True:
-        await node.when(lambda: node.core.ring == NO_RING)
+        await node.turned.when(lambda: node.core.ring == NO_RING)
         await tick(LOOK_S)
         if node.core.ring == NO_RING:
             behind = await detached(lambda: _compared(node, TIMEOUT_S))

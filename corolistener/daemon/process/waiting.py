@@ -29,25 +29,42 @@ async def until(stepped: StepCallbacks, condition: Callable[[], bool], timeout_s
         stepped.remove(woken.set)
 
 
-async def when(stepped: StepCallbacks, condition: Callable[[], object]) -> None:
-    """Wait until `condition` has been true. It may be false again when this function returns.
+class Turned:
+    """Callbacks that run after the steps of the core, except those that have only handled heartbeats."""
 
-    This is for waits that last for months: the callback evaluates the condition, so the task does not wake up after each
-    change. The condition must be cheap.
-    """
-    woken = asyncio.Event()
+    def __init__(self) -> None:
+        self.callbacks: StepCallbacks = []
+        self._turns = -1
 
-    def look() -> None:
-        try:
-            if condition():
+    def by(self, turns: int) -> bool:
+        """Return whether `Core.turns` has changed since the last call."""
+        before, self._turns = self._turns, turns
+        return turns != before
+
+    def wake(self) -> None:
+        """Run the callbacks."""
+        for callback in self.callbacks:
+            callback()
+
+    async def when(self, condition: Callable[[], object]) -> None:
+        """Wait until `condition` has been true. It may be false again when this function returns.
+
+        This is for waits that last for months: the callback evaluates the condition, so the task does not wake up after each
+        change. The condition must be cheap.
+        """
+        woken = asyncio.Event()
+
+        def look() -> None:
+            try:
+                if condition():
+                    woken.set()
+            except Exception:  # noqa: BLE001 - an exception must reach the waiting task, not the step
                 woken.set()
-        except Exception:  # noqa: BLE001 - an exception must reach the waiting task, not the step
-            woken.set()
 
-    stepped.append(look)
-    try:
-        if not condition():
-            await woken.wait()
-            condition()  # raises what `look` has caught
-    finally:
-        stepped.remove(look)
+        self.callbacks.append(look)
+        try:
+            if not condition():
+                await woken.wait()
+                condition()  # raises what `look` has caught
+        finally:
+            self.callbacks.remove(look)

@@ -55,7 +55,7 @@ class Notifications:
         """Run until cancelled."""
         node = self._node
         while not node.settings.notify.channels():
-            await node.when(lambda: self._findings.ended or node.settings.notify.channels())
+            await node.turned.when(lambda: self._findings.ended or node.settings.notify.channels())
             self._findings.ended.clear()
         self._findings.wanted = True
         data, written = await detached(lambda: load(node.settings.paths.state, outbox.MEMORY))

@@ -30,7 +30,7 @@ class Services:
         Ports(sessions, self._ring)
         QuorumDevice(sessions)
         sessions.on_publish.append(self._notify.add)
-        node.turned.append(self._look)
+        node.turned.callbacks.append(self._look)
 
     def endless(self) -> dict[str, Coroutine[Any, Any, None]]:
         """Return the permanent background coroutines of these services, by name."""

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from corolistener.daemon.process.waiting import StepCallbacks, until, when
+from corolistener.daemon.process.waiting import StepCallbacks, Turned, until
 from corolistener.errors import RequestRefused
 
 
@@ -70,7 +70,7 @@ def test_cancelling_one_waiter_does_not_affect_another() -> None:
 
 @pytest.mark.parametrize("last", [True, LookupError("no such node")])
 def test_a_long_wait_wakes_its_task_only_once(last: bool | Exception) -> None:
-    stepped: StepCallbacks = []
+    turned = Turned()
     value: bool | Exception = False
     askers = []
 
@@ -82,14 +82,14 @@ def test_a_long_wait_wakes_its_task_only_once(last: bool | Exception) -> None:
 
     async def story() -> object:
         nonlocal value
-        waiter = asyncio.create_task(when(stepped, condition))
+        waiter = asyncio.create_task(turned.when(condition))
         for each in (False, False, False, last):
             await asyncio.sleep(0)
             value = each
-            stepped[0]()
+            turned.wake()
         (result,) = await asyncio.gather(waiter, return_exceptions=True)
         assert askers.count(waiter) == 2
         return result
 
     assert asyncio.run(story()) is (None if last is True else last)
-    assert not stepped
+    assert not turned.callbacks
