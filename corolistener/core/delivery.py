@@ -149,7 +149,7 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             if (said := inventory.received(s, sender, message)) is not None:
                 reconciler.reported(s, sender, said)
                 s.group.inventoried(sender, said)
-                s.planning.reported(sender)
+                s.planning.reported(sender, message.inventory.by_name if isinstance(message, InventoryChange) else None)
         case Definition() | Definitions():
             for key in s.definitions.delivered(message, sender == s.me, s.out):
                 s.instances.replicated(key)

@@ -66,7 +66,8 @@ def filled(vms: int, room: float = 1.0, nodes: int = NODES) -> World:
     """Return a cluster without checkers that runs `vms` VMs. The other nodes have room for the share `room` of one node's."""
     each = vms // nodes
     places = each + int(room * each / (nodes - 1)) + (room == 1)
-    made = swarm.booted(nodes, vms=VmOptions(agents=True, boots_after_ms=None, memory_kib=places * swarm.VM_KIB, cpus=128))
+    options = VmOptions(agents=True, boots_after_ms=None, memory_kib=places * swarm.VM_KIB, cpus=128, progress=True)
+    made = swarm.booted(nodes, vms=options)
     made.checker.rules.clear()
     swarm.adopt(made, vms)
     made.pass_time(SETTLE_MS)

@@ -133,6 +133,12 @@ class Inventory:
         """The instances by UUID."""
         return {each.vm.uuid: each for each in self.instances if each.vm.uuid}
 
+    @cached_property
+    def running(self) -> frozenset[VmName]:
+        """The names of the running instances, unless a managed VM of that name is another VM."""
+        running = VmState.RUNNING
+        return frozenset([each.vm.name for each in self.instances if each.state is running]).difference(dict(self.blocked))
+
     def instance_of(self, vm: Vm) -> Report | None:
         """Return the sender's instance of this VM, or None. The instance may have a different name on the sender's node."""
         report = self.by_name.get(vm.name)
@@ -158,7 +164,8 @@ class InventoryChange:
 
     @staticmethod
     def between(old: Inventory, new: Inventory) -> "InventoryChange":
-        changed = tuple(each for each in new.instances if old.by_name.get(each.vm.name) != each)
+        had = old.by_name
+        changed = tuple(each for each in new.instances if (before := had.get(each.vm.name)) is not each and before != each)
         gone = tuple(name for name in old.by_name if name not in new.by_name)
         return InventoryChange(old.number, replace(new, instances=changed), gone)
 
@@ -167,4 +174,8 @@ class InventoryChange:
         if old.number != self.base or self.base <= 0:
             return replace(old, complete=False, number=MISSED)
         reports = old.by_name | self.inventory.by_name
-        return replace(self.inventory, instances=tuple(map(reports.__getitem__, sorted(reports.keys() - self.gone))))
+        for name in self.gone:
+            reports.pop(name, None)
+        new = replace(self.inventory, instances=tuple(map(reports.__getitem__, sorted(reports))))
+        vars(new)["by_name"] = reports  # fills the cache, which would cost more than all the rest
+        return new

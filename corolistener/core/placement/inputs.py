@@ -22,9 +22,9 @@ from corolistener.ids import NodeId, VmName
 NONE: frozenset[str] = frozenset()
 
 
-def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False) -> list[Capacity]:
+def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False, quick: bool = False) -> list[Capacity]:
     """Return the members that may get VMs now, except those in `without`. Members in maintenance, or with a failed state
-    disk, are included only if `maintained` is True."""
+    disk, are included only if `maintained` is True. With `quick`, a name is taken only if the member reports that itself."""
     found, cut_off = [], _cut_off(s)
     closed = set() if maintained else {*s.replica.ledger.maintenance, *_unwritable(s)}
     for node in s.group.present:
@@ -32,7 +32,7 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
         able = peer.capacity is not None and not peer.disallowed and peer.inventory.complete
         able = able and not paths.lost_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
-            taken, used = _taken(s, peer.inventory) | cut_off[node], peer.inventory.unmanaged_kib
+            taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
                 capacity = replace(
@@ -60,12 +60,12 @@ def _cut_off(s: LedgerScope) -> dict[NodeId, frozenset[str]]:
     return {node: each - everywhere for node, each in lost.items()}
 
 
-def _taken(s: LedgerScope, said: Inventory) -> frozenset[str]:
+def _taken(s: LedgerScope, said: Inventory, quick: bool) -> frozenset[str]:
     """Return the VM names that are already in use on a member, each as the unmet requirement `needs.free_name`.
 
     A name from the ledger is in use if a different VM with that name runs or is defined on the member."""
     rows = s.replica.ledger.placements
-    running = (each.vm for each in said.instances)
+    running = () if quick else (each.vm for each in said.instances)
     taken = {vm.name for vm in running if vm.name in rows and not rows[vm.name].vm.is_same(vm.uuid)}
     return frozenset(map(needs.free_name, taken.union(name for name, _ in said.blocked)))
 

@@ -32,6 +32,7 @@ class Draft:
 
     - `nodes`: for each VM that is being adopted, the nodes on which it runs.
     - `again`: the members whose reports must be read again, because the result depends on the reports of other members.
+    - `open`: the members with an instance that waits for its adoption or for its new name.
     """
 
     s: RecoveryScope
@@ -40,6 +41,7 @@ class Draft:
     nodes: dict[VmName, list[NodeId]] = field(default_factory=dict)
     names: dict[str, VmName] = field(default_factory=dict)
     again: set[NodeId] = field(default_factory=set)
+    open: set[NodeId] = field(default_factory=set)
 
     def named(self, name: VmName) -> Placed | None:
         """Return the row with this name, including the changes of this draft, or None."""
@@ -70,11 +72,12 @@ class Draft:
 def view_formed(s: RecoveryScope, fact: ViewFormed, now: Instant) -> None:
     """Mark the inventories of all members as unread, because each member sends a new inventory for a new view."""
     s.planning.unread = set(fact.formed.peers)
+    s.planning.agreed.clear()
 
 
 def readmitted(s: RecoveryScope, fact: Readmitted, now: Instant) -> None:
     """Mark the member's report as unread, because the report was ignored while the member was quarantined."""
-    s.planning.unread.add(fact.node)
+    s.planning.reported(fact.node)
 
 
 def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
@@ -83,16 +86,30 @@ def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
     for node in sorted(s.planning.unread & set(s.group.present)):
         peer, before = s.group.peers[node], len(draft.placed) + len(draft.forgotten)
         if not peer.disallowed:
-            for report in peer.inventory.instances:
-                _read(draft, node, report)
-            for report in peer.inventory.edited:
-                _edited(draft, node, report)
-            _ended(draft, node, peer)
-            _stored(draft, node)
+            _member(draft, node, peer)
         if len(draft.placed) + len(draft.forgotten) == before and node not in draft.again:
             s.planning.unread.discard(node)
+        if not (draft.placed or draft.forgotten or peer.disallowed or node in draft.again | draft.open):
+            s.planning.agreed[node] = s.replica.version, set()
     _thaw(draft)
     return draft.placed, draft.forgotten
+
+
+def _unread(draft: Draft, node: NodeId) -> set[VmName] | None:
+    """Return the member's VMs whose reports may disagree with the ledger, or None if any report may."""
+    version, changed = draft.s.planning.agreed.pop(node, (None, None))
+    return None if version != draft.s.replica.version or draft.placed or draft.forgotten else changed
+
+
+def _member(draft: Draft, node: NodeId, peer: Peer) -> None:
+    said, changed = peer.inventory, _unread(draft, node)
+    for report in said.instances if changed is None else [said.by_name[name] for name in sorted(said.by_name.keys() & changed)]:
+        _read(draft, node, report)
+    for report in said.edited:
+        _edited(draft, node, report)
+    _ended(draft, node, peer)
+    if changed is None:  # a ledger with which the member agreed has no inherited rows
+        _stored(draft, node)
 
 
 def _completed(draft: Draft, node: NodeId, report: Report) -> Report:
@@ -111,8 +128,10 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
         return
     if row is None or row.vm.name in draft.nodes:
         if not report.unmanaged and _begins(draft, node, report):
+            draft.open.add(node)
             _adopt(draft, node, report, row)
     elif row.vm.name != name:
+        draft.open.add(node)
         _renamed(draft, row, node, report)
     elif report.let_go and row.node == node and not row.to:
         draft.forget(row, report.unmanaged)

@@ -1,8 +1,10 @@
 """The data that the master needs to plan placements, besides the ledger."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from corolistener.core.model.memo import Memo
+from corolistener.core.model.rows import Version
 from corolistener.core.protocol.messages import Alarm
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -42,8 +44,12 @@ class Planning:
     alarm: Alarm | None = None
     unread: set[NodeId] = field(default_factory=set)
     """Members whose reports the ledger may not reflect yet."""
+    agreed: dict[NodeId, tuple[Version, set[VmName]]] = field(default_factory=dict)
+    """For each member: the ledger version with which all its instances agreed, and the VMs whose reports have changed since."""
     considered: Memo = field(default_factory=Memo)
     """The inputs of the last planning pass. The master skips planning while they are unchanged."""
+    roomless: Memo = field(default_factory=Memo)
+    """The inputs of the last plan, if it found no room for any lost VM."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
     spare_attempts: dict[VmName, int] = field(default_factory=dict)
@@ -54,9 +60,13 @@ class Planning:
     """For each moving VM, the time at which the master began to wait for late reports about where the VM is."""
     pacing: Pacing = field(default_factory=Pacing)
 
-    def reported(self, sender: NodeId) -> None:
-        """Record that a member has reported its VMs."""
+    def reported(self, sender: NodeId, changed: Iterable[VmName] | None = None) -> None:
+        """Record that a member has reported its VMs. `changed`: the instances whose reports are new, if that is known."""
         self.unread.add(sender)
+        if changed is None:
+            self.agreed.pop(sender, None)
+        elif sender in self.agreed:
+            self.agreed[sender][1].update(changed)
 
     def retry_now(self, name: VmName, attempts: int = 1) -> None:
         """Cancel the VM's back-off for this number of attempts, because an operator has made a new request."""

@@ -95,7 +95,12 @@ def _relocate(s: RecoveryScope, lost: set[NodeId]) -> dict[VmName, Placed]:
     owed_vms = {name: rows[name] for name in names if rows[name].relocatable}
     if not owed_vms or s.config.serving.relocates:  # see core/mastership/delegation
         return {}
+    away = {node for node in s.replica.ledger.holders() if inputs.leaves(s, node)}
+    if not s.planning.roomless.changed(s.replica.version, s.group.epoch, lost, away, inputs.takers(s, quick=True)):
+        return {}
     planned = inputs.choose(s, owed_vms.values())
+    if planned.placements:
+        s.planning.roomless.clear()
     for each in planned.owed:
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NO_ROOM, vm=each.vm.name, why=inputs.shown(each.refusals))
     found = {}

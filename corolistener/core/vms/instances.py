@@ -57,6 +57,7 @@ class Instances:
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
     """The IP addresses of the instances; empty without the VM witness."""
     told: Inventory | None = None
+    told_at: Instant = Instant(0)
     numbered: int = 0
     """The last `Inventory.number` that this process has used."""
     turn: int = 0
@@ -73,6 +74,30 @@ class Instances:
     """Cache key: the inputs of the last inventory that was built. An unchanged key means that no new inventory is needed."""
     looked: Memo = field(default_factory=Memo)
     """The inputs of the last reconcile pass."""
+    swept: Memo = field(default_factory=Memo)
+    """The inputs of the last reconcile pass that examined all instances (design.md#bursts)."""
+    explained: int = 0
+    """The part of `turn` that this pass has seen, or that concerns only `restless`. Any other increase concerns all."""
+    restless: set[VmName] = field(default_factory=set)
+    """The instances that have changed since their last examination, or that were not at rest then."""
+    unconcerned: int = 0
+    """The number of inventories of other members that did not concern the `waiting` VMs."""
+    reports: dict[VmName, Report] = field(default_factory=dict)
+    """The last reports of the instances that have not been examined since."""
+
+    def confine(self, since: int, *names: VmName) -> None:
+        """Record that the changes since `turn` was `since` concern only these instances, and those that are not at rest."""
+        self.explained += self.turn - since
+        self.restless.update(names)
+
+    def nudge(self) -> None:
+        """Request a reconcile pass for the instances that are not at rest."""
+        self.turn += 1
+        self.explained += 1
+
+    def unsettled(self) -> list[VmName]:
+        """Return the names of the instances that may need an examination."""
+        return list(self.vms) if self.turn != self.explained else sorted(self.restless & self.vms.keys())
 
     @property
     def quiet(self) -> bool:
@@ -240,14 +265,6 @@ class Instances:
             self.turn += 1
         elif key[0] in self.written:
             self.turn += 1
-
-    def retries(self) -> list[Instant]:
-        """Return the times at which the back-offs of the instances end."""
-        return [
-            instance.retry_at
-            for instance in self.vms.values()
-            if instance.ticket is None and (instance.failures or instance.crashes or instance.marks)
-        ]
 
     def lost(self) -> None:
         """Mark the state of all instances as uncertain, because the hypervisor does not respond."""

@@ -11,7 +11,8 @@ from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import addresses
 from corolistener.core.model.levels import CHANGES_SINCE
-from corolistener.core.model.reports import MISSED, Inventory, InventoryChange, Pause, Report, Trouble, VmState
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.reports import MISSED, NO_INVENTORY, Inventory, InventoryChange, Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.vms import written
@@ -22,15 +23,44 @@ from corolistener.ids import Instant, NodeId, VmName
 
 WHOLE_MOST = 8
 """An inventory with at most this number of instances is always sent whole. Compressed, it has one or two parts."""
+STARTS_MS = 250
+"""The longest delay of a long inventory while VMs start."""
 
 
-def send(s: VmsScope, said: Inventory) -> None:
+def can_wait(s: VmsScope, now: Instant) -> bool:
+    """Return whether a long inventory may wait, because VMs are starting and no VM has begun or ceased to run.
+
+    A start has five stages, and each inventory costs every member a step and the master a pass.
+    """
+    instances, told = s.instances, s.instances.told
+    if told is None or not told.number or told.at != s.replica.version or now >= instances.told_at + STARTS_MS:
+        return False
+    if s.replica.ledger.moving or s.mode is not Mode.RUNNING:
+        return False
+    starting = {name for name in instances.unsettled() if instances.vms[name].risky}
+    if not starting:
+        return False
+    running = VmState.RUNNING
+    listed = told.by_name
+    runs = {name for name, each in instances.vms.items() if each.state is running and (name in listed or not each.foreign)}
+    return runs ^ told.running <= starting
+
+
+def deadline(s: VmsScope) -> list[Instant]:
+    """Return when a waiting inventory must be sent."""
+    starts = s.instances.told is not None and s.instances.told.number and s.instances.waiting
+    return [Instant(s.instances.told_at + STARTS_MS)] if starts else []
+
+
+def send(s: VmsScope, said: Inventory, now: Instant) -> None:
     """Send this node's new inventory, as a change if possible."""
     instances, told = s.instances, s.instances.told
     if len(said.instances) > WHOLE_MOST and s.group.level >= CHANGES_SINCE:
         instances.numbered += 1
         said = replace(said, number=instances.numbered)
-    instances.told, instances.turn = said, instances.turn + 1
+    instances.told = said
+    instances.told_at = now
+    instances.nudge()
     s.out.do(Multicast(InventoryChange.between(told, said) if told is not None and told.number and said.number else said))
 
 
@@ -51,20 +81,28 @@ def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
 
 
 def inventory(
-    instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore | None = None, all_named: bool = True
+    instances: Instances,
+    ledger: Ledger,
+    me: NodeId,
+    store: DefinitionStore | None = None,
+    all_named: bool = True,
+    unchanged: Mapping[VmName, Report] = NO_INVENTORY.by_name,
 ) -> Inventory:
     """Return this node's inventory.
 
     A foreign instance is included only if its user made it unmanaged, or if its name is in the ledger.
 
-    If `all_named` is False, VMs that have never been in a ledger are omitted (unlisted.named).
+    If `all_named` is False, VMs that have never been in a ledger are omitted (unlisted.named). `unchanged` has the
+    reports that are still valid.
     """
     rows, store = ledger.placements, store or DefinitionStore()
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
     reports = (
-        written.described(_addressed(_report(each, store.refused), instances), ledger.row_of(each.vm), me) for each in said
+        unchanged.get(each.vm.name)
+        or written.described(_addressed(_report(each, store.refused), instances), ledger.row_of(each.vm), me)
+        for each in said
     )
     return Inventory(
         instances=tuple(reports),

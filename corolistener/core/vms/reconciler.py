@@ -91,6 +91,7 @@ def seen(
     rows = s.replica.ledger.placements
     coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
     steady = admission.may_run_vms(s, now) and not s.instances.held and s.departure.emptying is None
+    before = s.instances.turn
     match event:
         case Listed(observed):
             rogues.listed(s, event)
@@ -108,7 +109,12 @@ def seen(
             s.instances.addressed(addresses)
         case StartAsked():
             activation.start_asked(s, event, now)
-    rogues.judge(s, False, (event.name,) if isinstance(event, InstanceChanged | DefinitionSeen) else None)
+    if isinstance(event, InstanceChanged | DefinitionSeen):
+        rogues.judge(s, False, (event.name,))
+        s.instances.confine(before, event.name)
+    else:
+        rogues.judge(s, False)
+        s.instances.swept.clear()
     if not s.lease.ever_held:  # before the first lease, any local VMs come from an earlier daemon process of this boot
         s.standing.hold(unlisted.responsible(s))
 
@@ -123,7 +129,9 @@ def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
         return
     had, has = peer.inventory.by_name, said.by_name
     if sender == s.me or s.replica.ledger.ordered or any(name in had or name in has for name in waiting):
-        s.instances.turn += 1
+        s.instances.nudge()
+    elif peer.inventory.by_uuid.keys() <= said.by_uuid.keys():  # an instance that is gone may have had another name there
+        s.instances.unconcerned += 1
 
 
 def reconcile(s: VmsScope, now: Instant) -> None:
@@ -154,10 +162,13 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     )
     stored = replication.is_stored(s, instances.upto)
     rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
-    others = (s.group.news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
+    news = s.group.news - instances.unconcerned
+    others = (news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
     if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
-        _reconcile_all(s, may_run, upto, ready and not instances.held, now)
+        common = instances.swept.changed(may_run, instances.held, here, rows, upto, s.replica.version, s.config)
+        sweeps = common or instances.turn != instances.explained
+        _reconcile_some(s, sweeps, may_run, upto, ready and not instances.held, now)
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,19 +192,39 @@ class Conditions:
     worthless: bool
 
 
-def _reconcile_all(s: VmsScope, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
+def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
+    """Examine the instances that are not at rest, or that may start now. If `sweeps` is True, examine all."""
     instances, ledger = s.instances, s.replica.ledger
-    rogues.judge(s, sure=may_run and s.replica.open)
+    if sweeps:
+        instances.restless, instances.explained = {*instances.vms, *ledger.at.get(s.me, ())}, instances.turn
+        instances.waiting.clear()
+    rogues.judge(s, may_run and s.replica.open, instances.restless)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
-    _track(s, mine)
+    if sweeps or not instances.restless <= mine:
+        _track(s, mine)
     startable = start_order.startable(s, mine, upto, now) if ready and ledger.panic is None else frozenset()
     given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now))
     free = instances.known and may_run and not instances.held and ledger.panic is None
-    for name, instance in sorted(instances.vms.items()):
+    names, instances.restless = (instances.restless | startable) & instances.vms.keys(), set()
+    instances.waiting -= names
+    for name in sorted(names):
+        instance = instances.vms[name]
         if not instance.foreign:
             _reconcile_one(s, name, instance, given, now)
         elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
             _carry_out(s, name, instance, operation, None, now)
+        instances.reports.pop(name, None)
+        if not _rests(s, instance):
+            instances.restless.add(name)
+
+
+def _rests(s: VmsScope, instance: Instance) -> bool:
+    """Return True if the instance is where it is placed, runs or does not exist, and waits at most for its turn to start."""
+    row = s.replica.ledger.row_of(instance.vm)
+    stays = row is not None and row.node == s.me and row.to == NO_NODE
+    plain = instance.state is VmState.RUNNING or not instance.there
+    busy = instance.ticket is not None or instance.transfer is not None or instance.migrating
+    return stays and plain and not busy and not _times(instance)
 
 
 def _track(s: VmsScope, mine: set[VmName]) -> None:
@@ -204,7 +235,6 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
     for name in [name for name, instance in instances.vms.items() if name not in mine and instance.idle]:
         del instances.vms[name]
     instances.upto = max((s.replica.changed.get(name, 0) for name in instances.vms), default=0)
-    instances.waiting.clear()
 
 
 def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
@@ -284,13 +314,20 @@ def _by_departure(
 
 def _due(instances: Instances) -> list[Instant]:
     """Return the times at which instances must be examined again, even if nothing has changed."""
-    at = instances.retries()
-    asked = [instance.asked_at for instance in instances.vms.values() if instance.ticket is None and instance.state is not None]
-    ends = [instance.ended_at for instance in instances.vms.values()]
-    at += [Instant(each + CAUSE_MS) for each in ends if each is not None]
-    at += [each for instance in instances.vms.values() for each in pauses.due(instance)]
-    at += [instance.grace_until for instance in instances.vms.values() if instance.grace_until is not None]
-    return at + [Instant(each + SHUT_DOWN_MS) for each in asked if each is not None]
+    return [at for name in instances.unsettled() for at in _times(instances.vms[name])]
+
+
+def _times(instance: Instance) -> list[Instant]:
+    at = pauses.due(instance)
+    if instance.ticket is None and (instance.failures or instance.crashes or instance.marks):
+        at.append(instance.retry_at)
+    if instance.ticket is None and instance.state is not None and instance.asked_at is not None:
+        at.append(Instant(instance.asked_at + SHUT_DOWN_MS))
+    if instance.ended_at is not None:
+        at.append(Instant(instance.ended_at + CAUSE_MS))
+    if instance.grace_until is not None:
+        at.append(instance.grace_until)
+    return at
 
 
 def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:
@@ -354,7 +391,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
         return False
     instance.end(outcome, now, s.config.timing)
     image_locks.excuse(s, instance, outcome, now)
-    s.instances.turn += 1
+    s.instances.nudge()  # an instance with an operation in flight is not at rest
     name, code = instance.vm.name, DONE.get(instance.operation)
     if outcome.result is Result.DONE:
         if code is not None:
@@ -369,16 +406,19 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
 
 def say(s: VmsScope, now: Instant) -> None:
     """Send the inventory to the other members if it has changed."""
-    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers:
+    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers or inventory.can_wait(s, now):
         return
     instances, at = s.instances, s.replica.version if s.replica.open else Version()
     named = unlisted.named(s)
     if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, dict(s.definitions.refused)):
         return
     told = instances.told
-    said = replace(inventory.inventory(instances, s.replica.ledger, s.me, s.definitions, named), at=at)
+    for name in instances.vms if s.definitions.refused else instances.unsettled():
+        instances.reports.pop(name, None)
+    said = replace(inventory.inventory(instances, s.replica.ledger, s.me, s.definitions, named, instances.reports), at=at)
+    instances.reports = {} if s.definitions.refused else dict(said.by_name)
     if said != told or _overtaken(s, told):
-        inventory.send(s, said)
+        inventory.send(s, said, now)
 
 
 def _overtaken(s: VmsScope, told: Inventory) -> bool:
@@ -396,7 +436,7 @@ def _overtaken(s: VmsScope, told: Inventory) -> bool:
 
 def deadline(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
-    at = _due(s.instances) + arrivals.deadline(s)
+    at = _due(s.instances) + arrivals.deadline(s) + inventory.deadline(s)
     if s.instances.any and (over := abandoned_at(s)) is not None:
         at.append(over)
     if s.departure.emptying is not None:

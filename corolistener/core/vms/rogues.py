@@ -4,6 +4,8 @@ A VM is foreign if it is not in the ledger and must not be adopted, or if it mer
 (safety rules 1 and 9).
 """
 
+from collections.abc import Iterable
+
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -16,7 +18,7 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
 
-def judge(s: VmsScope, sure: bool, only: tuple[VmName, ...] | None = None) -> None:
+def judge(s: VmsScope, sure: bool, only: Iterable[VmName] | None = None) -> None:
     """Determine which instances are foreign, and which instances have up-to-date memory.
 
     `sure` is True if this node has a lease and an open ledger. `only` limits the work to these VMs.

@@ -17,16 +17,18 @@ from corolistener.ids import Instant, NodeId, VmName
 def startable(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozenset[VmName]:
     """Return the VMs among `mine` that this node may start now. `upto`: the committed index."""
     rows, instances = s.replica.ledger.placements, s.instances.vms
-    ready = {name for name in mine if _is_ready(s, rows[name], upto)}
-    if not any(instances[name].state is None and rows[name].node == s.me for name in ready):
+    absent = {name for name in mine & (s.instances.restless | s.instances.waiting) if instances[name].state is None}
+    if not any(_is_ready(s, rows[name], upto) for name in absent):
         return frozenset()
-    retried = {name for name in ready if _out_of_turn(s, rows[name])}
     # VMs of other nodes matter only if VMs have different start orders.
-    idle, busy = _not_running(s, _unblocked(s, rows if s.replica.ledger.ordered else mine))
+    nodes = [node for node in s.group.present if s.replica.ledger.ordered or node == s.me]
+    down = {name for node in nodes for name in s.replica.ledger.at.get(node, set()) - s.group.peers[node].inventory.running}
+    idle, busy = _not_running(s, _unblocked(s, down))
     for node in start_grace.expected(s, now):
         idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _wanted(row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
-    return frozenset(each.vm.name for each in chosen if each.node == s.me) & ready | retried
+    due = {each.vm.name for each in chosen if each.node == s.me}
+    return frozenset(name for name in absent if (name in due or _out_of_turn(s, rows[name])) and _is_ready(s, rows[name], upto))
 
 
 def _out_of_turn(s: VmsScope, row: Placed) -> bool:
@@ -57,11 +59,15 @@ def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement],
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
     idle, busy = list[Placement](), list[Placement]()
-    for name in names:
-        row = s.replica.ledger.placements[name]
+    rows = {name: s.replica.ledger.placements[name] for name in names}
+    uuids = {row.vm.uuid for row in rows.values()}
+    reported = {
+        key for said in inventories.values() for key in (*said.by_name.keys() & rows.keys(), *said.by_uuid.keys() & uuids)
+    }
+    for name, row in rows.items():
         if not _wanted(row) or row.node not in able or (name, row.node) in failing:
             continue
-        instance = _there(row, inventories)
+        instance = _there(row, inventories) if name in reported or row.vm.uuid in reported else None
         if instance is None:
             idle.append(Placement(row.vm, row.node))
         elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):

@@ -27,7 +27,7 @@ def proceed(s: VmsScope, now: Instant) -> list[Instant]:
     if not s.config.vms.migration.watched or s.mode in (Mode.LEFT, Mode.BROKEN):
         return []
     due: list[Instant] = []
-    for instance in s.instances.vms.values():
+    for instance in map(s.instances.vms.__getitem__, s.instances.unsettled()):
         if instance.transfer is not None or instance.sending:
             row = s.replica.ledger.row_of(instance.vm)
             leaves = row is not None and row.node == s.me and row.to and row.live
