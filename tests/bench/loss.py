@@ -1,6 +1,6 @@
 """Measures the daemons' processor time after the loss of one of ten simulated nodes, until its VMs run elsewhere.
 
-The cluster is built once for each size. Each round runs in a forked copy of it. The lost node is the master in every other round.
+The cluster is built once for each size. Each round runs in a forked copy of it.
 """
 
 import gc
@@ -117,7 +117,7 @@ def _round(number: int) -> float:
 
 
 def _rounds(vms: int, room: float, rounds: int) -> tuple[float, ...]:
-    global _made  # noqa: PLW0603
+    global _made
     collect_seldom()
     _made = filled(vms, room)
     gc.freeze()  # a daemon does not have the other nodes on its heap
