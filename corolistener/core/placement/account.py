@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right, insort
 from collections import Counter
 from collections.abc import Callable, Container, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import chain
+from itertools import chain, islice
 from typing import Any
 
 from corolistener.core.model.vm import Capacity, Vm
@@ -52,6 +52,8 @@ class Account:
         self._holding = [each for each in self._constraints if type(each).hold is not Constraint.hold]
         self._order: list[Room] = []
         self._refused: dict[Hashable, tuple[Refusal, ...]] = {}
+        self._passed: dict[Hashable, tuple[int, Counter[tuple[Obstacle, str]]]] = {}
+        """For each `Unit.wants`: how many of the first nodes in `_order` it excludes, and why."""
 
     def hold(self, there: Sequence[tuple[Vm, NodeId]]) -> None:
         """Record the capacity and groups of VMs that are already on nodes. Must be called before the first call of `place`."""
@@ -90,11 +92,13 @@ class Account:
         shape = bisect_right(order, (-unit.memory_kib, UNLIMITED), key=freest), unit.wants
         if (known := self._refused.get(shape)) is not None:
             return None, known
-        met: Counter[tuple[Obstacle, str]] = Counter()
-        checks = self._checks(unit)
-        for room in self.ranked(unit) if unit.ranks else order:
+        skipped, passed = (0, None) if unit.ranks else self._passed.get(unit.wants, (0, None))
+        met, checks = Counter(passed), self._checks(unit)
+        for room in self.ranked(unit) if unit.ranks else islice(order, skipped, None):
             obstacle = _obstacle(checks, unit.memory_kib, room)
             if obstacle is None:
+                if met and not unit.ranks:  # memory was not the obstacle, because these nodes have more than this one
+                    self._passed[unit.wants] = met.total(), met
                 for vm in unit.vms:
                     self.move(vm, None, room.node)
                 return room, _refusals(met)
@@ -119,9 +123,11 @@ class Account:
         for node, sign in ((source, -1), (target, 1)):
             if node is not None and (room := self._rooms.get(node)) is not None:
                 order = self._sorted()
-                del order[bisect_left(order, freest(room), key=freest)]
+                at = bisect_left(order, freest(room), key=freest)
+                del order[at]
                 room.take(sign * vm.memory_kib, sign * vm.cpus, sign)
                 insort(order, room, key=freest)
+                self._passed = {wants: each for wants, each in self._passed.items() if source is None and each[0] <= at}
 
     def free_kib(self, node: NodeId) -> int:
         """Return the free memory of a node."""

@@ -76,7 +76,7 @@ def _returns(board: Board, work: int) -> Iterator[None]:
     Two parts may each be in the other's way. So a part that is not where it wants to be makes room, but only for a part that
     reaches its best node. That part then has no reason to move again.
     """
-    wishes = {at: wanted for at, part in enumerate(board.parts) if (wanted := _wishes(part))}
+    wishes = {at: wanted for at in board.parts_with(_may_wish) if (wanted := _wishes(board.parts[at]))}
     left = sorted(wishes, key=lambda at: -max(each.vm.priority for each in board.parts[at]))
 
     def unsatisfied(part: int) -> bool:
@@ -93,6 +93,10 @@ def _returns(board: Board, work: int) -> Iterator[None]:
         if evicts and len(board.moves) == before:
             return
         evicts = len(board.moves) == before
+
+
+def _may_wish(resident: Resident) -> bool:
+    return bool(resident.home) or preferences.of(resident.vm).failback
 
 
 def _wishes(part: list[Resident]) -> dict[NodeId, tuple[int, bool]]:

@@ -84,6 +84,10 @@ class Board:
     def part_of(self, move: GroupMove) -> int:
         return self._part[move.vms[0][0]]
 
+    def parts_with(self, chosen: Callable[[Resident], object]) -> list[int]:
+        """Return the parts that have a VM for which `chosen` is true."""
+        return sorted({self._part[each.vm.name] for each in filter(chosen, self._known.values())})
+
     def parts_on(self, node: NodeId) -> list[int]:
         """Return the parts that are on this node as a whole, and may move."""
         self.work += len(self._on[node])
@@ -91,7 +95,8 @@ class Board:
         return [part for part in found if all(each.vm.name in here and not each.fixed for each in self.parts[part])]
 
     def memory_kib(self, part: int) -> int:
-        return sum(each.vm.memory_kib for each in self.parts[part])
+        members = self.parts[part]
+        return members[0].vm.memory_kib if len(members) == 1 else sum(each.vm.memory_kib for each in members)
 
     def movers(self, part: int, to: NodeId) -> list[Resident]:
         """Return the VMs of the part that are not on this node."""

@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from heapq import heappop, heappush
 from itertools import count, islice
 
+from corolistener.core.placement import breaches
 from corolistener.core.placement.board import ROOM, RULE, Board
 from corolistener.ids import NodeId
 
@@ -42,7 +43,7 @@ def _quick(board: Board, work: int) -> Way:
     def breaks(part: int) -> bool:
         return board.misplaced(part) or board.crowded(part)
 
-    ruled = filter(breaks, range(len(board.parts)))
+    ruled = filter(breaks, board.parts_with(lambda each: breaches.ruled(each.vm)))
     left = sorted(ruled, key=lambda at: (not board.misplaced(at), len(board.parts[at]), board.memory_kib(at)))
     evicts = False
     while left and board.work < work:

@@ -140,6 +140,9 @@ def parts(vms: dict[VmName, Vm]) -> list[list[Vm]]:
             members[group].append(vm)
     parts, seen = [], set[VmName]()
     for vm in vms.values():
+        if not vm.together:
+            parts.append([vm])
+            continue
         if vm.name in seen:
             continue
         part, groups, at = [vm], set[str](), 0

@@ -14,6 +14,7 @@ from hypothesis import strategies as st
 from corolistener.core.model import preferences
 from corolistener.core.model.needs import needs_of, stored
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.placement.constraints import Limit
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.placement.planner import Placement, Plan, due, plan
 from corolistener.core.placement.scoring import Choice
@@ -355,6 +356,15 @@ def test_one_refusal_does_not_colour_the_next(case: Case) -> None:
     by_name = {vm.name: vm for vm in lost}
     for each in plan(nodes, running, lost).owed:
         assert each in plan(nodes, running, [by_name[name] for name in each.unit]).owed
+
+
+def test_nodes_at_their_limit_are_checked_once_for_many_vms(monkeypatch: pytest.MonkeyPatch) -> None:
+    checked, excludes = Counter[NodeId](), Limit.excludes
+    monkeypatch.setattr(Limit, "excludes", lambda self, wants, room: checked.update([room.node]) or excludes(self, wants, room))
+    nodes = [Capacity(NodeId(1), 1000, 64, vm_limit=0), Capacity(NodeId(2), 100, 64)]
+    planned = plan(nodes, (), [Vm(VmName(f"v{number}"), 1, 1) for number in range(20)])
+    assert {(each.node, each.reason.passed) for each in planned.placements} == {(2, (Refusal(Obstacle.LIMIT, 1),))}
+    assert checked == {1: 1, 2: 20}
 
 
 def test_the_same_obstacles_are_told_for_every_vm_of_a_size() -> None:
