@@ -55,7 +55,7 @@ from corolistener.core.protocol.messages import (
 )
 from corolistener.core.recovery import relocation
 from corolistener.core.state import State
-from corolistener.core.vms import activation, inventory, reconciler
+from corolistener.core.vms import activation, inventory
 from corolistener.core.xapi import liveset
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, NodeId
@@ -147,7 +147,7 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
     match message:
         case Inventory() | InventoryChange():
             if (said := inventory.received(s, sender, message)) is not None:
-                reconciler.reported(s, sender, said)
+                inventory.reported(s, sender, said)
                 s.group.inventoried(sender, said)
                 s.planning.reported(sender, message.inventory.by_name if isinstance(message, InventoryChange) else None)
         case Definition() | Definitions():

@@ -30,7 +30,17 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import disarming, migration, relocation, voluntary
 from corolistener.core.state import State
 from corolistener.core.status import reminders, tolerance
-from corolistener.core.vms import activation, departure, image_locks, outages, poison, reconciler, self_fencing, watchdog
+from corolistener.core.vms import (
+    activation,
+    departure,
+    image_locks,
+    inventory,
+    outages,
+    poison,
+    reconciler,
+    self_fencing,
+    watchdog,
+)
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
@@ -159,7 +169,7 @@ def _vms(s: State, now: Instant) -> Deadlines:
     poison.answer(s, now)
     watchdog.feed(s, now)
     if not watchdog.hides_instances(s):
-        reconciler.say(s, now)
+        inventory.say(s, now)
     return *looks, *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s)
 
 

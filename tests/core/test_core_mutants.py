@@ -19,7 +19,7 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.recovery import adoption
 from corolistener.core.state import State
 from corolistener.core.status import reminders
-from corolistener.core.vms import reconciler
+from corolistener.core.vms import inventory, reconciler
 from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance, Operation
 from corolistener.ids import Instant, Ticket
 
@@ -139,7 +139,7 @@ def test_a_service_that_never_started_is_stopped_only_to_end_a_primary_database(
 def test_only_a_node_with_a_hypervisor_sends_inventories(hypervisor: bool) -> None:
     s = acting(ROW).state
     s.config = replace(s.config, vms=VmConfig(hypervisor=hypervisor))
-    reconciler.say(s, NOW)
+    inventory.say(s, NOW)
     assert does(s, Multicast) is hypervisor
 
 

@@ -76,7 +76,7 @@ class Instances:
     """The inputs of the last reconcile pass."""
     swept: Memo = field(default_factory=Memo)
     """The inputs of the last reconcile pass that examined all instances (design.md#bursts)."""
-    explained: int = 0
+    explained: int = -1
     """The part of `turn` that this pass has seen, or that concerns only `restless`. Any other increase concerns all."""
     restless: set[VmName] = field(default_factory=set)
     """The instances that have changed since their last examination, or that were not at rest then."""
@@ -94,6 +94,15 @@ class Instances:
         """Request a reconcile pass for the instances that are not at rest."""
         self.turn += 1
         self.explained += 1
+
+    def must_sweep(self, *inputs: object) -> bool:
+        """Return whether this pass must examine all instances, and if so, mark them. `inputs` are those that concern all."""
+        if not self.swept.changed(*inputs) and self.turn == self.explained:
+            return False
+        self.explained = self.turn
+        self.restless = set(self.vms)
+        self.waiting.clear()
+        return True
 
     def unsettled(self) -> list[VmName]:
         """Return the names of the instances that may need an examination."""

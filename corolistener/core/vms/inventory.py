@@ -13,9 +13,9 @@ from corolistener.core.model import addresses
 from corolistener.core.model.levels import CHANGES_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import MISSED, NO_INVENTORY, Inventory, InventoryChange, Pause, Report, Trouble, VmState
-from corolistener.core.model.rows import Ledger, Placed
+from corolistener.core.model.rows import Ledger, Placed, Version, same_term
 from corolistener.core.protocol.actions import Multicast
-from corolistener.core.vms import written
+from corolistener.core.vms import unlisted, written
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope
@@ -27,7 +27,37 @@ STARTS_MS = 250
 """The longest delay of a long inventory while VMs start."""
 
 
-def can_wait(s: VmsScope, now: Instant) -> bool:
+def say(s: VmsScope, now: Instant) -> None:
+    """Send the inventory to the other members if it has changed."""
+    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers or _can_wait(s, now):
+        return
+    instances, at = s.instances, s.replica.version if s.replica.open else Version()
+    named = unlisted.named(s)
+    if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, dict(s.definitions.refused)):
+        return
+    told = instances.told
+    for name in instances.vms if s.definitions.refused else instances.unsettled():
+        instances.reports.pop(name, None)
+    said = replace(inventory(instances, s.replica.ledger, s.me, s.definitions, named, instances.reports), at=at)
+    instances.reports = {} if s.definitions.refused else dict(said.by_name)
+    if said != told or _overtaken(s, told):
+        send(s, said, now)
+
+
+def _overtaken(s: VmsScope, told: Inventory) -> bool:
+    """Return True if the master needs a new inventory, because a local VM's placement changed since the inventory `told`."""
+    ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
+    if not s.replica.open or told.at == version:
+        return False
+    rows, troubled = ledger.placements, {each.name for each in told.troubles} | set(told.ended)
+    mine = [
+        name for name in ledger.at.get(s.me, ()) if name in troubled or rows[name].to or rows[name].frozen or not rows[name].on
+    ]
+    old = not same_term(told.at, version)
+    return any(old or told.at.index < changed.get(name, 0) for name in mine)
+
+
+def _can_wait(s: VmsScope, now: Instant) -> bool:
     """Return whether a long inventory may wait, because VMs are starting and no VM has begun or ceased to run.
 
     A start has five stages, and each inventory costs every member a step and the master a pass.
@@ -75,6 +105,21 @@ def received(s: VmsScope, sender: NodeId, message: Inventory | InventoryChange) 
     return new
 
 
+def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
+    """Request a new reconcile pass if a member's inventory mentions a VM that waits to start or move on this node.
+
+    If VMs have different start orders, any inventory triggers a pass, because a waiting VM can depend on other VMs.
+    """
+    peer, waiting = s.group.peers.get(sender), s.instances.waiting
+    if not waiting or peer is None:
+        return
+    had, has = peer.inventory.by_name, said.by_name
+    if sender == s.me or s.replica.ledger.ordered or any(name in had or name in has for name in waiting):
+        s.instances.nudge()
+    elif peer.inventory.by_uuid.keys() <= said.by_uuid.keys():  # an instance that is gone may have had another name there
+        s.instances.unconcerned += 1
+
+
 def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Start another state exchange if a change was missed after its sender's Hello."""
     s.out.hello = s.out.hello or any(peer.inventory.number == MISSED for peer in fact.formed.peers.values())
@@ -99,14 +144,13 @@ def inventory(
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
-    reports = (
-        unchanged.get(each.vm.name)
-        or written.described(_addressed(_report(each, store.refused), instances), ledger.row_of(each.vm), me)
-        for each in said
-    )
+
+    def report(each: Instance) -> Report:
+        return written.described(_addressed(_report(each, store.refused), instances), ledger.row_of(each.vm), me)
+
     return Inventory(
-        instances=tuple(reports),
-        ended=tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended))),
+        instances=tuple(unchanged.get(each.vm.name) or report(each) for each in said),
+        ended=_ended(instances),
         troubles=tuple(_troubles(instances, leaves=me in ledger.maintenance)),
         complete=instances.known and all_said,
         dormant=dormant,
@@ -117,6 +161,10 @@ def inventory(
         edited=tuple(written.edited(instances, ledger, me, store)),
         unmanaged_kib=_unmanaged_kib(instances, ledger),
     )
+
+
+def _ended(instances: Instances) -> tuple[VmName, ...]:
+    return tuple(sorted(instances.replaced.keys() | (name for name, instance in instances.vms.items() if instance.ended)))
 
 
 def _addressed(report: Report, instances: Instances) -> Report:

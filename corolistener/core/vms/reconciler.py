@@ -5,15 +5,15 @@ placement is committed. Without a lease all instances are suspended until this n
 is committed. The suspended instances are destroyed before that if other nodes may start the same VMs (`abandoned`). Rules:
 safety.md, "The argument", points 1 to 6."""
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from corolistener.core.fencing import start_grace
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewFormed
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.reports import Inventory, Report, VmState
-from corolistener.core.model.rows import NO_NODE, Placed, Version, same_term
+from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.rows import NO_NODE, Placed
 from corolistener.core.protocol.actions import (
     MarkVm,
     ResumeVm,
@@ -57,7 +57,7 @@ from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Ope
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.transfers import begin
-from corolistener.ids import Instant, NodeId, Ticket, VmName
+from corolistener.ids import Instant, Ticket, VmName
 
 
 def waiting(s: VmsScope, now: Instant) -> bool:
@@ -119,21 +119,6 @@ def seen(
         s.standing.hold(unlisted.responsible(s))
 
 
-def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
-    """Request a new reconcile pass if a member's inventory mentions a VM that waits to start or move on this node.
-
-    If VMs have different start orders, any inventory triggers a pass, because a waiting VM can depend on other VMs.
-    """
-    peer, waiting = s.group.peers.get(sender), s.instances.waiting
-    if not waiting or peer is None:
-        return
-    had, has = peer.inventory.by_name, said.by_name
-    if sender == s.me or s.replica.ledger.ordered or any(name in had or name in has for name in waiting):
-        s.instances.nudge()
-    elif peer.inventory.by_uuid.keys() <= said.by_uuid.keys():  # an instance that is gone may have had another name there
-        s.instances.unconcerned += 1
-
-
 def reconcile(s: VmsScope, now: Instant) -> None:
     """Reconcile each instance with its target: send the next operation, if there is one, to the lane of the VM."""
     instances = s.instances
@@ -166,8 +151,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     others = (news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
     if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
-        common = instances.swept.changed(may_run, instances.held, here, rows, upto, s.replica.version, s.config)
-        sweeps = common or instances.turn != instances.explained
+        sweeps = instances.must_sweep(may_run, instances.held, here, rows, upto, s.replica.version, s.config)
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.held, now)
 
 
@@ -195,17 +179,19 @@ class Conditions:
 def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
     """Examine the instances that are not at rest, or that may start now. If `sweeps` is True, examine all."""
     instances, ledger = s.instances, s.replica.ledger
-    if sweeps:
-        instances.restless, instances.explained = {*instances.vms, *ledger.at.get(s.me, ())}, instances.turn
-        instances.waiting.clear()
     rogues.judge(s, may_run and s.replica.open, instances.restless)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
     if sweeps or not instances.restless <= mine:
         _track(s, mine)
     startable = start_order.startable(s, mine, upto, now) if ready and ledger.panic is None else frozenset()
     given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now))
-    free = instances.known and may_run and not instances.held and ledger.panic is None
-    names, instances.restless = (instances.restless | startable) & instances.vms.keys(), set()
+    _reconcile_these(s, (instances.restless | startable) & instances.vms.keys(), given, now)
+
+
+def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: Instant) -> None:
+    instances, ledger = s.instances, s.replica.ledger
+    free = instances.known and given.may_run and not instances.held and ledger.panic is None
+    instances.restless = set()
     instances.waiting -= names
     for name in sorted(names):
         instance = instances.vms[name]
@@ -232,6 +218,7 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
     instances, rows = s.instances, s.replica.ledger.placements
     for name in mine - set(instances.vms):
         instances.vms[name] = Instance(rows[name].vm, definition=rows[name].vm.definition)
+        instances.restless.add(name)
     for name in [name for name, instance in instances.vms.items() if name not in mine and instance.idle]:
         del instances.vms[name]
     instances.upto = max((s.replica.changed.get(name, 0) for name in instances.vms), default=0)
@@ -399,39 +386,6 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
     elif outcome.result is not Result.SUPERSEDED and instance.failures & (instance.failures - 1) == 0:
         s.out.note(NoteCode.VM_FAILED, vm=name, operation=instance.operation.value, why=outcome.why or outcome.result.value)
     return True
-
-
-# -- inventory for the other members
-
-
-def say(s: VmsScope, now: Instant) -> None:
-    """Send the inventory to the other members if it has changed."""
-    if not s.config.vms.hypervisor or not s.group.settled or s.me not in s.group.peers or inventory.can_wait(s, now):
-        return
-    instances, at = s.instances, s.replica.version if s.replica.open else Version()
-    named = unlisted.named(s)
-    if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, dict(s.definitions.refused)):
-        return
-    told = instances.told
-    for name in instances.vms if s.definitions.refused else instances.unsettled():
-        instances.reports.pop(name, None)
-    said = replace(inventory.inventory(instances, s.replica.ledger, s.me, s.definitions, named, instances.reports), at=at)
-    instances.reports = {} if s.definitions.refused else dict(said.by_name)
-    if said != told or _overtaken(s, told):
-        inventory.send(s, said, now)
-
-
-def _overtaken(s: VmsScope, told: Inventory) -> bool:
-    """Return True if the master needs a new inventory, because a local VM's placement changed since the inventory `told`."""
-    ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
-    if not s.replica.open or told.at == version:
-        return False
-    rows, troubled = ledger.placements, {each.name for each in told.troubles} | set(told.ended)
-    mine = [
-        name for name in ledger.at.get(s.me, ()) if name in troubled or rows[name].to or rows[name].frozen or not rows[name].on
-    ]
-    old = not same_term(told.at, version)
-    return any(old or told.at.index < changed.get(name, 0) for name in mine)
 
 
 def deadline(s: VmsScope) -> list[Instant]:

@@ -20,15 +20,19 @@ def startable(s: VmsScope, mine: set[VmName], upto: int, now: Instant) -> frozen
     absent = {name for name in mine & (s.instances.restless | s.instances.waiting) if instances[name].state is None}
     if not any(_is_ready(s, rows[name], upto) for name in absent):
         return frozenset()
-    # VMs of other nodes matter only if VMs have different start orders.
+    due = _in_turn(s, now)
+    return frozenset(name for name in absent if (name in due or _out_of_turn(s, rows[name])) and _is_ready(s, rows[name], upto))
+
+
+def _in_turn(s: VmsScope, now: Instant) -> set[VmName]:
+    """Return the VMs of this node whose turn has come. VMs of other nodes matter only if VMs have different start orders."""
     nodes = [node for node in s.group.present if s.replica.ledger.ordered or node == s.me]
     down = {name for node in nodes for name in s.replica.ledger.at.get(node, set()) - s.group.peers[node].inventory.running}
-    idle, busy = _not_running(s, _unblocked(s, down))
+    idle, busy = _not_running(s, {name: s.replica.ledger.placements[name] for name in _unblocked(s, down)})
     for node in start_grace.expected(s, now):
         idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _wanted(row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
-    due = {each.vm.name for each in chosen if each.node == s.me}
-    return frozenset(name for name in absent if (name in due or _out_of_turn(s, rows[name])) and _is_ready(s, rows[name], upto))
+    return {each.vm.name for each in chosen if each.node == s.me}
 
 
 def _out_of_turn(s: VmsScope, row: Placed) -> bool:
@@ -52,27 +56,32 @@ def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
 
-def _not_running(s: VmsScope, names: Iterable[VmName]) -> tuple[list[Placement], list[Placement]]:
+def _not_running(s: VmsScope, rows: Mapping[VmName, Placed]) -> tuple[list[Placement], list[Placement]]:
     """Return the VMs that wait for their start, and the VMs that are starting. Failing or paused VMs do not delay other VMs."""
     inventories = {node: s.group.peers[node].inventory for node in s.group.present}
     failing = {(each.name, node) for node, said in inventories.items() for each in said.troubles}
     # A node that cannot report its VMs, or must not start VMs, does not delay VM starts on other nodes.
     able = {n for n in s.group.present if n == s.me or (inventories[n].complete and not s.group.peers[n].disallowed)}
     idle, busy = list[Placement](), list[Placement]()
-    rows = {name: s.replica.ledger.placements[name] for name in names}
-    uuids = {row.vm.uuid for row in rows.values()}
-    reported = {
-        key for said in inventories.values() for key in (*said.by_name.keys() & rows.keys(), *said.by_uuid.keys() & uuids)
-    }
+    reports = _reports(rows, inventories)
     for name, row in rows.items():
         if not _wanted(row) or row.node not in able or (name, row.node) in failing:
             continue
-        instance = _there(row, inventories) if name in reported or row.vm.uuid in reported else None
+        instance = reports.get(name)
         if instance is None:
             idle.append(Placement(row.vm, row.node))
         elif instance.state is not VmState.RUNNING and instance.pause not in (Pause.USER.value, Pause.BUSY.value):
             busy.append(Placement(row.vm, row.node))
     return idle, busy
+
+
+def _reports(rows: Mapping[VmName, Placed], inventories: Mapping[NodeId, Inventory]) -> dict[VmName, Report | None]:
+    """Return `_there` for the VMs whose name or UUID is in an inventory."""
+    uuids, found = {row.vm.uuid for row in rows.values()}, set[str]()
+    for said in inventories.values():
+        found.update(said.by_name.keys() & rows.keys(), said.by_uuid.keys() & uuids)
+    known = (row for name, row in rows.items() if name in found or row.vm.uuid in found)
+    return {row.vm.name: _there(row, inventories) for row in known if row.node in inventories}
 
 
 def _there(row: Placed, inventories: Mapping[NodeId, Inventory]) -> Report | None:
