@@ -1,6 +1,6 @@
 """Events and incidents."""
 
-from corolistener.answers.typed import Annotated, TypedDict
+from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 
 
 class Event(TypedDict):
@@ -119,6 +119,7 @@ class Revision(TypedDict):
     """The answer to `revision`."""
 
     revision: Annotated[int, "Compare it with the previous answer of the same session."]
+    changed: NotRequired[Annotated[list[str], "The VMs that have changed after `since`. Missing if any VM may have changed."]]
 
 
 class Decision(TypedDict):

@@ -30,6 +30,7 @@ from corolistener.core.status.outages import endured
 from corolistener.core.status.outlook import Outlook, outlook_of
 from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_the_way
 from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
+from corolistener.core.status.vm_changes import Sources, sources_of
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms import start_check
 from corolistener.core.xapi import room as xapi_room
@@ -169,11 +170,9 @@ class Questions:
         """Return the answer to `vms`. `unmanaged`: the names of this node's unmanaged VMs, each with the reason."""
         return vms_of(self.state, selection, unmanaged)
 
-    def vm_sources(self) -> object:
+    def vm_sources(self, before: Sources | None) -> Sources:
         """Return a value that is cheap to compare, and that changes with the ledger, the members and their reports."""
-        group = self.state.group
-        peers = [(node, group.peers[node].inventory, group.peers[node].capacity) for node in sorted(group.present)]
-        return self.state.replica.version, peers
+        return sources_of(self.state, before)
 
     def plan(self, nodes: frozenset[NodeId], drained: bool) -> Plan:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""

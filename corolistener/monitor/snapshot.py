@@ -33,7 +33,9 @@ RENEW_S = 120.0
 """The VMs are fetched after this time even if no change was noticed."""
 REST = 3
 """After a fetch, a part's pause is longer by this many times the duration of the fetch, up to STALE_S."""
-PAGE, EVENTS = 250, 80
+PAGE, NAMES_MOST, EVENTS = 250, 100, 80
+FORECAST_S = 0.02
+"""After a change of a few VMs, the forecast of losses may be older by this time for each VM, because it reads all VMs."""
 SLOW_S = 30.0
 """The timeout of requests for which the daemon asks other nodes."""
 SPREAD_S = 0.1
@@ -109,6 +111,8 @@ class Watcher:
         self._answered = asyncio.Event()
         self._seen: dict[str, object] = {}
         """For each part: what its last fetch was based on."""
+        self._revision = 0
+        self._forecast_at = 0.0
 
     async def run(self) -> None:
         """Refresh the snapshot until cancelled. Each part has its own session, so a slow part does not delay the status."""
@@ -168,20 +172,34 @@ class Watcher:
         await self._answered.wait()
         status = self.snapshot.status
         assert status is not None
+        since = self._revision if "_vms" in self._seen else None
         try:
-            revision = await daemon.request("revision", {})
+            news = await daemon.request("revision", {"since": since})
         except RequestRefused:  # an older daemon
-            revision = time.monotonic() // 5
+            news = {"revision": int(time.monotonic() // 5)}
+        self._revision = news["revision"]
         debts = [(each["node"], each["proof"], each.get("agent_said"), each.get("witness")) for each in status["owed"]]
         failed = status["health"]["storages"], status["health"]["devices"], status["health"]["state_disks"]
         nodes = [each | {"disk_beat_ms": 0} for each in status["nodes"]]
-        standing = (status["quorate"], status["ledger"], status["panic"], status.get("arbiter"), failed, nodes)
-        if self._changed("_vms", (revision, debts, standing, time.monotonic() // RENEW_S)):
-            await self._list(daemon)
+        standing = (status["quorate"], status["panic"], status.get("arbiter"), failed, nodes, time.monotonic() // RENEW_S)
+        everything = self._changed("_vms", (debts, standing))
+        if self._changed("ledger", (self._revision, status["ledger"])) or everything:
+            await self._list(daemon, None if everything else self._outdated(news.get("changed")))
 
-    async def _list(self, daemon: aio.Client) -> None:
-        page = await daemon.request("vms", {"most": PAGE})
+    def _outdated(self, changed: list[str] | None) -> set[str] | None:
+        """Return the VMs to fetch, or None for all. Why a VM does not run can depend on any other VM."""
+        unwell = (name for name, vm in self.snapshot.vms.items() if vm["on"] and vm["state"] != "running")
+        names = {*(changed or ()), *unwell}
+        return names if changed is not None and len(names) <= NAMES_MOST else None
+
+    async def _list(self, daemon: aio.Client, names: set[str] | None) -> None:
+        # The daemon ignores `revision`. It keeps a cached answer from before the change from being returned.
+        asked: dict[str, object] = {"most": PAGE, "revision": self._revision}
         vms, before = dict[str, Vm](), self.snapshot.vms
+        if names is not None:
+            asked["names"] = sorted(names)
+            vms = {name: vm for name, vm in before.items() if name not in names}
+        page = await daemon.request("vms", asked)
         while True:
             for vm in page["vms"]:
                 vm["copies"] = vm["instances"]
@@ -189,12 +207,14 @@ class Watcher:
                 vms[vm["name"]] = before[vm["name"]] if before.get(vm["name"]) == vm else vm
             if page["more"] is None:
                 break
-            page = await daemon.request("vms", {"most": PAGE, "after": page["more"]})
+            page = await daemon.request("vms", asked | {"after": page["more"]})
         summary = await daemon.request("vms", {"most": 0})
+        if names is None:
+            self._forecast_at = 0.0
         self._set(
             summary=counts(summary),
             listed=True,
-            vms=vms,
+            vms=dict(sorted(vms.items())),
             carriers={each["id"]: each for each in summary["nodes"]},
             unmanaged=summary["unmanaged"],
             states=Counter(map(vm_text.state, vms.values())),
@@ -202,8 +222,10 @@ class Watcher:
         )
 
     async def _tolerance(self, daemon: aio.Client) -> None:
-        if not self._changed("_tolerance", self.snapshot.revision):
+        early = "_tolerance" in self._seen and time.monotonic() < self._forecast_at
+        if early or not self._changed("_tolerance", self.snapshot.revision):
             return
+        self._forecast_at = time.monotonic() + FORECAST_S * len(self.snapshot.vms)
         with contextlib.suppress(RequestRefused):  # an older daemon
             self._set(failover=await daemon.request("failover", {}))
         try:

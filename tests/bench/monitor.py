@@ -39,7 +39,7 @@ NOTE = (
     "Web page: the core of one simulated node, with a filled ledger, answers through the daemon's control server, without"
     f" corosync. The loop delay is the lateness of a timer that is due every {TICK_S * 1000:g} ms. The baseline has no web"
     " process. Open pages are HTTP clients that fetch a page every second, as the page's script does. First paint:"
-    " Chromium's first-contentful-paint, with an empty cache."
+    f" Chromium's first-contentful-paint, with an empty cache. While VMs change, one does so every {CHANGE_S:g} s."
 )
 PAINT = "performance.getEntriesByName('first-contentful-paint')[0]?.startTime"
 
@@ -62,8 +62,20 @@ def filled(root: Path) -> Recorded:
     return cluster
 
 
+def change(cluster: Recorded) -> None:
+    """Give the next VM more memory, in the ledger and in its node's report."""
+    state = cluster.node.core.state
+    replica = state.replica
+    row = list(replica.ledger.placements.values())[replica.version.index % VMS]
+    vm, peer = replace(row.vm, memory_kib=row.vm.memory_kib + 1024), state.group.peers[row.node]
+    replica.ledger.take(Rows(placed=(replace(row, vm=vm),)))
+    replica.version = replace(replica.version, index=replica.version.index + 1)
+    reports = tuple(replace(each, vm=vm) if each.vm.name == vm.name else each for each in peer.inventory.instances)
+    state.group.inventoried(row.node, replace(peer.inventory, instances=reports))
+
+
 def delay_ms(cluster: Recorded, seconds: float, changes: bool = False) -> float:
-    """Return the 99th percentile of the loop's delay. With `changes`, the web process must fetch all VMs every CHANGE_S."""
+    """Return the 99th percentile of the loop's delay. With `changes`, a VM changes every CHANGE_S."""
 
     async def ticks() -> list[float]:
         late, began = [], time.monotonic()
@@ -72,7 +84,8 @@ def delay_ms(cluster: Recorded, seconds: float, changes: bool = False) -> float:
             if due > time.monotonic():
                 await asyncio.sleep(due - time.monotonic())
             late.append((time.monotonic() - due) * 1000)
-            cluster.past._changes += changes and tick % int(CHANGE_S / TICK_S) == 0
+            if changes and tick % int(CHANGE_S / TICK_S) == 0:
+                change(cluster)
         return late
 
     return statistics.quantiles(asyncio.run_coroutine_threadsafe(ticks(), cluster.loop).result(), n=100)[98]
@@ -107,7 +120,7 @@ def paints(web: Site, rounds: int) -> Iterator[float]:
 
 
 def figures(rounds: int, seconds: float, progress: Callable[[str], None]) -> list[Figure]:
-    """Return the figures. Each of the three periods lasts `seconds`."""
+    """Return the figures. Each period lasts `seconds`: one alone, one with open pages, and `rounds` with changes."""
     with tempfile.TemporaryDirectory() as directory:
         progress(f"a ledger with {SIZE}")
         cluster = filled(Path(directory))
@@ -116,17 +129,19 @@ def figures(rounds: int, seconds: float, progress: Callable[[str], None]) -> lis
             alone = delay_ms(cluster, seconds)
             with site(cluster.root) as web:
                 web.shows("/", f"{VMS} of {VMS}", "all VMs would fit", "then on")
-                with open_pages(web, 2 * seconds):
-                    calm, busy = delay_ms(cluster, seconds), delay_ms(cluster, seconds, changes=True)
+                with open_pages(web, (1 + rounds) * seconds):
+                    calm = delay_ms(cluster, seconds)
+                    busy = tuple(max(0.0, delay_ms(cluster, seconds, changes=True) - alone) for _ in range(rounds))
                     scrapes = tuple(fetch_ms(f"{web.address}metrics") for _ in range(rounds))
                 painted = tuple(paints(web, rounds))
                 peak = int(Path(f"/proc/{web.process.pid}/status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
-    added = f"{PAGES} open pages: added loop delay at the 99th percentile"
+    added = "added loop delay at the 99th percentile"
     return [
         Figure(f"web page, {SIZE}: first paint", "ms", painted, most=1000, note=NOTE),
         Figure(f"metrics, {SIZE}: one scrape", "ms", scrapes, most=300),
-        Figure(added, "ms", (max(0.0, calm - alone),), most=1),
-        Figure(f"  the same, if a VM changes every {CHANGE_S:g} s", "ms", (max(0.0, busy - alone),)),
+        Figure("no web process: loop delay at the 99th percentile", "ms", (alone,)),
+        Figure(f"{PAGES} open pages: {added}", "ms", (max(0.0, calm - alone),), most=1),
+        Figure(f"{PAGES} open pages while VMs change: {added}", "ms", busy, median=1, note=NOTE),
         Figure(f"web process, {SIZE}: peak resident memory", "MB", (peak,), most=80),
     ]
 

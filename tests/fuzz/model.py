@@ -55,7 +55,7 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "balance": ({"most": 0, "overcommit": False},),
     "layout": ({},),
     "statistics": ({},),
-    "revision": ({},),
+    "revision": ({}, {"since": 1}),
     "events": ({}, {"most": 5, "vm": "web", "node": 1, "codes": ["master"]}),
     "decision": ({"vm": "web"},),
     "incidents": ({},),

@@ -42,24 +42,24 @@ NO_ADDRESS = CloudAddress("", 0, "")
 def candidates(s: MastershipScope) -> tuple[Candidate, ...]:
     """Return the members whose daemon is present, as candidates for the election.
 
-    The current master stays eligible if its corosync.conf was edited by hand without a version change, because the master
-    itself will give the edited file a new version.
+    The master stays eligible if its corosync.conf was edited without a version change, because it will raise the version.
     """
-    found, agreed = [], s.group.level >= UNABLE_SINCE
+    found, level = [], s.group.level
     needs_server = database_hosts.decide_election(s)
     for node in s.group.present:
         peer = s.group.peers[node]
         edited = node == s.elected.master and peer.file.version == s.in_force.file.version
         file = s.in_force.file if edited else peer.file
-        fallback = (peer.health.gave_up, node == s.elected.master) if s.group.level >= WATCHING_SINCE else (False, False)
-        entry, unable, serverless = s.entry(node), agreed and bool(peer.unable), needs_server and not peer.health.server
-        found.append(Candidate(node, entry, file, peer.disallowed, unable, *fallback, serverless, uncounted(s, entry)))
+        fallback = (peer.health.gave_up, node == s.elected.master) if level >= WATCHING_SINCE else (False, False)
+        entry, serverless = s.entry(node), needs_server and not peer.health.server
+        unable = level >= UNABLE_SINCE and bool(peer.unable)
+        found.append(Candidate(node, entry, file, peer.disallowed, unable, *fallback, serverless, uncounted(entry, level)))
     return tuple(found)
 
 
-def uncounted(s: MastershipScope, entry: NodeEntry | None) -> bool:
+def uncounted(entry: NodeEntry | None, level: int) -> bool:
     """Return whether the election overlooks this node's replica, as an earlier release does without `replication: on`."""
-    return entry is not None and entry.replication is None and s.group.level < REPLICAS_SINCE
+    return entry is not None and entry.replication is None and level < REPLICAS_SINCE
 
 
 def with_database(s: MastershipScope) -> bool:
@@ -117,7 +117,7 @@ def choose(s: MastershipScope) -> Facts:
 def returning(s: MastershipScope) -> tuple[NodeEntry | None, ...]:
     """Return the nodelist entries of the nodes whose daemon is restarting."""
     entries = (s.entry(node) for node in s.group.pending)
-    return tuple(entry for entry in entries if not uncounted(s, entry)) if s.group.level >= UNABLE_SINCE else ()
+    return tuple(entry for entry in entries if not uncounted(entry, s.group.level)) if s.group.level >= UNABLE_SINCE else ()
 
 
 def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:

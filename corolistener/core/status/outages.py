@@ -24,15 +24,15 @@ def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
 
 
 def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endurance | None:
-    vms = s.config.vms
-    return endurance.of([_means(s, node) for node in hosts], vms.locked_ms(storages), vms.releases) if hosts else None
+    vms, locks = s.config.vms, _locks(s)
+    return endurance.of([_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases) if hosts else None
 
 
-def _means(s: StatusScope, node: NodeId) -> endurance.Means:
+def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
     vms, known = s.config.vms, s.replica.ledger.known[node]
     accepted = kinds.accepted(vms, known.weak)
     agent = ProofKind.AGENT in accepted and all(node in fences(s, other) for other in s.group.present if other != node)
-    return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, _locks(s), s.has_disk)
+    return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, locks, s.has_disk)
 
 
 def _locks(s: StatusScope) -> bool:

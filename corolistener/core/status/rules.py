@@ -32,7 +32,8 @@ def wishes(row: Placed, found: Iterable[Breach]) -> Wishes:
 
 def broken(s: StatusScope) -> dict[VmName, list[Breach]]:
     """Return the VMs that run against a rule. A moving VM counts as arrived, and the VMs of lost nodes do not count."""
-    return breaches.breaches(_there(s, {}))
+    rows = (row for row in s.replica.ledger.placements.values() if breaches.ruled(row.vm))
+    return breaches.breaches((row.vm, row.to or row.node) for row in rows if row.on and s.group.includes(row.node))
 
 
 def _there(s: StatusScope, to: dict[VmName, NodeId]) -> list[tuple[Vm, NodeId]]:

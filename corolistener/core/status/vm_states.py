@@ -52,7 +52,10 @@ class Survey:
 def surveyed(s: StatusScope) -> Survey:
     rows = s.replica.ledger.placements
     found = Survey(reports_about(s, set(rows)))
-    for name, row in sorted(rows.items()):
+    plain = _plain(s, found.members)
+    found.states.update({VmState.RUNNING.value: len(plain)} if plain else {})
+    for name in sorted(rows.keys() - plain):
+        row = rows[name]
         state = state_of(s, row, found.members)
         found.states[state if state != "none" else "down" if row.on else "off"] += 1
         if why := why_down(s, row, state, found.members)[0] or _unprotected(row, found.members):
@@ -62,6 +65,21 @@ def surveyed(s: StatusScope) -> Survey:
     if unplaced := _unplaced(s):
         found.waiting[UNPLACED] = unplaced
     return found
+
+
+def _plain(s: StatusScope, members: MemberReports) -> set[VmName]:
+    """Return VMs that certainly run and are not notable. This shortcut saves most of a survey's time."""
+    found, running = set[VmName](), VmState.RUNNING
+    shared = {storage for storage, nodes in members.storages.items() if nodes > 1}
+    lacks = frozenset[str]().union(*members.lacks.values())
+    for name, row in s.replica.ledger.placements.items():
+        reports = members.reports[name]
+        report = reports.get(row.node) if len(reports) == 1 else None
+        if report is None or report.state is not running or report.unkept or report.stuck or report.unmanaged or row.frozen:
+            continue
+        if row.vm.storages <= shared and not (row.vm.later and lacking(needs_of(row.vm), lacks)):
+            found.add(name)
+    return found - members.troubles.keys() - members.others.keys()
 
 
 def _unprotected(row: Placed, members: MemberReports) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 
 import corolistener
 from corolistener.answers.history import Decision, Event, Events, Incidents, Report, Revision
+from corolistener.core.status import vm_changes
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
@@ -21,6 +22,7 @@ from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.history.incidents import ID, key_of
 from corolistener.host.programs import Programs
 from corolistener.host.threads import started
+from corolistener.ids import VmName
 from corolistener.wire.control.arguments import node_in, shown
 from corolistener.wire.control.frames import CLIENT, MOST
 
@@ -39,18 +41,29 @@ class Past:
         self._reading, self._running = asyncio.Lock(), asyncio.Lock()
         self._thread: concurrent.futures.Future[list[Event] | None] | None = None
         self._config = ("--config", str(Path(path).absolute())) if (path := node.settings.path) else ()
-        self._basis: object = None
-        self._changes = 0
+        self._basis: vm_changes.Sources | None = None
+        self._newest = self._known_since = int(node.started_ms)
+        self._changed: dict[VmName, int] = {}
+        """The VMs that have changed after the revision `_known_since`, each with the revision of its last change."""
         sessions.serve(self)
 
     @verb("revision", CLIENT)
     async def _revision(self, request: Request) -> Revision:
         """Report a number that changes when the ledger, the members or their reports about VMs have changed. It costs much
-        less than `vms`."""
-        basis = self._node.core.vm_sources()
-        self._changes += basis != self._basis
-        self._basis = basis
-        return {"revision": self._node.started_ms + self._changes}
+        less than `vms`. Optional: `since`, an earlier revision of this session."""
+        since = request.args.get("since")
+        if since is not None and type(since) is not int:
+            raise RequestRefused("bad-request", f"since: expected a revision, found {shown(since)}")
+        before, self._basis = self._basis, self._node.core.vm_sources(self._basis)
+        if before != self._basis:
+            self._newest += 1
+            names = vm_changes.changed(before, self._basis) if before is not None else None
+            self._changed |= dict.fromkeys(names or (), self._newest)
+            if names is None or len(self._changed) > vm_changes.MOST:
+                self._changed, self._known_since = {}, self._newest
+        if since is None or not self._known_since <= since <= self._newest:
+            return {"revision": self._newest}
+        return {"revision": self._newest, "changed": sorted(name for name, at in self._changed.items() if at > since)}
 
     @verb("events", CLIENT, cached=True)
     async def _events(self, request: Request) -> Events:

@@ -1,0 +1,59 @@
+"""Finds the VMs whose rows or reports have changed, so that a client need not list thousands of VMs after each change."""
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from corolistener.core.model.reports import Inventory
+from corolistener.core.model.rows import Placed, Version
+from corolistener.core.placement.breaches import ruled
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import NodeId, VmName
+
+MOST = 100
+"""If more VMs have changed, a client must list all."""
+
+
+class Sources(NamedTuple):
+    """The data from which `vms` describes the VMs. `common` is the part that can concern any VM."""
+
+    version: Version
+    rows: Mapping[VmName, Placed]
+    inventories: Mapping[NodeId, Inventory]
+    common: object
+
+
+def sources_of(s: StatusScope, before: Sources | None) -> Sources:
+    """Return the current sources. Comparing them with `before` is cheap."""
+    replica, peers = s.replica, {node: s.group.peers[node] for node in s.group.present}
+    rows = before.rows if before is not None and before.version == replica.version else dict(replica.ledger.placements)
+    common = [(node, at.capacity, at.inventory.complete, at.inventory.blocked) for node, at in peers.items()]
+    return Sources(replica.version, rows, {node: at.inventory for node, at in peers.items()}, common)
+
+
+def changed(old: Sources, new: Sources) -> set[VmName] | None:
+    """Return the VMs whose rows or reports differ. Return None if the difference may concern other VMs too."""
+    if old.common != new.common:
+        return None
+    rows = [*_only_in(old.rows, new.rows), *_only_in(new.rows, old.rows)]
+    if any(ruled(row.vm) for row in rows):
+        return None
+    names = {row.vm.name for row in rows}
+    for node, said in new.inventories.items():
+        for name, uuid in _reported(old.inventories[node], said):
+            if uuid and (name not in new.rows or not new.rows[name].vm.is_same(uuid)):  # perhaps a VM with a new name
+                names.update(row.vm.name for row in new.rows.values() if row.vm.uuid == uuid)
+            names.add(name)
+            if len(names) > MOST:
+                return None
+    return names if len(names) <= MOST else None
+
+
+def _only_in(rows: Mapping[VmName, Placed], others: Mapping[VmName, Placed]) -> list[Placed]:
+    return [] if rows is others else [row for name, row in rows.items() if others.get(name) is not row]
+
+
+def _reported(old: Inventory, new: Inventory) -> Iterator[tuple[VmName, str]]:
+    """Yield the names of the VMs about which two inventories differ, each with the UUID if that is reported."""
+    for a, b in ((old, new), (new, old)) if old is not new else ():
+        yield from ((name, each.vm.uuid) for name, each in a.by_name.items() if b.by_name.get(name) != each)
+        yield from ((each.name, "") for each in set(a.troubles) - set(b.troubles))
