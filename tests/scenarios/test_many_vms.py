@@ -12,7 +12,7 @@ from corolistener.core.model.reports import MISSED, Inventory, InventoryChange
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import Delivered, Departure
 from corolistener.core.protocol.messages import Definitions, Hello
-from corolistener.core.vms import inventory
+from corolistener.core.vms import inventory, unlisted
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs import seeds
 from corolistener.sim.world.options import GIB, STORAGE
@@ -159,6 +159,8 @@ def eager(monkeypatch: pytest.MonkeyPatch):
 
     def sending(s, said):
         s.instances.numbered = len(originals)  # unique among all processes
+        anew = inventory.inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.named(s))
+        wrong.extend([said] * (said != anew))  # a reused report was stale
         send(s, said)
         originals[s.instances.told.number] = s.instances.told
 

@@ -41,7 +41,8 @@ def say(s: VmsScope, now: Instant) -> None:
     said = replace(inventory(instances, s.replica.ledger, s.me, s.definitions, named, instances.reports), at=at)
     instances.reports = {} if s.definitions.refused else dict(said.by_name)
     if said != told or _overtaken(s, told):
-        send(s, said, now)
+        send(s, said)
+        instances.told_at = now
 
 
 def _overtaken(s: VmsScope, told: Inventory) -> bool:
@@ -82,14 +83,13 @@ def deadline(s: VmsScope) -> list[Instant]:
     return [Instant(s.instances.told_at + STARTS_MS)] if starts else []
 
 
-def send(s: VmsScope, said: Inventory, now: Instant) -> None:
+def send(s: VmsScope, said: Inventory) -> None:
     """Send this node's new inventory, as a change if possible."""
     instances, told = s.instances, s.instances.told
     if len(said.instances) > WHOLE_MOST and s.group.level >= CHANGES_SINCE:
         instances.numbered += 1
         said = replace(said, number=instances.numbered)
     instances.told = said
-    instances.told_at = now
     instances.nudge()
     s.out.do(Multicast(InventoryChange.between(told, said) if told is not None and told.number and said.number else said))
 
