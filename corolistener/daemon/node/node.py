@@ -91,6 +91,7 @@ class Node:
         self.left = asyncio.Event()
         self.started_ms = now()
         self.alarm = Alarm(self._due)
+        self._armed: Instant | None = None
         self._running = self._told_broken = False
         self._notes: list[tuple[Moment, Note]] = []
         self._links: asyncio.Task[None] | None = None
@@ -358,10 +359,12 @@ class Node:
             self.log.say("bug", action=name, why=repr(task.exception()))
 
     def _arm(self) -> None:
-        deadline = self.pump.deadline()
-        self.alarm.set(None if deadline is None else deadline - now())
+        if (deadline := self.pump.deadline()) != self._armed:
+            self._armed = deadline
+            self.alarm.set(None if deadline is None else deadline - now())
 
     def _due(self) -> None:
+        self._armed = None
         deadline, instant = self.pump.deadline(), now()
         if deadline is not None and instant >= deadline:
             self.pump.post(events.TimePassed())
