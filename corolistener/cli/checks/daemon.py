@@ -8,7 +8,6 @@ from corolistener.cli.checks import disk, xapi
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
 from corolistener.core.protocol import commands
 from corolistener.diagnosis.problems import sentence, well_duties
-from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import devices_with
 
 TOPICS = {
@@ -70,6 +69,8 @@ def astray(found: Found) -> Iterator[Finding]:
 def edited(found: Found) -> Iterator[Finding]:
     """Warn if this node's corosync.conf was edited, but the edit has not been applied to the cluster."""
     path = found.settings.cluster.corosync_conf
-    if found.status is not None and hashlib.sha256(Versions(path).read()).hexdigest() != found.status["file"]["sha256"]:
+    if found.status is None or found.document is None:
+        return  # other checks report that
+    if hashlib.sha256(found.document.to_bytes()).hexdigest() != found.status["file"]["sha256"]:
         text = "this file was edited, and the edit is not in force: `corolistener config diff` shows it"
         yield Finding(WARNING, "corosync.conf", f"{text}, `{commands.push(path)}` applies it to all nodes", path)
