@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from lab import guest
 from lab.agents import Manner
-from lab.hypervisor import domain_xml
+from lab.hypervisor import domain_xml, give
 from lab.machine import tell
 from lab.node import Node
 from lab.stories import status
@@ -87,7 +87,9 @@ class VmWorld(Vms):
         names = self._names("o", count)
         node.path(OWN).mkdir(exist_ok=True)
         for name in names:
-            node.path(f"{OWN}/{name}.img").write_bytes(guest.image())
+            image = node.path(f"{OWN}/{name}.img")
+            image.write_bytes(guest.image())
+            give(image)
             node.path(f"/tmp/{name}.xml").write_text(domain_xml(name, f"{OWN}/{name}.img"))
         return names
 

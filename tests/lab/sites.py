@@ -14,7 +14,7 @@ import pytest
 
 from lab import disk, guest, pairs, qdevice
 from lab.cluster import Cluster, Conf, Node, plain_conf, stays, wait_for
-from lab.hypervisor import domain_xml
+from lab.hypervisor import domain_xml, give
 from lab.stories import everything, settled, status
 from lab.vm_stories import QUICK, Vms, vms
 
@@ -106,7 +106,8 @@ class San:
     def attach(self, cluster: Cluster) -> None:
         for node in cluster.nodes:
             for name, lun in self.luns.items():
-                node.path(f"/etc/lun-{name}").symlink_to(lun.device(node))
+                node.run(["cp", "-a", lun.device(node), f"/etc/lun-{name}"])  # the machine's own device keeps its owner
+                give(node.path(f"/etc/lun-{name}"))
 
     def start(self, made: Vms, name: str, node: Node) -> None:
         xml = domain_xml(name, f"/etc/lun-{name}").replace("disk type='file'", "disk type='block'")
