@@ -74,7 +74,7 @@ def test_the_upgrade_mends_a_cluster_that_serves_without_its_database(make_clust
     subprocess.run(["chmod", "-R", "go-w", str(release / "vmmgr_hooks")], check=True)  # git's archives are group-writable
     if not (release / ".venv").exists():
         (release / ".venv").symlink_to(CHECKOUT / ".venv")  # the release's hook looks for psycopg2 there
-    first, second, third = nodes = fresh(make_cluster, 3, first=2)
+    first, second, third = nodes = fresh(make_cluster, 3)
     for node in nodes:
         node.release = release
     by_the_manual(nodes)

@@ -36,12 +36,9 @@ nodelist {
 """The file that Debian installs, without its comments."""
 
 
-def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False, first: int = 1) -> list[Node]:
-    """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file.
-
-    `first` is the id that `init` will give.
-    """
-    found = make_cluster(corosync=False, nodes=range(first, first + nodes), hypervisor=hypervisor).nodes
+def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False) -> list[Node]:
+    """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file."""
+    found = make_cluster(corosync=False, nodes=nodes, hypervisor=hypervisor).nodes
     for node in found:
         node.corosync_conf = DISTRIBUTIONS
         for path in (KEY, SETTINGS):
