@@ -104,7 +104,7 @@ def test_either_node_is_lost_and_returns(fault):
         for hit in (n1, n2, n1):
             won = n2 if fault == "cut" or hit is n1 else n1
             (lost,), ended = made.cluster.others(won), len(noted(won, "lease-ended"))
-            hit.power_off() if fault == "killed" else hit.cut()
+            hit.power_off() if fault == "killed" else hit.cut(carrier=True)  # a node without a carrier would yield
             goes_on(made, won)
             assert len(noted(won, "lease-ended")) == ended, "the winner keeps its lease"
             hit.power_on(start=True) if fault == "killed" else hit.heal()
