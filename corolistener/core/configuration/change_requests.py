@@ -170,7 +170,7 @@ def _least_majority(s: ConfigurationScope, cluster: Cluster, *more: tuple[NodeEn
     if s.quorum.two_node and not cluster.device and len(frozenset[NodeId]().union(*(whole.nodes for whole in found))) <= 2:
         return 1, 1
     device = replace(s.quorum, wholes=found).cast(s.group.present)
-    if s.quorum.without and replace(s.quorum, wholes=found).most(s.group.present, device):
+    if s.quorum.without and replace(s.quorum, wholes=found, exclusive=True).most(s.group.present, device):
         return 1, 1
     counts = [(whole.of(s.group.present) + min(device, whole.device), whole.all + whole.device) for whole in found]
     return min(counts, key=lambda count: 2 * count[0] - count[1])
