@@ -71,6 +71,16 @@ def _at_term(s: LedgerScope, order: Recover) -> tuple[Extra, ...]:
     return *out, *(row for node in s.group.present for row in sync.removed(s, node))
 
 
+def missed_by_survivor(s: LedgerScope) -> bool:
+    """Return whether a member lacks the last recovery, although it was not named: it has failed before storing the term.
+
+    Such a member confirms no lease until it has received the ledger, so the next term cannot wait for a lease.
+    """
+    survivors = set(s.group.present) - sync.named(s.replica.ledger)
+    versions = (s.group.peers[node].ledger for node in survivors)
+    return s.replica.overruled and any(Version() < each and each.recovery < s.replica.version.recovery for each in versions)
+
+
 def next_rows(s: LedgerScope) -> Rows:
     """Return the master's change that makes named nodes *returning*: those that are readmitted and have stored the ledger.
 

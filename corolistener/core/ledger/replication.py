@@ -314,7 +314,7 @@ def _open(s: LedgerScope, now: Instant) -> None:
     replica, group = s.replica, s.group
     if replica.open or replica.opening == group.epoch or not group.settled or s.me not in group.peers:
         return
-    if not s.quorate or not s.lease.valid(now) or stranded(s):
+    if not s.quorate or not (s.lease.valid(now) or recovered.missed_by_survivor(s)) or stranded(s):
         return
     if why := witnesses.obstacle(s, enough, told):
         if s.me == min(group.present):
