@@ -185,7 +185,7 @@ def test_a_slave_whose_master_cannot_fence_it_wins() -> None:
     with pair(KINDS["agents"]) as made:
         n1, n2 = one_on_each(made)
         made.power.manner[2] = Manner.FAILS
-        n2.cut()
+        n2.cut(carrier=True)  # a node without a carrier would yield
         assert winner(made, *BOTH) == (n2, n1)
 
 

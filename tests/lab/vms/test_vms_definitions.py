@@ -216,6 +216,7 @@ def test_the_memory_of_an_unmanaged_vm_counts() -> None:
     with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         n1.path(LOCAL).write_bytes(guest.image())
+        give(n1.path(LOCAL))
         n1.hypervisor.define("local", domain_xml("local", LOCAL, memory_mib=64))
         n1.hypervisor.virsh("start", "local")
         made.start("small", n2)
