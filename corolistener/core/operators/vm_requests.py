@@ -112,12 +112,10 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
     """Handle a delivered request. The VM's node executes stop, resume and edit requests. The master queues the others."""
     request = message.body
     _noticed(s, message, now)
-    if isinstance(request, StopRequest | PolicyRequest) or (isinstance(request, StartRequest) and _sleeps(s, request)):
-        row = s.replica.ledger.placements.get(request.name)
-        if row is not None and row.node in s.group.present and s.replica.ledger.panic is None and not row.to:
-            if row.node == s.me:
-                _here(s, sender, message, row, now)
-            return
+    if row := _left_to_its_node(s, request):
+        if row.node == s.me:
+            _here(s, sender, message, row, now)
+        return
     if s.elected.master != s.me:
         return
     if not s.role.acting or len(s.requests.queue) >= QUEUE_MOST:
@@ -136,6 +134,15 @@ def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None
         database.overrule(s, message.by, now)
     if isinstance(request, PolicyRequest):
         voluntary.policy_changes(s, request, now)
+
+
+def _left_to_its_node(s: OperatorsScope, request: OperatorRequest) -> Placed | None:
+    """Return the VM's row if the VM's node must carry out the request, and None if the master must."""
+    if isinstance(request, StopRequest | PolicyRequest) or (isinstance(request, StartRequest) and _sleeps(s, request)):
+        row = s.replica.ledger.placements.get(request.name)
+        if row is not None and row.node in s.group.present and s.replica.ledger.panic is None and not row.to:
+            return row
+    return None
 
 
 def _sleeps(s: OperatorsScope, request: StartRequest) -> bool:
@@ -274,6 +281,8 @@ def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
     if row.node not in s.group.present and presence.here(s, row.node):
         why = f"{request.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
         raise Refusal("busy", f"{why}; ask again in a moment")
+    if _left_to_its_node(s, request):
+        raise Refusal("busy", f"the state of {request.name} has changed while the request waited; ask again")
     return row
 
 
