@@ -69,8 +69,9 @@ class DisarmChecker(VmRule):
         daemon, now = self.world.daemons.get(node), self.world.heap.now
         if daemon is None or now <= self.since.get((node, what), now) + LATE_MS:
             return False
-        s = daemon.pump.core.state
-        return s.mode is not Mode.BROKEN and s.replica.ledger.panic == self.world.machines[node].memory.ledger.panic
+        s, stored = daemon.pump.core.state, self.world.machines[node].memory.ledger.panic
+        ordered = arming.order_of(stored) is not None  # an action can follow a write before `look` sees that write
+        return ordered and s.mode is not Mode.BROKEN and s.replica.ledger.panic == stored
 
     def _watched(self, node: NodeId) -> bool:
         """Return whether the watchdog runs, although the node has reported that it could stop it."""
