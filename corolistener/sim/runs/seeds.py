@@ -34,6 +34,7 @@ from corolistener.sim.faults.registry import (
     inject,
 )
 from corolistener.sim.faults.user import extra_faults
+from corolistener.sim.machine.vm_jobs import LINK
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import episodes
 from corolistener.sim.runs.seeds_disk import draw_disk
@@ -382,7 +383,9 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
     """Wait until the cluster has been settled for STEADY_MS. Raises checkers.Violated if that does not happen."""
     steady, asked = 0, world.heap.now
     why: str | None = "not looked"
-    for _ in range(HEALED_MS // 500):
+    guests = world.vm_world.users.guests.values() if world.vm_world is not None else ()
+    migration_ms = max((2000 * guest.used // LINK for guest in guests), default=0)  # the first round, and all later ones
+    for _ in range((HEALED_MS + migration_ms) // 500):
         world.pass_time(500)
         if world.vm_world is not None:
             world.vm_world.keep_up(absent)
