@@ -42,7 +42,8 @@ class RecoveryChecker(VmRule):
         if not health.works(node) or health.steady_ms() < TASK_MS or s.replica.ledger.panic is not None:
             return None
         for each in (each for each in outdated if not machines[each].powered):
-            if cluster_of(machines[each].disk.text).id.version >= cluster_of(machines[node].disk.text).id.version:
+            its, ours = (cluster_of(machines[one].disk.text).id for one in (each, node))
+            if its.version >= ours.version and its != ours:  # it may have pulled the survivors' file, and failed again
                 return f"the corosync.conf of node {each} is not older than that of node {node}, which was recovered without it"
         waiting = sorted(sync.named(health.ledger()).intersection(health.members))
         return f"node {waiting[0]} has been back since {health.since} ms, and has no vote" if waiting else None
