@@ -189,7 +189,8 @@ def slowly_started(delay_s: int) -> Iterator[tuple[Vms, Node]]:
 
 
 def test_a_slow_start_goes_on_while_it_makes_progress() -> None:
-    with slowly_started(40) as (made, n3):
+    """Of QEMU's five reads, only the third is large enough to count as progress. It must end within STILL_S."""
+    with slowly_started(28) as (made, n3):
         wait_for(lambda: noted(n3, "vm-start-slow", vm="web"), "its time is over", 120)
         stays(lambda: not noted(n3, "vm-started") and not noted(n3, "vm-failed"), "it goes on", 55)
         n3.path("/run/delay").write_text("0")
