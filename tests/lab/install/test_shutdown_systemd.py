@@ -81,7 +81,7 @@ def test_a_shutdown_waits_for_the_daemon_and_a_missing_program_for_its_turn(targ
         "story.target": f"[Unit]\nWants=corolistener.service story.service {' '.join([*services, *sockets])}\n",
         "story.service": f"[Service]\nExecStart=/bin/sh /etc/story\n{guest.CONSOLE}",
         "corolistener.service": guest.shipped("/bin/sh /etc/daemon") + f"[Service]\nWatchdogSec=0\n{guest.CONSOLE}",
-        "missing.service": guest.shipped("/no/such/program").replace("Directory=corolistener", "Directory=missing"),
+        "missing.service": guest.shipped("/no/such/program").replace("=/run/corolistener", "=/run/missing"),
         "virt-guest-shutdown.target": "[Unit]\nDescription=Libvirt guests shutdown\n",
         **{f"{name}.service": ONCE for name in (*ACTIVE, *IDLE)},
         **dict.fromkeys(sockets, SOCKET),
