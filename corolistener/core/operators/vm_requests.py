@@ -8,7 +8,7 @@ from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
 from corolistener.core.model import arming, needs
-from corolistener.core.model.levels import CANCEL_SINCE, FORGET_SINCE, REPORTS_SINCE, VOLUNTARY_SINCE, WATCHING_SINCE
+from corolistener.core.model.levels import REPORTS_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report
 from corolistener.core.model.rows import EMPTY, Placed, Rows
@@ -23,7 +23,7 @@ from corolistener.core.protocol.actions import Answer, EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
-from corolistener.core.protocol.open_requests import unknown_to_some, unreachable
+from corolistener.core.protocol.open_requests import level_needed, unknown_to_some, unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
     AcceptLossRequest,
@@ -52,7 +52,7 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     if refusal := unreachable(event.request, s.quorate, s.elected.master):
         s.out.do(refusal)
         return
-    level, what = _since(event.body)
+    level, what = level_needed(event.body)
     if s.group.level < level:
         s.out.do(unknown_to_some(event.request, what))
         return
@@ -71,23 +71,6 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
     s.requests.asked.send(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
     )
-
-
-def _since(request: OperatorRequest) -> tuple[int, str]:
-    """Return the protocol level that a request needs, and what older members cannot do."""
-    match request:
-        case ForgetRequest():
-            return FORGET_SINCE, "forget a VM"
-        case ServiceRequest():
-            return WATCHING_SINCE, "watch the service"
-        case CancelRequest():
-            return CANCEL_SINCE, "cancel a migration"
-        case BalanceRequest():
-            return VOLUNTARY_SINCE, "balance VMs"
-        case PolicyRequest(policy=policy) if policy.prefer is not None or policy.failback is not None:
-            return VOLUNTARY_SINCE, "keep preferred nodes"
-        case _:
-            return 0, ""
 
 
 def answered(s: OperatorsScope, message: Granted | Refused) -> None:

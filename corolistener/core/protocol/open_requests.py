@@ -3,9 +3,18 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from corolistener.core.model.levels import CANCEL_SINCE, FORGET_SINCE, VOLUNTARY_SINCE, WATCHING_SINCE
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.messages import Proposed, RequestForwarded
 from corolistener.core.protocol.outbox import Out
+from corolistener.core.protocol.requests import (
+    BalanceRequest,
+    CancelRequest,
+    ForgetRequest,
+    OperatorRequest,
+    PolicyRequest,
+    ServiceRequest,
+)
 from corolistener.ids import Instant, NodeId
 
 
@@ -15,6 +24,23 @@ def unreachable(number: int, quorate: bool, master: NodeId | None) -> Answer | N
         return None
     why = "no node is master" if quorate else "this partition has no quorum"
     return Answer(number, True, "no-master", (("why", f"{why}; nothing was changed"),))
+
+
+def level_needed(request: OperatorRequest) -> tuple[int, str]:
+    """Return the protocol level that a request needs, and what older members cannot do."""
+    match request:
+        case ForgetRequest():
+            return FORGET_SINCE, "forget a VM"
+        case ServiceRequest():
+            return WATCHING_SINCE, "watch the service"
+        case CancelRequest():
+            return CANCEL_SINCE, "cancel a migration"
+        case BalanceRequest():
+            return VOLUNTARY_SINCE, "balance VMs"
+        case PolicyRequest(policy=policy) if policy.prefer is not None or policy.failback is not None:
+            return VOLUNTARY_SINCE, "keep preferred nodes"
+        case _:
+            return 0, ""
 
 
 def unknown_to_some(number: int, what: str) -> Answer:
