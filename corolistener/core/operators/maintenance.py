@@ -23,9 +23,11 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
         return EMPTY  # the node has left. If its daemon is only restarting, maintenance that started now would never end
     if not request.on:
         return _readmitted(s, request, by)
-    if request.leaving and node in s.replica.ledger.maintenance and not s.replica.ledger.maintenance[node].incarnation:
-        return Rows(maintenance=(replace(s.replica.ledger.maintenance[node], drained=True),)) if request.drain else EMPTY
     incarnation = peer.incarnation if request.leaving and peer is not None else ""
+    found = s.replica.ledger.maintenance.get(node)
+    if request.leaving and found is not None and not found.incarnation:
+        s.planning.leaves(node, incarnation)
+        return Rows(maintenance=(replace(found, drained=True),)) if request.drain and not found.drained else EMPTY
     admission.maintenance(request)
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)

@@ -8,6 +8,7 @@ master, a daemon restart, and a migration that fails half-way on either side. Ru
 from collections.abc import Sequence
 from dataclasses import replace
 
+from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model.migration import moves
@@ -34,6 +35,8 @@ PASSING = (Pause.BUSY.value, Pause.STARTING.value)
 """The causes of a temporary pause. A VM is not moved during such a pause, because the move would discard its memory."""
 IN_TRANSIT_MS = 5000
 """How long to wait for reports about a VM that has left one node and does not run on the other one yet."""
+FAILOVER_FIRST_MS = 120_000
+"""How long after the loss of a node a drain waits for the proof. The wait has a limit, because the proof may never come."""
 
 
 # -- ending moves
@@ -176,7 +179,35 @@ def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Pl
     rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
     room = free_slots(s, [row for row in rows if row.to and row.node == node and not _killed(s, row)])
     waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row, now)]
+    if waiting and (lost := _yields_to(s, node, now)) is not None:
+        why = f"the VMs of {presence.called(s, lost)} await a proof, and are placed first"
+        for row in waiting:
+            s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
+        return {}
     return _off(s, waiting, room, now) if room > 0 and waiting else {}
+
+
+def _yields_to(s: RecoveryScope, node: NodeId, now: Instant) -> NodeId | None:
+    """Return a lost node whose VMs may need the room that the drain of `node` would take, or None.
+
+    A node that shuts down or has itself fenced cannot wait: its VMs would lose their memory.
+    """
+    peer = s.group.peers[node]
+    if (
+        s.replica.ledger.maintenance[node].incarnation
+        or s.planning.leaving.get(node) == peer.incarnation
+        or peer.health.fencing
+    ):
+        return None
+    return next((lost for lost, until in _failovers(s).items() if now < until), None)
+
+
+def _failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
+    """Return the lost nodes whose VMs await a proof, each with the time until which drains wait."""
+    if not s.replica.ledger.maintenance:
+        return {}
+    unproven = (node for node in proofs.awaiting_recovery(s) if s.replica.ledger.proven(node) is None)
+    return {node: Instant(s.fencing.gone[node] + FAILOVER_FIRST_MS) for node in unproven if node in s.fencing.gone}
 
 
 def free_slots(s: RecoveryScope, leaving: list[Placed]) -> int:
@@ -255,8 +286,9 @@ def first_units(planned: Plan, room: int) -> list[Placement]:
 
 
 def due(s: RecoveryScope) -> list[Instant]:
-    """Return when the master must recheck moves that have failed or are waiting for reports."""
-    return [*s.planning.retry_at.values(), *(Instant(since + IN_TRANSIT_MS) for since in s.planning.in_transit_since.values())]
+    """Return when the master must recheck moves that have failed or are waiting for reports or for a failover."""
+    in_transit = (Instant(since + IN_TRANSIT_MS) for since in s.planning.in_transit_since.values())
+    return [*s.planning.retry_at.values(), *in_transit, *_failovers(s).values()]
 
 
 def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:

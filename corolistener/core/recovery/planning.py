@@ -58,6 +58,8 @@ class Planning:
     """For each VM, the destinations of the moves that have failed since the VM last moved successfully."""
     in_transit_since: dict[VmName, Instant] = field(default_factory=dict)
     """For each moving VM, the time at which the master began to wait for late reports about where the VM is."""
+    leaving: dict[NodeId, str] = field(default_factory=dict)
+    """The daemons that leave during an operator's maintenance, as incarnations by node. The ledger does not record that."""
     pacing: Pacing = field(default_factory=Pacing)
 
     def reported(self, sender: NodeId, changed: Iterable[VmName] | None = None) -> None:
@@ -67,6 +69,11 @@ class Planning:
             self.agreed.pop(sender, None)
         elif sender in self.agreed:
             self.agreed[sender][1].update(changed)
+
+    def leaves(self, node: NodeId, incarnation: str) -> None:
+        """Record that the drain of this node must not wait any longer."""
+        self.leaving[node] = incarnation
+        self.considered.clear()
 
     def retry_now(self, name: VmName, attempts: int = 1) -> None:
         """Cancel the VM's back-off for this number of attempts, because an operator has made a new request."""

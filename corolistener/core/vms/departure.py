@@ -1,10 +1,12 @@
 """Graceful leave of a node: its VMs are moved off or shut down first, if the node has a lease and enough time."""
 
+from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import admission
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
+from corolistener.core.model.rows import Maintenance
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import LeaveAsked
 from corolistener.core.protocol.log_codes import NoteCode
@@ -47,9 +49,14 @@ def proceed(s: VmsScope, now: Instant) -> None:
     if s.departure.halting:
         return
     maintenance, drain = s.replica.ledger.maintenance.get(s.me), s.config.vms.on_shutdown is OnShutdown.MIGRATE
-    if now >= s.departure.ask_at and (maintenance is None or (drain and not maintenance.drained)):
+    if now >= s.departure.ask_at and (maintenance is None or (drain and not _drains_at_once(s, maintenance))):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
         s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
+
+
+def _drains_at_once(s: VmsScope, maintenance: Maintenance) -> bool:
+    """An operator's drain waits for the VMs of lost nodes, unless the current master knows that this node leaves."""
+    return maintenance.drained and (bool(maintenance.incarnation) or not proofs.awaiting_recovery(s))
 
 
 def must_empty(s: VmsScope, now: Instant) -> bool:
