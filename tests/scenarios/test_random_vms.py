@@ -22,6 +22,11 @@ def test_always(seed: int) -> None:
     passes(seed, VMS, copies=seed < 4)
 
 
+def test_a_commit_is_judged_by_the_votes_of_its_moment() -> None:
+    """In this run's twin, a heartbeat commits a change just before the last node stores a file with other votes."""
+    passes(223, VMS, copies=True)
+
+
 @pytest.mark.parametrize("place", few(range(2)))
 def test_with_a_disk(place: int) -> None:
     passes([seed for seed in range(1_000_000, 1_000_010) if draw(seed, vms=VMS).options.disk][place], VMS)

@@ -149,6 +149,7 @@ class Daemon:
             self.queue.append(call)
             return
         turns = self.pump.core.turns
+        committed = self.pump.core.state.replica.committed
         try:
             call()
             self.pump.run(self.now())
@@ -158,7 +159,9 @@ class Daemon:
             self._arm()
             if self.pump.core.turns != turns:
                 self.stepped()
-        self.world.changed(pulse=self.alive and self.pump.core.turns == turns)
+        # A heartbeat can commit. That must be judged at once, because the next event may change the votes or the disks.
+        quiet = self.pump.core.turns == turns and self.pump.core.state.replica.committed == committed
+        self.world.changed(pulse=self.alive and quiet)
 
     def now(self) -> Instant:
         return self.world.clock(self.machine.id)

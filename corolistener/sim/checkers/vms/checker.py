@@ -11,6 +11,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.membership import waiver
 from corolistener.core.model.levels import ALONE_SINCE
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.model.rows import RINGS, Ledger, Placed, Rows, Version, same_term
 from corolistener.core.protocol.actions import FeedWatchdog, Fence, FreeDisks, ResumeVm, StartVm, StopVm, TicketedAction, Until
@@ -66,7 +67,7 @@ class VmChecker(VmRule):
         self.vague: dict[tuple[VmName, NodeId], int] = {}
         """For each duplicate instance (VM, node), the last time at which the node could not stop the instance because the VM's
         ledger row was not committed."""
-        self.looked_at, self.exemptions = -1, Exemptions()
+        self.looked, self.exemptions = Memo(), Exemptions()
         self.unmanaged_at: dict[tuple[NodeId, VmName], int] = {}
         """The last time at which each instance was unmanaged for a valid reason."""
         self.waived_at: dict[NodeId, int] = {}
@@ -82,8 +83,8 @@ class VmChecker(VmRule):
         self._only_under_a_lease()
         for node, daemon in self.world.daemons.items():
             self._equal_versions(node, daemon)
-        if self.looked_at != self.world.heap.now:
-            self.looked_at = self.world.heap.now
+        moment = self.world.heap.now, *(each.pump.core.state.replica.committed for each in self.world.daemons.values())
+        if self.looked.changed(moment):
             for node, daemon in self.world.daemons.items():
                 self._stays_committed(node, daemon.pump.core.state)
         return self.wrong
