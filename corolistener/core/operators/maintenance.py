@@ -26,14 +26,19 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     incarnation = peer.incarnation if request.leaving and peer is not None else ""
     found = s.replica.ledger.maintenance.get(node)
     if request.leaving and found is not None and not found.incarnation:
-        s.planning.leaves(node, incarnation)
-        return Rows(maintenance=(replace(found, drained=True),)) if request.drain and not found.drained else EMPTY
+        return _leaves(s, found, incarnation, request.drain)
     admission.maintenance(request)
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
     later = (homes.STAY,) * (request.stay and s.group.level >= VOLUNTARY_SINCE)
     return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, later),))
+
+
+def _leaves(s: OperatorsScope, found: Maintenance, incarnation: str, drain: bool) -> Rows:
+    """A node shuts down during an operator's maintenance. The row gets no incarnation, so that it outlasts the reboot."""
+    s.planning.leaves(found.node, incarnation)
+    return Rows(maintenance=(replace(found, drained=True),)) if drain and not found.drained else EMPTY
 
 
 def _readmitted(s: OperatorsScope, request: MaintenanceRequest, by: str) -> Rows:

@@ -178,8 +178,8 @@ def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Pl
     ledger = s.replica.ledger
     rows = [ledger.placements[name] for name in sorted(ledger.at.get(node, ()))]
     room = free_slots(s, [row for row in rows if row.to and row.node == node and not _killed(s, row)])
-    waiting = [row for row in rows if row.on and not row.to and not row.frozen and _due(s, row, now) and _ready(s, row, now)]
-    if waiting and (lost := _yields_to(s, node, now)) is not None:
+    waiting = [row for row in rows if row.relocatable and _due(s, row, now) and _ready(s, row, now)]
+    if (lost := _yields_to(s, node, now)) is not None:
         why = f"the VMs of {presence.called(s, lost)} await a proof, and are placed first"
         for row in waiting:
             s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
