@@ -19,7 +19,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import LIMIT_S, poll, stat, tell
 from lab.stories import status
 
-from bench import empty_loop, pacemaker, stamps
+from bench import bare_handover, empty_loop, pacemaker, stamps
 from bench.sight import Sight
 from bench.vm_scene import REST_S, VmWorld
 
@@ -193,6 +193,19 @@ class EmptyLoop(Contender):
 
     def calm(self) -> None:
         wait_for(lambda: all("ready" in node.output(self.unit) for node in self.cluster.nodes), f"{self.name} runs")
+
+
+class BareHandover(Contender):
+    """A Python loop that only hands the address over (bare_handover.py). It survives no fault but a clean stop."""
+
+    unit = "bare"
+
+    def start(self, node: Node) -> None:
+        node.start_corosync(wait=True)
+        if node is self.victim:
+            self.cluster.wait_quorate()
+        role = {self.victim.name: "holder", self.heir.name: "heir"}.get(node.name, "other")
+        node.start(self.unit, [sys.executable, "-P", bare_handover.__file__, role, CLOUD_IP])
 
 
 class Pacemaker(Contender):

@@ -17,6 +17,7 @@ from bench.peers import (
     EMPTY,
     FALSE,
     FASTEST,
+    HANDOVER,
     KEEPALIVED,
     KILL,
     MEMORY,
@@ -64,6 +65,7 @@ GOALS = (
 FLOORS = (
     ("peers/vm", f"{VM}: {BARE} : {PACEMAKER}"),
     ("peers/address", f"{KILL}, more than corosync's own time: {CALLBACK}"),
+    ("peers/address", f"{STOP}: {HANDOVER}"),
     ("vms/suspend", "10 VMs suspended: a bare client of corosync : libvirt alone"),
     ("peers/rest", f"{MEMORY}, only imported: the daemon's modules"),
     ("peers/rest", f"{CPU}: {EMPTY}"),

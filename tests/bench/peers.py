@@ -16,6 +16,7 @@ from lab.cluster import TUNED, LabError
 
 from bench import cost, pacemaker
 from bench.contenders import (
+    BareHandover,
     Contender,
     Corolistener,
     CorolistenerVms,
@@ -38,6 +39,7 @@ LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
 EMPTY = "an empty Python loop with the same heartbeats"
 PLAIN = f"{OURS} without a service"
+HANDOVER = "a bare client of corosync"
 BARE, CALLBACK = "detection and libvirt alone", "its quorum callback"
 KILL, CUT, STOP, VM = "node killed → address", "link cut → address", "clean stop → address", "node killed → its VM runs"
 MEMORY, CPU, FALSE = "memory at rest", "CPU at rest", "false takeovers in one period of {seconds} s of full load"
@@ -129,7 +131,7 @@ def address(rounds: int, progress: Progress) -> Iterator[Figure]:
     with match.started(*everyone()) as contenders:
         for what in FAULTS:
             yield from moved(what, match.takeovers(what, contenders))
-    with match.started(WithoutService(PLAIN, **TUNED)) as contenders:
+    with match.started(WithoutService(PLAIN, **TUNED), BareHandover(HANDOVER, **TUNED)) as contenders:
         yield from moved(STOP, match.takeovers(STOP, contenders))
 
 
