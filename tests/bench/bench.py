@@ -243,7 +243,7 @@ PARTS = {
     "loss": Part("processor time after the loss of a node", lambda b: loss.figures(b.turns(5), b.quick), ()),
     "ledger": Part("opening a ledger of 100,000 VMs", ledgers, ()),
     "events": Part("the store of events", lambda b: history.figures(b.count("list"), b.quick), ()),
-    "monitor": Part("the web page and the metrics", lambda b: monitor.figures(b.turns(5), b.idle_s, b.progress), ()),
+    "monitor": Part("the web page and the metrics", lambda b: monitor.figures(b.turns(5), b.idle_s, b.progress)),
 }
 """All parts, in the order in which they run. A part that yields its figures keeps the earlier ones if it fails."""
 

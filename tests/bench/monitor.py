@@ -28,6 +28,7 @@ from bench import swarm
 from bench.figures import Figure
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Rows
+from corolistener.host import realtime
 from corolistener.sim.world.options import STORAGE
 
 NODES, VMS, PAGES = 64, 3000, 20
@@ -78,6 +79,7 @@ def delay_ms(cluster: Recorded, seconds: float, changes: bool = False) -> float:
     """Return the 99th percentile of the loop's delay. With `changes`, a VM changes every CHANGE_S."""
 
     async def ticks() -> list[float]:
+        realtime.enter()  # as the daemon's loop; otherwise the delay is the wait for a processor beside the web process
         late, began = [], time.monotonic()
         for tick in range(int(seconds / TICK_S)):
             due = began + tick * TICK_S  # on a fixed grid, so a long stall counts for every tick that it covers
