@@ -105,7 +105,8 @@ class Group:
     @property
     def held_back_by(self) -> tuple[NodeId, ...]:
         """The members with the lowest protocol level, which limit the view's level; empty if all levels are equal."""
-        lowest = tuple(node for node, peer in sorted(self.peers.items()) if peer.protocol == self.level)
+        level = self.level
+        lowest = tuple(node for node, peer in sorted(self.peers.items()) if peer.protocol == level)
         return lowest if len(lowest) < len(self.peers) else ()
 
     @property
