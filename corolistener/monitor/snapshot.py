@@ -183,7 +183,7 @@ class Watcher:
         nodes = [each | {"disk_beat_ms": 0} for each in status["nodes"]]
         standing = (status["quorate"], status["panic"], status.get("arbiter"), failed, nodes, time.monotonic() // RENEW_S)
         everything = self._changed("_vms", (debts, standing))
-        if self._changed("ledger", (self._revision, status["ledger"])) or everything:
+        if self._changed("ledger", self._revision) or everything:
             await self._list(daemon, None if everything else self._outdated(news.get("changed")))
 
     def _outdated(self, changed: list[str] | None) -> set[str] | None:

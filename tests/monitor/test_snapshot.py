@@ -20,6 +20,12 @@ CHANGES = (
 )
 
 
+@pytest.fixture(autouse=True)
+def _no_renewal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The periodic fetch of all VMs follows the clock, and could fall into a test."""
+    monkeypatch.setattr("corolistener.monitor.snapshot.RENEW_S", float("inf"))
+
+
 def test_only_changed_vms_are_fetched_unless_rules_or_members_change(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Recorded(tmp_path, "nodes 3", "vms agents boots=never", "boot", "settle", "vm create a b c d on n1", "settle")
     described, describe = set[str](), vms._described
@@ -40,3 +46,21 @@ def test_only_changed_vms_are_fetched_unless_rules_or_members_change(tmp_path: P
             kept = asyncio.run(fetched(watcher))
             assert described == expected
             assert kept == asyncio.run(fetched(Watcher("")))
+
+
+def test_a_change_is_fetched_once_although_the_status_shows_it_later(tmp_path: Path) -> None:
+    cluster = Recorded(tmp_path, "nodes 3", "vms agents boots=never", "boot", "settle", "vm create a b on n1", "settle")
+    watcher = Watcher("")
+
+    async def fetches(*parts):
+        before = watcher.snapshot.revision
+        async with await aio.connect(str(tmp_path / "run")) as daemon:
+            for part in parts:
+                await part(daemon)
+        return watcher.snapshot.revision - before
+
+    with cluster.daemon():
+        assert asyncio.run(fetches(watcher._status, watcher._vms)) == 1
+        cluster.play("vm stop a", "advance 10s")
+        assert asyncio.run(fetches(watcher._vms, watcher._status, watcher._vms)) == 1
+        assert not watcher.snapshot.vms["a"]["on"]

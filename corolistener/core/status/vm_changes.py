@@ -17,6 +17,8 @@ class Sources(NamedTuple):
     """The data from which `vms` describes the VMs. `common` is the part that can concern any VM."""
 
     version: Version
+    open: bool
+    committed: int
     rows: Mapping[VmName, Placed]
     inventories: Mapping[NodeId, Inventory]
     common: object
@@ -27,7 +29,8 @@ def sources_of(s: StatusScope, before: Sources | None) -> Sources:
     replica, peers = s.replica, {node: s.group.peers[node] for node in s.group.present}
     rows = before.rows if before is not None and before.version == replica.version else dict(replica.ledger.placements)
     common = [(node, at.capacity, at.inventory.complete, at.inventory.blocked) for node, at in peers.items()]
-    return Sources(replica.version, rows, {node: at.inventory for node, at in peers.items()}, common)
+    inventories = {node: at.inventory for node, at in peers.items()}
+    return Sources(replica.version, replica.open, replica.committed, rows, inventories, common)
 
 
 def changed(old: Sources, new: Sources) -> set[VmName] | None:
