@@ -8,6 +8,7 @@ from corolistener.core.model import arming, config
 from corolistener.core.model.config import ConfigId, EvictionPolicy, NodeEntry, OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.view import Arrival
+from corolistener.core.status.node import master_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
@@ -64,6 +65,9 @@ class Roster:
     two_node: bool = False
     in_step: bool = True
     generation: int = 0
+    cluster: str = ""
+    master: NodeId | None = None
+    panic: bool = False
 
     @property
     def present(self) -> int:
@@ -104,6 +108,9 @@ def roster_of(s: StatusScope) -> Roster:
         cast=quorum.device if s.group.ring_nodes else 0,
         two_node=quorum.two_node,
         generation=s.group.ring.seq,
+        cluster=s.local_file.cluster.name,
+        master=master_of(s),
+        panic=s.replica.ledger.panic is not None,
         in_step=s.group.settled and s.replica.open and all(_in_step(s, node) for node in s.group.present),
     )
 

@@ -5,7 +5,6 @@ from collections.abc import Callable
 
 import corolistener
 from corolistener.answers.members import Info, Member, Members
-from corolistener.answers.status import Status
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.status.roster import Presence, Roster, Seat
@@ -52,16 +51,16 @@ class RosterRequests:
         """Report the cluster's name, votes and flags."""
         await self._read_links()
         leaving = self._voting() or self._node.core.leaving
-        return _info(self._node.core.roster(), self._node.status(), self._links, self._sessions.ports(), leaving)
+        return _info(self._node.core.roster(), self._links, self._sessions.ports(), leaving)
 
     @verb("nodes", CLIENT)
     async def _nodes(self, request: Request) -> Members:
         """List the nodes with their state and votes."""
         await self._read_links()
-        return _members(self._node.core.roster(), self._node.status()["master"], self._links)
+        return _members(self._node.core.roster(), self._links)
 
 
-def _info(roster: Roster, status: Status, links: Links, ports: list[int], leaving: bool) -> Info:
+def _info(roster: Roster, links: Links, ports: list[int], leaving: bool) -> Info:
     """Return the answer to the `info` request.
 
     - `ports`: the ports that local programs have bound.
@@ -72,10 +71,10 @@ def _info(roster: Roster, status: Status, links: Links, ports: list[int], leavin
         "two_node": roster.two_node,
         "disallowed": disallowed,
         "shutdown": leaving,
-        "panic": status["panic"],
+        "panic": roster.panic,
     }
     return {
-        "cluster": status["cluster"],
+        "cluster": roster.cluster,
         "node": roster.me,
         "addresses": _addresses(own, links),
         "generation": roster.generation,
@@ -90,7 +89,7 @@ def _info(roster: Roster, status: Status, links: Links, ports: list[int], leavin
         "config_version": roster.config.version,
         "protocol": PROTOCOL,
         "version": corolistener.__version__,
-        "master": status["master"],
+        "master": roster.master,
         "flags": [flag for flag, value in flags.items() if value],
         "ports": ports,
         "disallowed": list(disallowed),
@@ -99,9 +98,9 @@ def _info(roster: Roster, status: Status, links: Links, ports: list[int], leavin
     }
 
 
-def _members(roster: Roster, master: int | None, links: Links) -> Members:
+def _members(roster: Roster, links: Links) -> Members:
     """Return the answer to the `nodes` request. A quorum device is listed first, as node 0."""
-    rows = [_row(seat, roster, master, links) for seat in roster.seats.values()]
+    rows = [_row(seat, roster, links) for seat in roster.seats.values()]
     return {"nodes": [_device(roster), *rows] if roster.device else rows}
 
 
@@ -109,7 +108,7 @@ def _addresses(seat: Seat, links: Links) -> list[str]:
     return [address for address in (seat.entry.address, *links.get(seat.entry.id, ())[1:]) if address]
 
 
-def _row(seat: Seat, roster: Roster, master: int | None, links: Links) -> Member:
+def _row(seat: Seat, roster: Roster, links: Links) -> Member:
     entry = seat.entry
     return {
         "id": entry.id,
@@ -122,7 +121,7 @@ def _row(seat: Seat, roster: Roster, master: int | None, links: Links) -> Member
         "joined": seat.arrival.wall_s or None,
         "leave_reason": seat.gone or None,
         "priority": entry.priority,
-        "role": "none" if master is None or not seat.member else "master" if entry.id == master else "slave",
+        "role": "none" if roster.master is None or not seat.member else "master" if entry.id == roster.master else "slave",
     }
 
 
