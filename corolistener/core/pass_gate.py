@@ -114,14 +114,14 @@ def _written_later(s: State, rows: Rows) -> bool:
 
 
 def _awaits_store(s: State, node: NodeId) -> bool:
-    """Return whether this master waits until the member has stored an adoption of an earlier term, or is back in sync.
+    """Return whether this master waits until the member has stored what an adoption needs, or is back in sync.
 
     An operator's `disarm` waits for the disks of all members too.
     """
     if s.arming.spares and s.requests.uncommitted:
         return True
     returns = any(node in each for each in s.replica.without)
-    return s.role.acting and (returns or (node in s.planning.unread and bool(adopted.inherited(s, node))))
+    return s.role.acting and (returns or (node in s.planning.unread and adopted.awaits_disk(s, node)))
 
 
 def _reads_every_change(s: State) -> bool:

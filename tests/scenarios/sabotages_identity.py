@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import Any
 
+from corolistener.core.ledger import adopted
 from corolistener.core.model.reports import Inventory, VmState
 from corolistener.core.protocol.events import HypervisorLost, InstanceChanged, Listed
 from corolistener.core.recovery import adoption
@@ -41,7 +42,7 @@ def _no_namesakes(*args: Any, **options: Any) -> Inventory:
 
 
 IDENTITY: dict[str, list[tuple[Any, str, Any]]] = {
-    "a foreign namesake is adopted": [(inventory, "inventory", _no_namesakes)],
+    "a foreign namesake is adopted": [(inventory, "inventory", _no_namesakes), (adopted, "keeps_removed", lambda *_: False)],
     "what the settings hide is taken for gone": [(reconciler, "seen", _hidden_is_gone)],
     "what is not ours is touched": [(rogues, "judge", lambda s, sure, only=None: None)],
     "what began without a lease is destroyed": [(rogues, "unheard", lambda s, instance, row: False)],

@@ -10,7 +10,7 @@ from dataclasses import replace
 
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.rows import Placed, Rows, Version, same_term
-from corolistener.ids import NodeId
+from corolistener.ids import NodeId, VmName
 
 KEY = "adopted"
 """The key in `Placed.later` for the ledger version to which the row was added, as [seq, term, index]."""
@@ -53,6 +53,19 @@ def inherited(s: LedgerScope, node: NodeId) -> list[Placed]:
 def has_term(s: LedgerScope, node: NodeId) -> bool:
     """Return True if the member has reported that it has stored the start of the current term."""
     return same_term(s.replica.acks.get(node, Version()), s.replica.version)
+
+
+def keeps_removed(s: LedgerScope, node: NodeId, name: VmName) -> bool:
+    """Return True if this term has removed a row with this name, and the member's disk may still have it (safety rule 9)."""
+    if name in s.replica.ledger.placements or name not in s.replica.changed:
+        return False
+    return not has_term(s, node) or s.replica.acks[node].index < s.replica.changed[name]
+
+
+def awaits_disk(s: LedgerScope, node: NodeId) -> bool:
+    """Return True if the start or the end of an adoption waits for a write of this member."""
+    names = s.group.peers[node].inventory.by_name if node in s.group.peers else ()
+    return bool(inherited(s, node)) or any(keeps_removed(s, node, name) for name in names)
 
 
 def _mark(row: Placed) -> Version | None:

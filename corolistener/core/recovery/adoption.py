@@ -192,6 +192,8 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
     s, name = draft.s, report.vm.name
     if row is None and (other := draft.named(name)) is not None:
         _name_conflict(draft, node, report, other)
+    elif row is None and adopted.keeps_removed(s, node, name):
+        draft.again.add(node)  # the VM began after the removal, so its node has seen no conflict
     elif (name, report.vm.uuid) not in s.group.peers[node].inventory.blocked:
         nodes = draft.nodes.setdefault(row.vm.name if row is not None else name, [])
         nodes.append(node)
