@@ -18,7 +18,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon import let_go, start
 from corolistener.daemon.control.server import ControlServer
-from corolistener.daemon.node import conf_edits, kept_uri, old_protocol, stale_config_hint
+from corolistener.daemon.node import conf_edits, kept_uri, old_protocol, stale_config
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import boot_id, now
@@ -186,7 +186,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "chronicling": history.follow(node.pump, operators.status),
         "feeding": _feed(node.notifier, node),
         "tracking": shutdown.tracker.run(),
-        "telling": stale_config_hint.tell(node),
+        "catching-up": stale_config.catch_up(node),
         "surveying": _survey(node),
         "watching": conf_edits.watch(node),
         "old-protocol": old_protocol.follow(node, operators.pull),
@@ -223,7 +223,7 @@ def _keep_settings(settings: Settings, path: str | None, log: Log) -> None:
 
 async def _survey(node: Node) -> None:
     """Report which nodes have links to each other, while the core needs this data."""
-    survey = Survey(node.config.me, lambda: node.core.surveys_links, lambda: stale_config_hint.answers(node), node.observe)
+    survey = Survey(node.config.me, lambda: node.core.surveys_links, lambda: stale_config.answers(node), node.observe)
     await survey.watch(node.turned.when)
 
 

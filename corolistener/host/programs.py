@@ -10,9 +10,12 @@ import errno
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from pathlib import Path
 
+import corolistener
 from corolistener.host import kernel
 
 GRACE_S = 2.0
@@ -96,6 +99,14 @@ class Programs:
         for program in list(self._programs):
             if program.exited.done():
                 program.close()
+
+
+def own_command(settings_path: str | None) -> list[str]:
+    """Return the command line that runs this installation of corolistener with these settings, without a verb."""
+    words = [sys.executable, "-I", "-S", str(Path(corolistener.__file__).with_name("__main__.py"))]
+    if settings_path:
+        words += ["--config", str(Path(settings_path).absolute())]
+    return words
 
 
 def remedy(error: OSError, table: str) -> str:

@@ -143,7 +143,7 @@ CATALOGUE: dict[str, Entry] = {
     "config-behind": Entry(
         WARNING,
         "Another node has a newer corosync.conf than this one.",
-        "Run `corolistener config pull`.",
+        "The daemon fetches the file. If it cannot, mend what `why` names, and run `corolistener config pull`.",
         fields=("version", "newest", "node", "why"),
     ),
     "config-committed": Entry(INFO, "A version of corosync.conf has taken effect.", fields=("version", "sha")),

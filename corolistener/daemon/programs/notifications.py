@@ -5,14 +5,11 @@ receiver's secrets from standard input.
 """
 
 import asyncio
-import sys
 import time
 from collections.abc import Iterable
-from pathlib import Path
 
 import msgspec
 
-import corolistener
 from corolistener.corosync import cpg
 from corolistener.daemon.control.sessions import Request, Sessions
 from corolistener.daemon.control.verbs import verb
@@ -23,7 +20,7 @@ from corolistener.effects.store.last_words import WordsFile, load
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
 from corolistener.history.memory import Findings
-from corolistener.host.programs import Programs, how
+from corolistener.host.programs import Programs, how, own_command
 from corolistener.host.threads import detached
 from corolistener.host.ticks import tick
 from corolistener.wire import notices
@@ -31,7 +28,6 @@ from corolistener.wire.control.arguments import choice_in
 from corolistener.wire.notices import Job, Notice, Outcome
 
 TICK_S = 1.0
-PROGRAM = (sys.executable, "-I", "-S", str(Path(corolistener.__file__).with_name("__main__.py")))
 
 
 class Notifications:
@@ -109,10 +105,10 @@ class Notifications:
 
     async def _attempt(self, job: Job) -> Outcome:
         settings = self._node.settings
-        config = ["--config", settings.facts()["settings"]] if settings.path else []
         try:
             async with asyncio.timeout(outbox.ATTEMPT_MS / 1000):
-                words, order = [*PROGRAM, *config, "notify", "deliver"], msgspec.json.encode((job, settings.notify))
+                words = [*own_command(settings.path), "notify", "deliver"]
+                order = msgspec.json.encode((job, settings.notify))
                 program, answer = await self._programs.output(words, order)
             return msgspec.json.decode(answer, type=Outcome)
         except TimeoutError:

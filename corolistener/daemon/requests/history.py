@@ -4,12 +4,9 @@ import asyncio
 import concurrent.futures
 import json
 import re
-import sys
 from functools import partial
-from pathlib import Path
 from typing import Any
 
-import corolistener
 from corolistener.answers.history import Decision, Event, Events, Incidents, Report, Revision
 from corolistener.core.status import vm_changes
 from corolistener.daemon.control.sessions import Request, Sessions
@@ -20,7 +17,7 @@ from corolistener.effects.store.record import storable
 from corolistener.effects.store.sharing import Newest, look_up
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.history.incidents import ID, key_of
-from corolistener.host.programs import Programs
+from corolistener.host.programs import Programs, own_command
 from corolistener.host.threads import started
 from corolistener.ids import VmName
 from corolistener.wire.control.arguments import node_in, shown
@@ -30,7 +27,6 @@ EVENTS_MOST, CODES_MOST, FIELD_MOST = 100, 20, 500
 ENTRIES_MOST = 400
 """The number of log entries in the timeline of an incident."""
 READ_S, RUN_S, PAUSE_S = 3.0, 20.0, 0.2
-PROGRAM = ("nice", sys.executable, "-I", "-S", str(Path(corolistener.__file__).with_name("__main__.py")))
 
 
 class Past:
@@ -40,7 +36,7 @@ class Past:
         self._node, self._programs = node, Programs()
         self._reading, self._running = asyncio.Lock(), asyncio.Lock()
         self._thread: concurrent.futures.Future[list[Event] | None] | None = None
-        self._config = ("--config", str(Path(path).absolute())) if (path := node.settings.path) else ()
+        self._command = own_command(node.settings.path)
         self._basis: vm_changes.Sources | None = None
         self._newest = self._known_since = int(node.started_ms)
         self._changed: dict[VmName, int] = {}
@@ -114,7 +110,7 @@ class Past:
         try:
             async with asyncio.timeout(RUN_S), self._running:
                 await asyncio.sleep(PAUSE_S)
-                program, output = await self._programs.output((*PROGRAM, *self._config, *words), b"")
+                program, output = await self._programs.output(("nice", *self._command, *words), b"")
         except TimeoutError:
             raise RequestRefused("timeout", f"the stores did not answer within {RUN_S:g} s") from None
         except OSError as error:

@@ -56,7 +56,7 @@ from corolistener.core.protocol.requests import (
 from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
-from corolistener.daemon.node import stale_config_hint
+from corolistener.daemon.node import stale_config
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
@@ -321,7 +321,7 @@ class Operators:
         nodes, confirmed = tuple(sorted(set(nodes_in(request.args, "nodes")))), yes_in(request.args, "confirmed", False)
         if confirmed and not (early := self.node.core.recovery(nodes, (), now())).refusal:
             await asyncio.sleep(early.wait_ms / 1000)
-        alive = await signs_of_life(lambda: stale_config_hint.answers(self.node))
+        alive = await signs_of_life(lambda: stale_config.answers(self.node))
         found = self.node.core.recovery(nodes, alive, now())
         if found.refusal:
             raise RequestRefused("refused", found.refusal)

@@ -258,6 +258,7 @@ def _asked(wanted: Pull) -> tuple[PullResult, Local | None]:
     others = [node.nodeid for node in local.facts.nodes if node.nodeid != wanted.me] if local is not None else None
     old = wanted.old_protocol or (not wanted.token and bool(old_nodes.read(wanted.conf, others)))
     asker = Asker(wanted, secret, cluster, old)
+    wire.load_cipher()
     answers, failures = asyncio.run(_ask_all(lambda: _addresses(wanted, local), asker, wanted.timeout_s))
     result = Pulled.UNANSWERED if failures else Pulled.CURRENT
     return PullResult(result, local.id if local else None, answers, failures), local
@@ -332,7 +333,6 @@ async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
 
 
 async def _exchange(address: str, asker: Asker) -> Answered:
-    await detached(wire.load_cipher)
     try:
         async with asyncio.timeout(TIMEOUT_S):  # the connect timeout is short, even if the request timeout is long
             reader, writer = await _connected(address, asker.wanted.port)

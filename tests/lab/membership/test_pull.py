@@ -1,4 +1,4 @@
-"""A node with an old corosync.conf joins after `config pull`. Without it, corosync ends and the log says what to do."""
+"""A node with an old corosync.conf joins after `config pull`. Without it, corosync ends and the daemon fetches the file."""
 
 import hashlib
 
@@ -61,16 +61,18 @@ def test_with_pull_it_joins(make_cluster: MakeCluster) -> None:
 
 
 def test_without_pull_corosync_ends(make_cluster: MakeCluster) -> None:
-    """corosync's own log names the versions. Our log and `check` say what to do. After that, the node joins."""
+    """The file cannot be written. Our log says so, and `check` says what to do. After that, the node joins."""
     cluster = up(make_cluster, **QUICK)
     n2, n4, n8 = cluster.nodes
     text = missed(cluster, n8)
+    n8.run(["sh", "-ec", READ_ONLY])
     n8.start_corosync(pull=False)
     n8.start_daemon()
     wait_for(lambda: n8.exits("corosync"), "corosync ends")
     assert "Received config version (2) is different than my config version (1)" in n8.output("corosync")
     said = wait_for(lambda: noted(n8, "config-behind", version=1, newest=2), "the daemon says why, and what to do")
     assert "`corolistener config pull`, then `systemctl start corosync`" in said[-1]
+    assert "Read-only file system" in said[-1]
     found = n8.cli("check", check=False)
     assert found.returncode == 1
     line = next(line for line in found.stdout.splitlines() if line.startswith("error    versions: "))
@@ -79,6 +81,7 @@ def test_without_pull_corosync_ends(make_cluster: MakeCluster) -> None:
     assert conf_bytes(n8) != text
 
     stays(lambda: status(n2).get("master") == status(n4).get("master") == 4, "the others go on", 2)
+    n8.run(["mount", "-o", "remount,rw,bind", "/etc/corosync"])
     assert n8.cli("config", "pull").stdout.startswith("installed version 2")
     n8.start_corosync()
     settled(cluster, n4)
@@ -87,20 +90,20 @@ def test_without_pull_corosync_ends(make_cluster: MakeCluster) -> None:
 
 
 def test_a_stale_node_that_starts_again_and_again(make_cluster: MakeCluster) -> None:
-    """A corosync that restarts again and again does not block the others' group. One pull ends the loop.
+    """A corosync that restarts again and again does not block the others' group. Its daemon ends the loop.
 
     Such a node can cause two ring changes with no heartbeat between them. The default lease covers only one, so it is doubled.
     """
     cluster = up(make_cluster, settings={"fencing": FENCING["fencing"] | {"lease_ms": 8400}}, **QUICK)
     n2, n4, n8 = cluster.nodes
     missed(cluster, n8)
-    n8.start("corosync", ["corosync", "-f"], restart="always", delay_s=0.5, burst=30)
-    n8.start_daemon()
+    n8.start("corosync", ["corosync", "-f"], restart="always", delay_s=0.5, burst=100)
     wait_for(lambda: len(n8.exits("corosync")) >= 4, "corosync has ended four times")
     n2.cli("node", "edit", "2", "--priority", "96")
     in_force(cluster, 3, [n2, n4])
-    wait_for(lambda: noted(n8, "config-behind"), "the log says what to do")
-    wait_for(lambda: "installed version 3" in n8.cli("config", "pull").stdout, "pulled")
+    n8.start_daemon()
+    said = wait_for(lambda: noted(n8, "config-behind", newest=3), "the daemon has seen the newer file")
+    assert "the file was fetched" in said[-1]
     settled(cluster, n4)
     in_force(cluster, 3)
     assert masters_in_log(n4) == [4]

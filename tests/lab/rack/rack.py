@@ -196,7 +196,7 @@ class Rack:
 
     def tails(self) -> str:
         """Return the end of every node's journal, or of its console if it does not answer."""
-        journal = "journalctl --no-pager -n 40 -u corolistener -u libvirtd"
+        journal = "for unit in corosync corolistener libvirtd; do journalctl --no-pager -n 40 -u $unit; done"
         return "\n".join(
             f"--- {node.name}\n{node.sh(journal) if node.answers() else node.console()[-2000:]}" for node in self.nodes
         )
