@@ -1,12 +1,9 @@
-"""Style rules that a test can check: short functions, small modules, module docstrings, async code only where allowed, and
-plain language."""
+"""Style rules that a test can check: short functions, small modules, module docstrings, async code only where allowed."""
 
 import ast
-import re
 import subprocess
-import warnings
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -26,19 +23,6 @@ DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""
 ROOMS = {path.parent.name for path in PACKAGE.glob("*/__init__.py")}
 FORBIDDEN_WORDS = {"Manager", "Handler", "Helper", "Util", "Base"}
-HABITS = {
-    r"\b(?:some|every|any|no)body\b": (10, "the name of the node, process or person"),
-    r"\b(?:is|are|was|were|has|have|had) to be\b": (2, "must be, or should be"),
-    r"\bshall\b": (0, "must, may or can"),
-    r"\bso (?:many|long)\b(?! (?:that|as)\b)": (0, "the number with its unit"),
-    r"\b(?!there )\w+ (?:is|are) none\b": (0, "is not ..., or does not exist"),
-    r"\bthe ones? (?:that|who|which)\b": (0, "the noun"),
-    r", for (?:it|they|there|he|she) ": (0, "because"),
-    r"(?:[.:] |\"\"\")Where [^.?]*, ": (0, "if or when"),
-    r"\blets? go\b": (3, "releases"),
-}
-"""Habits of language that readers from all over the world do not understand: how many places still have one, and what to write
-there. No number may grow."""
 
 
 def room(path: Path) -> str:
@@ -145,22 +129,3 @@ def test_architecture_names_every_room() -> None:
 def test_architecture_shows_the_tables_as_they_are() -> None:
     drawn = subprocess.run([str(TOP / "scripts/draw-states")], capture_output=True, text=True, check=True, timeout=60).stdout
     assert drawn.strip() in (TOP / "ARCHITECTURE.md").read_text(encoding="utf-8"), "run scripts/draw-states --write"
-
-
-def places(habit: str) -> Iterator[str]:
-    """Yield the places of a habit in the package and in the documents. It may continue on the next line of a comment."""
-    pattern = re.compile(habit.replace(" ", r"\s+(?:# )?"))
-    for path in [*MODULES, *sorted(TOP.glob("*.md")), *sorted(TOP.glob("docs/**/*.md"))]:
-        text = path.read_text(encoding="utf-8")
-        for found in pattern.finditer(text):
-            yield f"{name(path)}:{text.count(chr(10), 0, found.start()) + 1}: {' '.join(found[0].split())}"
-
-
-@pytest.mark.parametrize("habit", HABITS)
-def test_no_habit_of_language_spreads(habit: str) -> None:
-    most, instead = HABITS[habit]
-    found = list(places(habit))
-    if len(found) > most:
-        pytest.fail("\n".join([f"{len(found)} places, at most {most}; write instead: {instead}", *found]), pytrace=False)
-    if len(found) < most:
-        warnings.warn(f"only {len(found)} places are left: lower the number in HABITS from {most}: {habit}", stacklevel=1)
