@@ -1,6 +1,5 @@
 """What `corolistener -l` may import, because imports are most of its cost."""
 
-import hashlib
 import json
 import subprocess
 import sys
@@ -130,12 +129,5 @@ def test_the_daemon_starts_without_libvirt() -> None:
     subprocess.run([sys.executable, "-c", script], check=True)
 
 
-def test_the_daemon_holds_neither_openssl_nor_the_whole_of_pyroute2() -> None:
-    """They would take 11 MB. A later import of OpenSSL, such as by a database's library, must still work."""
-    script = "import sys; from corolistener.cli import run, verbs\n"
-    script += "with run.lean_imports(): import corolistener.daemon.main, corolistener.cli.hooks.hooks\n"
-    script += "print(*sys.modules); import hashlib, ssl; print(hashlib.sha256(b'abc').hexdigest())"
-    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    *modules, digest = done.stdout.split()
-    assert not {"_ssl", "_hashlib", "typing_extensions", "pyroute2.iproute", "pyroute2.config", "unittest"} & set(modules)
-    assert (digest, done.stderr) == (hashlib.sha256(b"abc").hexdigest(), "")
+def test_the_daemons_imports_leave_pyroute2_whole() -> None:
+    subprocess.run([sys.executable, "-c", "import corolistener.daemon.main; from pyroute2 import IPRoute"], check=True)

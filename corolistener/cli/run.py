@@ -3,15 +3,9 @@
 import argparse
 import contextlib
 import gc
-import importlib.util
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 from corolistener.cli.common.parser import Parser
-
-OPTIONAL = ("ssl", "typing_extensions")
-"""Modules that asyncio and msgspec load if they can, for features that the daemon does not use."""
 
 
 def arguments(parser: Parser) -> None:
@@ -24,33 +18,16 @@ def run(args: argparse.Namespace) -> int:
         # Set the process name that ps, top and the kernel log show instead of "python3".
         Path("/proc/self/comm").write_text("corolistener", "ascii")
     gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
-    with lean_imports():
-        _refuse_old_corosync()
-        from corolistener.daemon import main
+    _refuse_old_corosync()
+    from corolistener.daemon import main
 
-        if Path("/etc/libvirt/hooks").is_dir():
-            from corolistener.cli.hooks import hooks
+    if Path("/etc/libvirt/hooks").is_dir():
+        from corolistener.cli.hooks import hooks
 
-            hooks.renew(args.config)
+        hooks.renew(args.config)
     gc.freeze()
     gc.enable()
     return main.run(args.config)
-
-
-@contextlib.contextmanager
-def lean_imports() -> Iterator[None]:
-    """Let the imports of OPTIONAL and of OpenSSL's hashes fail for a while, which saves 5 MB. Later imports of them work.
-
-    hashlib then uses Python's own SHA-256, which is fast enough for files of settings. Some builds of Python lack it.
-    """
-    own_hashes = importlib.util.find_spec("_sha256") or importlib.util.find_spec("_sha2")
-    hidden = [name for name in (*OPTIONAL, *(["_hashlib"] if own_hashes else [])) if name not in sys.modules]
-    sys.modules.update(dict.fromkeys(hidden))  # type: ignore[arg-type]  # None makes the import raise ImportError
-    try:
-        yield
-    finally:
-        for name in hidden:
-            del sys.modules[name]
 
 
 def _refuse_old_corosync() -> None:

@@ -64,7 +64,7 @@ TYPES: dict[int, type[messages.Message]] = {
     111: messages.SettingsVote,
     112: messages.SettingsReport,
 }
-HEARTBEAT, PROPOSED, FORWARDED, PART = 2, 7, 21, 30
+PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))
 CHANGES: dict[int, type[edits.Change]] = {
     1: edits.PushText,
@@ -96,8 +96,6 @@ _STRICT = msgspec.msgpack.Encoder()
 _CODECS: dict[type, Codec[Any]] = {
     cls: Codec(cls, msgspec.msgpack, names.NAMES) for cls in (*_NUMBERS, *_CHANGE_NUMBERS, *_REQUEST_NUMBERS)
 }
-_FIELDS = msgspec.msgpack.Decoder(dict[str, msgspec.Raw])
-_COUNT = msgspec.msgpack.Decoder(int)
 _PROPOSAL = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw])
 _FORWARDED = msgspec.msgpack.Decoder(tuple[int, int, msgspec.Raw, str])
 
@@ -160,8 +158,6 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
     if data[3] == PART:
         return parts.read(data[4:], sender)
     try:
-        if data[3] == HEARTBEAT:
-            return _heartbeat(data[4:])
         if data[3] == PROPOSED:
             return _proposed(data[4:])
         if data[3] == FORWARDED:
@@ -172,21 +168,6 @@ def decode(data: bytes, sender: NodeId) -> messages.Message | Part:
         return _shared(message) if isinstance(message, reports.Inventory) else message
     except (msgspec.DecodeError, ValueError, RecursionError, OverflowError) as error:
         raise PeerError(sender, f"message type {data[3]}: {error}") from None
-
-
-def _heartbeat(body: bytes) -> messages.Heartbeat:
-    """Decode a heartbeat. At rest it differs from the last one only in its count, so the other fields come from a cache."""
-    fields = _FIELDS.decode(body)
-    if "count" not in fields:
-        raise ValueError("the count is missing")
-    rest = _uncounted(_STRICT.encode({**fields, "count": 0}))
-    return messages.Heartbeat(rest.ring, _COUNT.decode(fields["count"]), rest.stored, rest.protocol, rest.duties)
-
-
-@lru_cache(maxsize=8)
-def _uncounted(body: bytes) -> messages.Heartbeat:
-    found: messages.Heartbeat = _CODECS[messages.Heartbeat].decode(body)
-    return found
 
 
 def _shared(inventory: reports.Inventory) -> reports.Inventory:

@@ -60,10 +60,9 @@ def together(pids: Sequence[int]) -> float:
 
 def imported(statement: str) -> float:
     """Return `together` of an interpreter that has only run this import, as the daemon does, and an empty one as its keeper."""
-    lean = f"from corolistener.cli.run import lean_imports\nwith lean_imports(): {statement}"
     with contextlib.ExitStack() as stack:
         pids = []
-        for code in (lean, ""):
+        for code in (statement, ""):
             script = f"import sys; sys.path[:] = sys.argv[1:]\n{code}\nprint(flush=True); sys.stdin.read()"
             words = [sys.executable, "-I", "-S", "-c", script, *sys.path, str(CHECKOUT)]
             child = stack.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE))

@@ -22,13 +22,6 @@ from corolistener.wire import ring
 SENDER = NodeId(7)
 
 
-def test_heartbeats_that_differ_in_their_count_share_the_rest() -> None:
-    said = [messages.Heartbeat(RingId(4, NodeId(1)), count) for count in (1, 2**40)]
-    first, second = heard = [ring.decode(ring.encode(each), NodeId(1)) for each in said]
-    assert heard == said
-    assert first.ring is second.ring
-
-
 def test_every_message_has_a_number_and_a_strategy() -> None:
     assert set(MESSAGES) == set(get_args(messages.Message))
     assert set(ring.TYPES.values()) | {messages.Proposed, messages.RequestForwarded} == set(get_args(messages.Message))

@@ -5,6 +5,8 @@ import errno
 from collections.abc import Callable, Iterable
 from ipaddress import ip_address
 
+from pyroute2 import NetlinkError
+
 from corolistener.core.model.config import CloudAddress
 from corolistener.core.protocol.actions import AnnounceAddress, DropAddress, HoldAddress
 from corolistener.core.protocol.events import (
@@ -66,7 +68,7 @@ class Addresses:
             self._speaker.open()
             self._watch.open()
             await self._links.open()
-        except OSError as error:
+        except (OSError, NetlinkError) as error:
             raise EffectError("open", _words(error)) from error
         self._last, self._known = self._device(), self._copies()
 
@@ -211,8 +213,9 @@ def _removed_from(links: Iterable[Link]) -> tuple[tuple[str, str], ...]:
     return (("removed_from", names),) if names else ()
 
 
-def _words(error: OSError) -> str:
+def _words(error: OSError | NetlinkError) -> str:
     """The kernel's error message, with a remedy if one is known."""
-    words = error.strerror or str(error)
-    remedy = REMEDIES.get(error.errno or 0, "")
+    code = error.errno if isinstance(error, OSError) else error.code
+    words = (isinstance(error, OSError) and error.strerror) or str(error)
+    remedy = REMEDIES.get(code or 0, "")
     return f"{words}: {remedy}" if remedy else words

@@ -13,11 +13,15 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Any
 
-from corolistener.effects.addresses import news, order
+from pyroute2 import AsyncIPRoute, IPRSocket, NetlinkError
+from pyroute2.netlink.rtnl import RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR, RTMGRP_LINK
+
+from corolistener.effects.addresses import order
 from corolistener.effects.addresses.frames import Ip
 from corolistener.effects.addresses.order import Address, Traits
 from corolistener.effects.addresses.requests import Requests, Verb
 
+GROUPS = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR
 QUEUE_BYTES = 4 << 20
 UP, UP_AND_RUNNING = 0x1, 0x1 | 0x40
 ETHERNET = 1
@@ -58,8 +62,10 @@ class Links:
         """The number of times that a bond has changed its active port."""
 
     async def open(self) -> None:
-        """Open the sockets and read the current state. Raises OSError if netlink is not available."""
-        self._news = news.subscribed(QUEUE_BYTES)
+        """Open the sockets and read the current state. Raises OSError or NetlinkError if netlink is not available."""
+        self._news = IPRSocket(rcvbuf=QUEUE_BYTES)
+        self._news.bind(groups=GROUPS)
+        self._news.socket.setblocking(False)
         self._requests.open()
         await self._dump()
         asyncio.get_running_loop().add_reader(self._news.fileno(), self.read)
@@ -171,17 +177,17 @@ class Links:
 
     def read(self) -> None:
         """Process all notifications that have arrived. Never waits."""
-        changed = False
+        news = False
         while batch := self._receive():
-            changed = True
-            for kind, message in batch:
-                self._apply(kind, message)
-        if changed:
+            news = True
+            for message in batch:
+                self._apply(message)
+        if news:
             self._changed()
 
-    def _receive(self) -> list[tuple[int, Any]]:
+    def _receive(self) -> list[Any]:
         try:
-            return news.received(self._news)
+            return list(self._news.get())
         except BlockingIOError:
             return []
         except OSError:  # ENOBUFS: we read too slowly, and notifications were lost
@@ -190,29 +196,27 @@ class Links:
                 self._refreshing = asyncio.get_running_loop().create_task(self._refresh())
             return []
 
-    def _apply(self, kind: int, message: Any) -> None:
-        if kind in (news.LINK_CAME, news.LINK_WENT):
+    def _apply(self, message: Any) -> None:
+        event = dict.get(message, "event")  # message.get("event") would return the attribute IFLA_EVENT if present
+        if event in ("RTM_NEWLINK", "RTM_DELLINK"):
             if message["family"] != socket.AF_UNSPEC:
                 return  # AF_BRIDGE: the device has only joined or left a bridge, and still exists
             self._links.pop(message["index"], None)
-            if kind == news.LINK_CAME:
+            if event == "RTM_NEWLINK":
                 self._links[message["index"]] = _link(message)
                 self.failovers += message.get_attr("IFLA_EVENT") == BONDING_FAILOVER
-        elif kind == news.ADDRESS_WENT:
+        elif event == "RTM_DELADDR":
             self._addresses.pop(_address(message)[0], None)
-        elif kind == news.ADDRESS_CAME:
+        elif event == "RTM_NEWADDR":
             address, traits = _address(message)
             if self._addresses.get(address, traits).flags & ~traits.flags & order.SECONDARY:
                 del self._addresses[address]  # the kernel has promoted the address: it is now the last primary address
             self._addresses[address] = traits
 
     async def _dump(self) -> None:
-        links, addresses = [], []
-        async for kind, message in news.dumped():
-            if kind == news.LINK_CAME:
-                links.append(_link(message))
-            elif kind == news.ADDRESS_CAME:
-                addresses.append(_address(message))
+        async with AsyncIPRoute(groups=0) as kernel:
+            links = [_link(message) async for message in await kernel.link("dump")]
+            addresses = [_address(message) async for message in await kernel.addr("dump")]
         self._links = {link.index: link for link in links}
         self._addresses = dict(addresses)
 
@@ -222,7 +226,7 @@ class Links:
             self._lost = False
             try:
                 await self._dump()
-            except OSError:
+            except (NetlinkError, OSError):
                 self._lost = True
                 await asyncio.sleep(RETRY_S)
             self.read()
@@ -231,12 +235,12 @@ class Links:
 
 
 def _link(message: Any) -> Link:
-    name = message.get_attr("IFLA_IFNAME") or ""
-    mac = (message.get_attr("IFLA_ADDRESS") or b"") if message["type"] == ETHERNET else b""
+    text = message.get("address") if message["ifi_type"] == ETHERNET else None
+    mac = bytes.fromhex(text.replace(":", "")) if text else b""
     running = message["flags"] & UP_AND_RUNNING == UP_AND_RUNNING
     kind, master = message.get_nested("IFLA_LINKINFO", "IFLA_INFO_KIND") or "", message.get_attr("IFLA_MASTER") or 0
     parent = (message.get_attr("IFLA_LINK") or 0) if message.get_attr("IFLA_LINK_NETNSID") is None else 0
-    return Link(message["index"], name, mac, running, bool(message["flags"] & UP), kind, master, parent)
+    return Link(message["index"], message.get("ifname") or "", mac, running, bool(message["flags"] & UP), kind, master, parent)
 
 
 def _plain(link: Link, ip: Ip, prefix: int) -> Address:

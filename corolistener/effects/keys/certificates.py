@@ -8,6 +8,7 @@ import contextlib
 import grp
 import re
 import socket
+import ssl
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
@@ -152,8 +153,6 @@ def objection(address: str, port: int, timeout_s: float) -> str:
 
 
 def _handshake(plain: socket.socket, address: str) -> str:
-    import ssl  # only commands need it; the daemon does without OpenSSL (cli/run)
-
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(PKI / LIBVIRT.ca)

@@ -1,11 +1,13 @@
 """Tests the cloud IP when its device is missing, appears, disappears, is down, or changes."""
 
 import asyncio
+from dataclasses import replace
 
 import pytest
 
 from corolistener.core.protocol.events import AddressConflict, AddressGone, DeviceCame, Result
 from corolistener.effects.addresses import echo, links
+from corolistener.effects.addresses.links import Link, Links
 from corolistener.errors import EffectError
 from effects.conftest import BOTH, FOUR, NODAD, PEER_MAC, eventually, hold, opened
 
@@ -116,5 +118,41 @@ def test_an_address_answers_only_through_a_working_device(segment, cloud):
         segment.node.ip(f"route replace {cloud.ip} dev vmbr0 src {OWN[':' in cloud.ip][0].partition('/')[0]}")
         assert any([await echo.answers(cloud.ip, "vmbr0", 0.1) for _ in range(30)])
         assert not await echo.answers(cloud.ip, "missing0", 0.1)
+
+    segment.node.run(story())
+
+
+def shown(found: list[dict]) -> set[Link]:
+    """Return the devices that iproute2 has listed."""
+    index = {each["ifname"]: each["ifindex"] for each in found}
+    return {
+        Link(
+            each["ifindex"],
+            each["ifname"],
+            bytes.fromhex(each["address"].replace(":", "")) if each["link_type"] == "ether" else b"",
+            False,
+            "UP" in each["flags"],
+            each.get("linkinfo", {}).get("info_kind", ""),
+            index.get(each.get("master"), 0),
+            index.get(each.get("link"), 0),
+        )
+        for each in found
+    }
+
+
+def test_notifications_and_a_dump_of_many_datagrams_agree_with_iproute2(segment):
+    def seen(links: Links) -> set[Link]:
+        return {replace(link, running=False) for link in links.all()}
+
+    async def story():
+        told, asked = Links(lambda: None), Links(lambda: None)
+        await told.open()
+        for n in range(20):
+            segment.node.ip(f"link add tap{n} master vmbr0 type veth peer name pat{n}", f"link set pat{n} up")
+            told.read()
+        await asked.open()
+        assert seen(told) == seen(asked) == shown(segment.node.show("-details", "link"))
+        await told.close()
+        await asked.close()
 
     segment.node.run(story())

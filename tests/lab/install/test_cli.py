@@ -142,7 +142,6 @@ def test_status(seed: Cluster) -> None:
     assert (found["address"]["state"], found["service"]["state"]) == ("held", "running")
     assert all(node["eligible"] and node["member"] and node["config_version"] == 1 for node in found["nodes"])
     assert Path(f"/proc/{n4.pid('daemon')}/comm").read_text() == "corolistener\n", "its name for ps and top"
-    assert "/_ssl." not in Path(f"/proc/{n4.pid('daemon')}/maps").read_text(), "it does without Python's OpenSSL"
 
 
 # -- check
