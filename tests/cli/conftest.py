@@ -1,5 +1,6 @@
 """Fixtures that run CLI commands against a fake daemon."""
 
+import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import NamedTuple
@@ -71,3 +72,13 @@ def daemon(root: Path) -> Iterator[Told]:
     told = Told()
     with serving(str(root / "run"), told):
         yield told
+
+
+@pytest.fixture
+def keyboard(monkeypatch):
+    """Make standard input a real terminal, with a short countdown. Return a function that types on it."""
+    ours, theirs = os.openpty()
+    with open(theirs) as stdin, open(ours, "wb", buffering=0) as keys:
+        monkeypatch.setattr("sys.stdin", stdin)
+        monkeypatch.setattr("corolistener.cli.common.countdown.SECONDS", 1)
+        yield lambda text: keys.write(text.encode())

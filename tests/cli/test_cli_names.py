@@ -1,6 +1,5 @@
 """Text for people names nodes by name, and a suggested command selects the node that it is about."""
 
-import io
 import re
 import shlex
 import sys
@@ -86,7 +85,8 @@ def test_a_node_that_shuts_down_is_named_as_the_cause_of_its_maintenance(typed: 
     [
         (True, (), "y\n", True),
         (True, (), "\n", False),
-        (True, (), "", False),
+        (True, (), "no\n", False),
+        (True, (), "", True),
         (True, ("--yes",), "", True),
         (False, (), "", True),
     ],
@@ -95,15 +95,15 @@ def test_a_confirmation_shows_the_machine_and_asks_on_a_terminal(
     typed: Type,
     scene: Scene,
     monkeypatch: pytest.MonkeyPatch,
+    keyboard,
     terminal: bool,
     words: tuple[str, ...],
     answer: str,
     confirms: bool,
 ) -> None:
     scene.play("kill n3", "advance 15s")
-    monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
-    for stream in (sys.stdin, sys.stdout):
-        monkeypatch.setattr(stream, "isatty", lambda: terminal)
+    keyboard(answer)
+    monkeypatch.setattr(sys.stdout, "isatty", lambda: terminal)
     done = typed("fence", "--confirm", "3", *words)
     assert done.out.startswith("n2 (172.31.224.3) has these VMs: db\n")
     assert ("Is the power off on n2" in done.out) is (terminal and not words)

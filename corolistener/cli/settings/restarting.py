@@ -11,7 +11,7 @@ from pathlib import Path
 
 from corolistener.answers.changes import SharedSettings
 from corolistener.answers.diagnosis import Diagnosed
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import read_facts
@@ -39,12 +39,10 @@ def offer(args: argparse.Namespace) -> int:
         return 0
     if not (due := _due(session.request(args.config, "settings-status", {}))):
         return 0
-    if not args.restart:
-        try:
-            session.vouch(f"Restart the daemon on {_listed(due)} now, one after the other? VMs and service keep running.")
-        except RequestRefused:
-            return 0
-    return run(args)
+    question = f"Restart the daemon on {_listed(due)} now, one after the other? VMs and service keep running."
+    if args.restart or countdown.agrees(question, unanswered=False):
+        return run(args)
+    return 0
 
 
 def run(args: argparse.Namespace) -> int:

@@ -17,7 +17,7 @@ from typing import Any
 from corolistener.answers.changes import SharedSettings
 from corolistener.cli.checks import outages
 from corolistener.cli.checks.ring import CONSENSUS_PERCENT
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.settings import changing
@@ -129,6 +129,10 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if args.disk not in (None, NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
         why = f"this machine is in cluster {present.cluster_name} already"
         raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
+    return _unchanged(args, present)
+
+
+def _unchanged(args: argparse.Namespace, present: Facts) -> int:
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
     if args.dry_run:
         return 0
@@ -144,8 +148,15 @@ def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted
         wanted = _with_disk(wanted, formatting)
         plan += [f"change the shared settings: {_shown(wanted.settings)}", *_outages(wanted, found, facts)]
         plan += steps.start_plan(wanted.settings.get(("vms", "uri"), found.vms.uri), corosync=False)
-        if not steps.confirmed(args, plan):
-            return 0 if args.dry_run else 1
+        steps.show_plan(args, plan)
+        if args.dry_run:
+            return 0
+        if session.terminal() and not args.yes:
+            agreed = countdown.answer("Continue?", "no", enter=True)
+            if agreed is None:
+                return _unchanged(args, facts)
+            if not agreed:
+                return 1
         if formatting is not None:
             formatting.write(Versions(found.cluster.corosync_conf).load()[0])
     values, before = {".".join(key): value for key, value in wanted.settings.items()}, changing.installed(args.config)

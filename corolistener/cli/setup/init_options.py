@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from corolistener.cli.common import session
-from corolistener.cli.common.parser import Parser, some_words
+from corolistener.cli.common import countdown, session
+from corolistener.cli.common.parser import Parser, complain, some_words
 from corolistener.cli.setup import disk, steps
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.coroconf.addresses import is_loopback
@@ -89,7 +89,7 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
 
 
 def _unit(text: str) -> dict[tuple[str, str], Any]:
-    """Return the setting for the service. Raises RequestRefused if this machine has no such unit."""
+    """Return the setting for the service. Raises RequestRefused if the text is not the name of a unit."""
     if text == MANAGER:
         return {}
     try:
@@ -97,7 +97,7 @@ def _unit(text: str) -> dict[tuple[str, str], Any]:
     except ValueError:
         raise RequestRefused("bad-request", f"--unit: expected {kinds.SERVICE_UNIT.expected}, found {text!r}") from None
     if unit != NO_SERVICE and not systemd.knows(unit):
-        raise RequestRefused("no-unit", f"this machine has no unit {unit}: install it on every node, or give --unit none")
+        complain(f"this machine has no unit {unit} yet: install it on every node, because a master needs it")
     return {("service", "unit"): text}
 
 
@@ -128,7 +128,7 @@ def _softdog(
         return dict(SOFTDOG) if args.softdog else {}
     print("This machine has no watchdog. Without a watchdog or fence agents, the VMs of a dead node wait for an operator.")
     print(f"Proxmox uses softdog in that case. But {CAVEAT}.")
-    return dict(SOFTDOG) if steps.prompt("Use softdog? [y/N] ").lower() in ("y", "yes") else {}
+    return dict(SOFTDOG) if countdown.agrees("Use softdog?", unanswered=False) else {}
 
 
 def _usual(device: str) -> str:

@@ -161,9 +161,14 @@ def corosync_version() -> str:
     return ".".join(map(str, version))
 
 
+def show_plan(args: argparse.Namespace, plan: Iterable[str]) -> None:
+    """Print the steps that follow, or would follow without --dry-run."""
+    print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
+
+
 def confirmed(args: argparse.Namespace, plan: Iterable[str]) -> bool:
     """Print the plan, and return whether to continue. Prompts for confirmation on a terminal, unless --yes is given."""
-    print("\n".join(["this would be done:" if args.dry_run else "this will be done:", *(f"  {line}" for line in plan)]))
+    show_plan(args, plan)
     if args.dry_run or args.yes or not session.terminal():
         return not args.dry_run
     return prompt("Continue? [Y/n] ").lower() in ("", "y", "yes")

@@ -2,10 +2,9 @@
 nodes at once, or an old write can damage its disk. `fence agent add|list|remove` manages the fence agents."""
 
 import argparse
-import sys
 
 from corolistener.answers.changes import Confirmed
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
@@ -51,9 +50,10 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
     name = vm_text.called(vm_text.names_of(nodes), node)
     address = next((each["ip"] for each in nodes if each["id"] == node), "not in the nodelist")
     print(one_line(f"{name} ({address}) {load}"), flush=True)
-    if not args.yes and sys.stdin.isatty() and sys.stdout.isatty():
+    if not args.yes and session.terminal():
         print("If it still runs, its VMs and the service may run twice and destroy their data.")
-        session.vouch(f"Is the power off on {name}, or was it reset after it was lost?")
+        if not countdown.agrees(f"Is the power off on {name}, or was it reset after it was lost?", unanswered=True):
+            raise RequestRefused("cancelled", "cancelled; nothing was changed")
     answer: Confirmed = session.request(args.config, "fence-confirm", {"node": node})
     if answer["in_force"]:
         print(f"{name} is confirmed to run no VMs")

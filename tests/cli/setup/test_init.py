@@ -111,20 +111,23 @@ def test_there_is_no_service_unless_vmmanager_is_installed(typed, root, manager,
 @pytest.mark.parametrize(
     ("virtual", "device", "answer", "offered", "used"),
     [
-        (False, False, "y", True, True),
+        (False, False, "y\n", True, True),
         (False, False, "", True, False),
         (True, False, "y", False, False),
         (False, True, "y", False, False),
     ],
 )
-def test_softdog_is_offered_on_hardware_without_a_watchdog(typed, root, monkeypatch, virtual, device, answer, offered, used):
+def test_softdog_is_offered_on_hardware_without_a_watchdog(
+    typed, root, monkeypatch, keyboard, virtual, device, answer, offered, used
+):
     file = root / "corolistener.toml"
     file.write_text(f'{file.read_text()}\n[fencing]\nwatchdog_device = "{root}/watchdog"\n')
     if device:
         (root / "watchdog").touch()
     monkeypatch.setattr(weak_watchdog, "virtual", lambda: virtual)
     monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: True)
-    monkeypatch.setattr(steps, "prompt", lambda question: answer if "softdog" in question else "")
+    monkeypatch.setattr(steps, "prompt", lambda question: "")
+    keyboard(answer)
     words = ("init", "--dry-run", "--address", own_address(), "--vms", "test:///default")
     said = typed(*words).out
     assert ("Proxmox uses softdog" in said, "watchdog_module softdog, weak_watchdogs true" in said) == (offered, used)
@@ -175,7 +178,6 @@ def test_a_cluster_without_corolistener_is_for_an_import(typed: Type, root: Path
         (["--address", "OWN", "--cloud-ip", "OWN/24", "--device", "lo"], "remove it from the network settings"),
         (["--address", "OWN", "--shared-storage", "/srv"], "--shared-storage needs --vms"),
         (["--address", "OWN", "--softdog"], "--softdog needs --vms"),
-        (["--address", "OWN", "--unit", "no-such-unit"], "this machine has no unit no-such-unit.service"),
         (["--address", "OWN", "--unit", "../a"], "--unit: expected a systemd unit"),
         (["--address", "OWN", "--name", "two\nlines"], "cannot write"),
     ],
@@ -260,3 +262,10 @@ def test_init_states_what_the_watchdog_timeout_means(typed: Type, machine: Path)
     got = typed("init", "--address", own_address(), "--vms", "test:///default", "--shared-storage", "/srv/near", "--dry-run")
     assert "network of up to 120 s, and of network and storage together of up to 116.5 s\n" in got.out
     assert "the VMs of a dead node are restarted after 128.9 s\n" in got.out
+
+
+def test_a_unit_may_be_installed_later(typed):
+    got = typed("init", "--dry-run", "--address", own_address(), "--unit", "no-such-unit")
+    assert got.status == 0
+    assert "unit no-such-unit" in got.out
+    assert "this machine has no unit no-such-unit.service yet" in got.err
