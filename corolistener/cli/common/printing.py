@@ -7,10 +7,11 @@ from typing import Any, TextIO, cast
 
 from corolistener.cli.common.colour import ESCAPE
 from corolistener.wire import redact
+from corolistener.wire.control.arguments import CONTROL
 
 
 class _Filter:
-    """A text stream that replaces unprintable characters by `?`, except line ends and tabs."""
+    """A text stream that replaces control characters by `?`, except line ends and tabs."""
 
     def __init__(self, stream: TextIO) -> None:
         self.unfiltered = stream
@@ -37,8 +38,8 @@ def unfiltered(stream: TextIO) -> TextIO:
 
 
 def printable(text: str, kept: str = "") -> str:
-    """Return the text with `?` for each unprintable character that is not in `kept`."""
-    odd = (each for each in set(text) if not each.isprintable() and each not in kept)
+    """Return the text with `?` for each control character that is not in `kept`."""
+    odd = (each for each in set(text) if CONTROL.match(each) and each not in kept)
     table = dict.fromkeys(map(ord, odd), "?")
     return ESCAPE.join(part.translate(table) for part in text.split(ESCAPE))
 

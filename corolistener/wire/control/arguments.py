@@ -1,5 +1,6 @@
 """Validates incoming requests, and rejects arguments that cannot be represented in a message, a file or a log line."""
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
@@ -16,6 +17,8 @@ LIST_MOST = 1000
 SHOWN_MOST = 60
 LONG = {("config-push", "text"), ("settings-change", "text")}
 """Arguments that hold a whole file. Their length is limited by the code that parses the file."""
+CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
+"""Matches what can control a terminal: C0 and C1 codes, line separators, overrides of the writing direction, and raw bytes."""
 
 Frame = dict[str, Any]
 
@@ -27,8 +30,8 @@ def shown(value: object) -> str:
 
 
 def one_line(text: str) -> str:
-    """Replace unprintable characters, because text from a client must not be able to send control codes to a terminal."""
-    return "".join(each if each.isprintable() else "?" for each in text)
+    """Replace control characters, because text from a client must not be able to send control codes to a terminal."""
+    return CONTROL.sub("?", text)
 
 
 def check(verb: str, args: Frame) -> None:

@@ -99,6 +99,14 @@ def test_names_alone_are_for_scripts(typed: Type, scene: Scene) -> None:
     assert typed("vm", "list", "--names").out.splitlines()[0] == "My VM"
 
 
+@pytest.mark.parametrize("name", ["a\u3000b", "a\u00a0b", "a\u200cb"])
+def test_a_listed_name_can_be_given_to_another_command(typed, scene, name):
+    scene.create(name)
+    assert name in typed("vm", "list", "--names").out.split("\n")
+    assert name in typed("vm", "list").out
+    assert typed("vm", "show", name).status == 0
+
+
 def test_what_this_node_does_not_care_for_is_listed_with_the_reason(typed: Type, scene: Scene) -> None:
     scene.operators.unmanaged = lambda: [("printer", "it is not marked")]
     assert typed("vm", "list").out.splitlines()[-1].split(None, 6) == [
