@@ -363,8 +363,16 @@ class FenceAgents:
 
 
 def _blotted(text: str, options: Sequence[tuple[str, str]]) -> str:
-    """Return the text with the agent's option values masked."""
-    secrets = {value for key, value in options if value and (len(value) >= TELLTALE or SECRET.search(key))}
+    """Return the text with the agent's option values masked.
+
+    A value need not come back as it was sent: agents strip blanks and quotes, shells join blanks, and Python escapes it.
+    """
+    secrets = set[str]()
+    for key, value in options:
+        if len(value) >= TELLTALE or SECRET.search(key):
+            bare = value.strip().strip("\"'")
+            secrets |= {value.strip(), bare.strip(), " ".join(bare.split()), repr(bare)[1:-1].strip()}
+    secrets.discard("")
     for value in sorted(secrets, key=len, reverse=True):
         text = text.replace(value, "***")
     return text

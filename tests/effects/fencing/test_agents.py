@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shlex
 import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -150,6 +151,16 @@ def test_what_an_agent_says_is_told_without_the_options(stage: Stage) -> None:
     with pytest.raises(EffectError) as raised:
         perform(stage.effect(stage.agent(script, options=SECRETS)))
     assert raised.value.why.endswith("exit 1: login *** at *** failed, plug ***, *** left")
+
+
+@pytest.mark.parametrize("secret", ["s3cr3t ", " s3cr3t", "s3cr3t  two ", '"s3cr3t"'])
+@pytest.mark.parametrize("form", ["{}", "$(echo {} | xargs)"])
+def test_a_secret_is_masked_although_its_blanks_or_quotes_are_lost(stage, secret, form):
+    script = f"echo refused:{form.format(shlex.quote(secret))} >&2; exit 1"
+    with pytest.raises(EffectError) as raised:
+        perform(stage.effect(stage.agent(script, options=(("passwd", secret),))))
+    assert raised.value.why.endswith("***")
+    assert "s3cr3t" not in raised.value.why
 
 
 def test_a_secret_at_the_edge_of_what_is_kept_is_not_told_in_half(stage: Stage) -> None:
