@@ -110,3 +110,9 @@ def test_a_confirmation_shows_the_machine_and_asks_on_a_terminal(
     assert done.status == (0 if confirms else 1)
     scene.play("advance 15s")
     assert ("db is running on n" in typed("why", "vm", "db").out) is confirms
+
+
+@pytest.mark.parametrize("words", ["vm set db --nodes {}", "vm set db --prefer {}", "node edit {} --priority 5"])
+def test_a_command_that_is_given_an_id_answers_with_the_name(typed, scene, words):
+    assert "node 3 is n2\n" in typed(*words.format(3).split()).out
+    assert "node 3" not in typed(*words.format("n2").split()).out

@@ -25,6 +25,8 @@ def number(text: str) -> int:
 def run(args: argparse.Namespace) -> int:
     """Set a node's votes. Return 0 once corosync.conf is updated on all members. Raises RequestRefused, ClientError."""
     node = {} if args.node is None else {"node": session.node_id(args.config, args.node)}
+    if node:
+        session.tell_names(args.config, [args.node])
     return change(args.config, "votes", {"votes": args.votes, **node})
 
 

@@ -224,6 +224,14 @@ def node_ids(config: str | None, nodes: Sequence[str], lost: bool = False) -> li
     return list(dict.fromkeys(meant(node, listed) for text in nodes for node in _split(text, listed)))
 
 
+def tell_names(config: str | None, typed: Sequence[str]) -> None:
+    """Print the name of each node that was given by its id, for commands whose answer would not show which host is meant."""
+    names = node_names(config)
+    for node in node_ids(config, typed):
+        if names.get(node, f"node {node}") not in (*typed, f"node {node}"):
+            print(f"node {node} is {names[node]}", flush=True)
+
+
 def _split(text: str, nodes: Sequence[tuple[int, str]]) -> list[str]:
     """Return the nodes in one argument: "n1,n2" and "n1 n2" are two, and "node 4" is one."""
     if not _matching(text, nodes):

@@ -64,6 +64,7 @@ def _add(args: argparse.Namespace) -> int:
         present = showing.agents(base.tables)
         return base.text if agent in present else editing.with_agents(base.text, [*present, agent])
 
+    session.tell_names(args.config, args.nodes)
     changing.change(args.config, edited, [showing.AGENTS])
     for remark in (*remarks, *agent_vetting.unused(made, session.load(args.config), names)):
         complain(remark)

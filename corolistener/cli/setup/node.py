@@ -187,6 +187,7 @@ def _edit(args: argparse.Namespace) -> int:
     if not changes and not args.address:
         raise RequestRefused("bad-request", "nothing to change: give --name, --priority, --replication or --address")
     node = session.node_id(args.config, args.node)
+    session.tell_names(args.config, [args.node])
     if args.address:
         new_address.give(args.config, node, args.address.split(","))
     if changes:
@@ -195,5 +196,6 @@ def _edit(args: argparse.Namespace) -> int:
 
 
 def _remove(args: argparse.Namespace) -> int:
+    session.tell_names(args.config, [args.node])
     session.change(args.config, "node-remove", {"id": session.node_id(args.config, args.node)})
     return 0

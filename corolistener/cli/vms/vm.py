@@ -190,6 +190,8 @@ def _set(args: argparse.Namespace) -> int:
             rest = f"; not changed: {vm_text.enumerated(names[at:])}" * (len(names) > 1)
             raise RequestRefused(refused.code, refused.why + rest) from None
         print(f"{name} is changed", flush=True)
+    preferred = [node for node, _ in args.prefer or ()]
+    session.tell_names(args.config, [*(args.nodes or ()), *preferred])
     return 0
 
 
