@@ -3,10 +3,13 @@
 The core relies on this: between passes only heartbeats and watchdog feeding continue (core/machine).
 """
 
+import sys
+
 import pytest
 from gate import few
 
 from corolistener.core import pass_gate
+from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.events import Finished
 from corolistener.sim.checkers.twins.passes import PassChecker
 from corolistener.sim.runs.seeds import Played, draw, play
@@ -35,3 +38,15 @@ def test_a_gate_that_skips_too_much_is_noticed(monkeypatch: pytest.MonkeyPatch) 
     usual = pass_gate.changes_nothing
     monkeypatch.setattr(pass_gate, "changes_nothing", lambda s, event: usual(s, event) or isinstance(event, Finished))
     assert any("a skipped pass had work to do" in (repeated(seed, 8).violation or "") for seed in range(1, 9))
+
+
+def test_a_cache_whose_key_lacks_an_input_is_noticed(monkeypatch):
+    usual = Memo.changed
+
+    def changed(memo, *inputs):
+        if sys._getframe(1).f_globals["__name__"] == "corolistener.core.vms.inventory":
+            return usual(memo, "always the same")
+        return usual(memo, *inputs)
+
+    monkeypatch.setattr(Memo, "changed", changed)
+    assert "a skipped pass had work to do" in repeated(1, 8).violation

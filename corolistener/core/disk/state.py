@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.model.disk import Cell, Claim, Mail
-from corolistener.core.model.memo import Memo
+from corolistener.core.model.memo import LastSeen
 from corolistener.core.model.quorum import Whole
 from corolistener.core.protocol.messages import DiskReport
 from corolistener.ids import Instant, NodeId, Ticket
@@ -144,7 +144,7 @@ class DiskState:
 
     reports: dict[NodeId, DiskReport] = field(default_factory=dict)
     apart: dict[NodeId, Instant] = field(default_factory=dict)
-    reported: Memo = field(default_factory=Memo)
+    reported: LastSeen = field(default_factory=LastSeen)
 
     promise: Promise = field(default_factory=Promise)
 

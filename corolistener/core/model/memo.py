@@ -19,3 +19,8 @@ class Memo:
     def clear(self) -> None:
         """Make the next call of `changed` return True."""
         self.inputs = None
+
+
+@dataclass(slots=True)
+class LastSeen(Memo):
+    """A memo that is state, and no cache: each change sends a message or starts a timer, so `clear` changes the behaviour."""

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from corolistener.core.model.memo import Memo
+from corolistener.core.model.memo import LastSeen, Memo
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.messages import Alarm
 from corolistener.ids import Instant, NodeId, VmName
@@ -26,7 +26,7 @@ class Pacing:
     - `released`: the VMs whose `held` and `failures` an operator has reset, until the ledger has that.
     """
 
-    members: Memo = field(default_factory=Memo)
+    members: LastSeen = field(default_factory=LastSeen)
     calm_since: Instant = Instant(0)
     waived: bool = False
     losses: dict[NodeId, tuple[int, Instant]] = field(default_factory=dict)

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.model.memo import Memo
+from corolistener.core.model.memo import LastSeen, Memo
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import SetVolumes
@@ -78,7 +78,7 @@ class Storages:
     aside_since: Instant | None = None
     ask_at: Instant | None = None
     retry_at: Instant = Instant(0)
-    declared: Memo = field(default_factory=Memo)
+    declared: LastSeen = field(default_factory=LastSeen)
 
 
 @dataclass(slots=True)

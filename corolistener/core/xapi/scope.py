@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from corolistener.core.model.memo import Memo
+from corolistener.core.model.memo import LastSeen
 from corolistener.core.model.xapi import Checkpoint, ExitCode, HostRow, HostSlot, Latency, Pool, StateFile, XapiCall
 from corolistener.core.protocol.messages import HostReport
 from corolistener.core.recovery.scope import RecoveryScope
@@ -76,17 +76,17 @@ class Stack:
     stored: Checkpoint | None = None
     storing: tuple[Ticket, Checkpoint] | None = None
     store_at: Instant = Instant(0)
-    shown: Memo = field(default_factory=Memo)
+    shown: LastSeen = field(default_factory=LastSeen)
     recalled_at: Instant = Instant(0)
     joined_at: Instant | None = None
     wish: bool = False
     failure: tuple[ExitCode, str] = (ExitCode.CANNOT_JOIN, "the start has ended")
     shortening: Ticket | None = None
     short_ms: int = 0
-    declared: Memo = field(default_factory=Memo)
+    declared: LastSeen = field(default_factory=LastSeen)
     calls: list[OpenCall] = field(default_factory=list)
     reports: dict[NodeId, HostReport] = field(default_factory=dict)
-    reported: Memo = field(default_factory=Memo)
+    reported: LastSeen = field(default_factory=LastSeen)
     restarting: dict[NodeId, Instant] = field(default_factory=dict)
     heard: dict[NodeId, Instant] = field(default_factory=dict)
     heartbeat: Latency = Latency()

@@ -1,7 +1,10 @@
 """Checks that the passes which a core skips (core/pass_gate) would have had nothing to do."""
 
+from dataclasses import fields, is_dataclass
+
 from corolistener.core import pass_gate
 from corolistener.core.machine import Core
+from corolistener.core.model.memo import Memo
 from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, SetDeadline
 from corolistener.core.protocol.events import TimePassed
 from corolistener.core.protocol.messages import Heartbeat
@@ -39,8 +42,18 @@ def _follows_a_write(s: State) -> bool:
 def _work(s: State) -> list[Action]:
     core = Core(s.config)
     core.state = snapshot(s)
+    _empty_caches(core.state)
     core.state.pace.last_pass_was_idle = False
     return [each for each in core.step(TimePassed(), s.pace.last_step) if not _is_periodic(each)]
+
+
+def _empty_caches(value: object) -> None:
+    """Clear the memos in a state. A memo whose key lacks an input would hide the same work from the repeated pass."""
+    if type(value) is Memo:
+        value.clear()
+    elif is_dataclass(value):
+        for each in fields(value):
+            _empty_caches(getattr(value, each.name))
 
 
 def _is_periodic(action: Action) -> bool:
