@@ -10,6 +10,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import completion
 import pytest
 from lab.cluster import TUNED, cannot
 
@@ -62,16 +63,11 @@ def test_every_verb_and_action_is_completed() -> None:
     assert completed("st") == {"status"}
 
 
-@pytest.mark.parametrize(
-    "words",
-    [
-        *((verb,) for verb in verbs.VERBS if verb != "replay"),
-        *(("config", action) for action in config.ACTIONS),
-        *(("node", action) for action in node.ACTIONS),
-        *(("hooks", action) for action in hooks.ACTIONS),
-        *(("vm", action) for action in vm.ACTIONS),
-    ],
-)
+def test_the_completion_is_current():
+    assert completion.FILE.read_text() == completion.rendered(), "run scripts/completion"
+
+
+@pytest.mark.parametrize("words", [("status",), ("vm", "migrate"), ("fence", "agent", "add")])
 def test_every_option_is_completed(words: tuple[str, ...]) -> None:
     assert {word for word in completed(*words, "") if word.startswith("--")} == options(*words)
 

@@ -137,15 +137,22 @@ def _list(args: argparse.Namespace) -> int:
 def _verb(verb: str, words: Sequence[str], config: str | None) -> int:
     verb, words = resolved(verb, words)
     module = module_of(verb)
-    own = Parser(f"{PROGRAM} {verb}", description=str(module.__doc__).partition("\n\n")[0])
+    own = parser_of(verb)
     own.set_defaults(config=config)
-    module.arguments(own)
-    watch.offer(own, verb)
     args = own.parse_all(words)
     if verb == "run":  # the daemon's log does its own quoting
         return _run(lambda: module.run(args), args)
     with filtered():
         return _run(lambda: module.run(args), args)
+
+
+def parser_of(verb: str) -> Parser:
+    """Return the parser of a verb's arguments."""
+    module = module_of(verb)
+    own = Parser(f"{PROGRAM} {verb}", description=str(module.__doc__).partition("\n\n")[0])
+    module.arguments(own)
+    watch.offer(own, verb)
+    return own
 
 
 def resolved(verb: str, words: Sequence[str]) -> tuple[str, Sequence[str]]:
