@@ -11,6 +11,11 @@ REPEATS = 200
 """With `copies`, one of this many skipped passes is repeated, and the run's twin is played too."""
 
 
+def further(count: int) -> range:
+    """Return the seeds of the long tests. They are high, because low seeds draw fewer kinds of faults."""
+    return range(2_000_000_000, 2_000_000_000 + count)
+
+
 def passes(seed: int, vms: int = 0, nodes: tuple[int, int] = (NODES_LEAST, 5), copies: bool = False) -> None:
     """Play one random run. Raises AssertionError if a checker finds a violation."""
     _passes(draw(seed, nodes, FAULTS_MS, vms), f"--nodes {nodes[0]}-{nodes[1]}" + f" --vms {vms}" * bool(vms), copies)

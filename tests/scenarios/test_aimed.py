@@ -1,6 +1,4 @@
-"""Aimed runs (tests/sim/runs/aimed.py): a few seeds of each generator that are always the same, and some new ones."""
-
-import os
+"""Aimed runs (tests/sim/runs/aimed.py): fixed seeds of each generator. `scripts/sim --aim` searches fresh ones."""
 
 import pytest
 from gate import few
@@ -9,9 +7,9 @@ from sim.runs import aimed
 from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import play
 
-from .runs import passes_aimed
+from .runs import further, passes_aimed
 
-ALWAYS, FRESH = range(5), 25
+ALWAYS = range(5)
 
 
 @pytest.mark.parametrize("aim", aimed.AIMS)
@@ -30,8 +28,6 @@ def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("aim", aimed.AIMS)
-def test_fresh(aim: str) -> None:
-    """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""
-    first = int.from_bytes(os.urandom(4), "big")
-    for seed in range(first, first + FRESH):
-        passes_aimed(aim, seed, copies=True)
+@pytest.mark.parametrize("seed", further(25))
+def test_further(aim, seed):
+    passes_aimed(aim, seed, copies=True)

@@ -14,7 +14,7 @@ from corolistener.core.model.quorum import Quorum
 from corolistener.sim.checkers.service import ServiceChecker
 from corolistener.sim.runs.seeds import draw, play
 
-SEEDS_MOST = 400
+SEEDS_MOST = 10
 
 FIRST_TRIED = {
     "a lease needs no heartbeats of others": 207,
@@ -57,7 +57,7 @@ def test_caught(sabotage: str, monkeypatch: pytest.MonkeyPatch) -> None:
         if violation is not None:
             print(f"seed {seed}: {violation.splitlines()[0][:150]}")
             return
-    pytest.fail(f"not caught by {SEEDS_MOST} seeds")
+    pytest.fail(f"not caught by {SEEDS_MOST} seeds: search with a higher SEEDS_MOST, and put the seed into FIRST_TRIED")
 
 
 def test_a_violation_at_the_start_of_an_action_ends_the_run(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -1,6 +1,5 @@
 """Random runs with VMs. Faults also affect users, hypervisors, watchdogs, fence agents and the ledger's disk."""
 
-import os
 from dataclasses import replace
 
 import pytest
@@ -8,12 +7,11 @@ from gate import few
 
 from corolistener.sim.runs.seeds import draw, play
 
-from .runs import passes
+from .runs import further, passes
 
 ALWAYS = (500008, 1, 3, 0, 2, *range(4, 15))
 LARGE = range(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
-FRESH = 10
 VMS = 8
 
 
@@ -54,9 +52,6 @@ def test_the_manager_is_told_where_the_vms_are(relocates: bool) -> None:
 
 
 @pytest.mark.long
-def test_fresh() -> None:
-    """Play new seeds each time. A failure contains its seed, and the seed alone repeats the run."""
-    first = int.from_bytes(os.urandom(4), "big")
-    print(f"seeds {first} to {first + FRESH - 1}")
-    for seed in range(first, first + FRESH):
-        passes(seed, VMS, copies=True)
+@pytest.mark.parametrize("seed", further(10))
+def test_further(seed):
+    passes(seed, VMS, copies=True)

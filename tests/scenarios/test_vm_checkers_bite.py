@@ -28,6 +28,6 @@ def test_the_table_names_exactly_the_sabotages_there_are() -> None:
 
 @pytest.mark.parametrize("name", few(sorted(sabotages.SABOTAGES, key=lambda name: name not in IN_GATE), len(IN_GATE)))
 def test_caught(name: str) -> None:
-    said = sabotages.told(name, RECORDED[name]) or sabotages.search(name)
-    assert said is not None, f"{name} is told by nothing"
+    said = sabotages.told(name, RECORDED[name])
+    assert said is not None, f"not caught by {RECORDED[name]}; in tests/, `python -m scenarios.sabotages {name!r}` searches"
     print(f"{name}: {said}")
