@@ -1,5 +1,7 @@
 """Migrations that cannot succeed, on real QEMU: a guest that is too busy, a network that stalls, a libvirtd that hangs."""
 
+import contextlib
+import os
 import re
 
 import pytest
@@ -33,7 +35,18 @@ def start_busy(made: Vms, node: Node, *names: str) -> None:
         made.cluster.storage.image(name).write_bytes(sector.ljust(1 << 20, b"\0"))
         node.hypervisor.define(name, domain_xml(name, memory_mib=32, kvm=False))
         node.hypervisor.virsh("start", name)
+        keep_running(node, name)
     made.cared_for(*names)
+
+
+def keep_running(node, name):
+    """Give QEMU real-time priority. A throttled guest runs for 10 ms a second; if it is starved then, its migration converges.
+
+    The guest halts after each pass over its memory, so it starves no other process.
+    """
+    for thread in os.listdir(f"/proc/{node.hypervisor.processes()[name]}/task"):
+        with contextlib.suppress(ProcessLookupError):
+            os.sched_setscheduler(int(thread), os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
 
 
 def job(node: Node, name: str, fact: str) -> int:
