@@ -6,6 +6,7 @@ Everything runs in network namespaces and is removed afterwards.
 
 import argparse
 import os
+import re
 import signal
 import sys
 import time
@@ -194,6 +195,11 @@ def kept_directory() -> Path:
     return directory
 
 
+def named_conf(*arguments: Any, **timers: Any) -> str:
+    """Return the example corosync.conf with the nodes' names, so that all output calls a node as the lab does."""
+    return re.sub(r"(\t+)nodeid: (\d+)\n", r"\g<0>\1name: n\2\n", SEED["conf"](*arguments, **timers))
+
+
 def run(keep: bool, token: int | None) -> None:
     """Run the demo. Raises LabError or AssertionError if it fails."""
     timers: dict[str, Any] = {"token": token or 1000, "coefficient": 0}
@@ -204,7 +210,7 @@ def run(keep: bool, token: int | None) -> None:
         kept.make_room(directory)
     heading(f"Three nodes in network namespaces on {NETWORK}.0/24, the example corosync.conf, token {timers['token']} ms")
     settings = vm_settings(SEED["nodes"], {})
-    cluster = Cluster(**SEED, **timers, directory=directory, hypervisor=True, settings=settings)
+    cluster = Cluster(**SEED | {"conf": named_conf}, **timers, directory=directory, hypervisor=True, settings=settings)
     cluster.up()
     stay = False
     try:
@@ -227,9 +233,9 @@ def run(keep: bool, token: int | None) -> None:
     if stay:
         survivor = cluster.others(master)[0]
         heading(f"The cluster keeps running. Its web page is {page}")
-        print(f"  scripts/lab exec {survivor.nodeid} corolistener status    runs a command on {survivor.name}")
-        print(f"  scripts/lab start {master.nodeid}                       powers {master.name} on again")
-        print("  scripts/lab down                          ends the cluster and the page")
+        print(f"  scripts/lab exec {survivor.name} corolistener status    runs a command on {survivor.name}")
+        print(f"  scripts/lab start {master.name}                       powers {master.name} on again")
+        print("  scripts/lab down                           ends the cluster and the page")
         print("docs/tutorial.md goes on from here.")
 
 

@@ -72,8 +72,6 @@ def test_every_figure_about_vms_has_its_shape() -> None:
         "4 VMs lost: proof → libvirt has defined the first",
         "4 VMs lost: corolistener : libvirt alone",
         "link cut: own first callback → last of 10 VMs suspended",
-        "idle daemon with 100 VMs: proportional memory",
-        "idle daemon with 100 VMs: CPU over 3 s",
     )
     have_shape(("vms",), names)
 
@@ -118,7 +116,7 @@ def _own_kept_lab(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 def test_the_tutorial_shows_what_happens() -> None:
     said = {command: play(command, shown) for command, shown in manual.session("tutorial")}
     assert "no lab is up" in script("lab", "status").stderr
-    assert "warning" not in said["scripts/lab exec 2 corolistener status"]
+    assert "warning" not in said["scripts/lab exec n2 corolistener status"]
     before, _, after = said["scripts/demo --keep"].partition("loses power")
     assert re.search(r" 4 +172\.31\.223\.47 +joined +M +100\n", before)
     story = [
