@@ -8,7 +8,6 @@ import itertools
 import os
 import random
 import signal
-import sys
 import time
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
@@ -19,7 +18,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import LIMIT_S, poll, stat, tell
 from lab.stories import status
 
-from bench import bare_handover, empty_loop, pacemaker, stamps
+from bench import pacemaker, stamps
 from bench.sight import Sight
 from bench.vm_scene import REST_S, VmWorld
 
@@ -49,11 +48,10 @@ VRRP_PRIORITIES = (253, 100, 254)
 
 
 class Moved(NamedTuple):
-    """The ns from a fault to the address on the heir, and to corosync's first news and quorum callback there (or 0)."""
+    """The ns from a fault to the address on the heir, and to corosync's first news there (or 0)."""
 
     address: int
     news: int
-    quorum: int
 
 
 class Contender:
@@ -118,8 +116,8 @@ class Contender:
             announced = _first(sight.wire(), stamps.announced(CLOUD_IP, self.heir.mac), began)
             ring = _first(sight.on(self.heir), self._without_victim, began)
         self.victim.power_off()
-        news, ring = min([ring, *self.told(began, "left", "view")]), min([ring, *self.told(began, "view")])
-        return Moved(*(at - began if at else 0 for at in (min(held, announced or held), news, ring)))
+        news = min([ring, *self.told(began, "left", "view")])
+        return Moved(*(at - began if at else 0 for at in (min(held, announced or held), news)))
 
     def told(self, since: int, *codes: str) -> list[int]:
         """Return the times at which the program on the heir has logged corosync's news of the fault, with these codes."""
@@ -180,34 +178,6 @@ class WithoutService(Corolistener):
     service: Mapping[str, Any] = {"hook": None, "unit": "none"}
 
 
-class EmptyLoop(Contender):
-    """A Python loop with nothing but corolistener's heartbeats (empty_loop.py). It has no address, so it can only rest."""
-
-    unit = "empty"
-
-    def start_all(self) -> None:
-        self.cluster.start_corosync()
-        self.cluster.wait_quorate()
-        for node in self.cluster.nodes:
-            node.start(self.unit, [sys.executable, "-P", empty_loop.__file__])
-
-    def calm(self) -> None:
-        wait_for(lambda: all("ready" in node.output(self.unit) for node in self.cluster.nodes), f"{self.name} runs")
-
-
-class BareHandover(Contender):
-    """A Python loop that only hands the address over (bare_handover.py). It survives no fault but a clean stop."""
-
-    unit = "bare"
-
-    def start(self, node: Node) -> None:
-        node.start_corosync(wait=True)
-        if node is self.victim:
-            self.cluster.wait_quorate()
-        role = {self.victim.name: "holder", self.heir.name: "heir"}.get(node.name, "other")
-        node.start(self.unit, [sys.executable, "-P", bare_handover.__file__, role, CLOUD_IP])
-
-
 class Pacemaker(Contender):
     """Pacemaker with IPaddr2. It does not fence, because corolistener does not wait for a proof either to move the address."""
 
@@ -244,17 +214,12 @@ class Keepalived(Contender):
 
 
 class CorolistenerVms(VmWorld):
-    """corolistener with a VM on n3. `floors`: for each round, the ns of corosync's detection and of libvirt's start alone."""
-
-    def __init__(self, **timers: Any) -> None:
-        super().__init__(**timers)
-        self.floors: list[int] = []
+    """corolistener with a VM on n3."""
 
     def lose(self) -> int:
         """Kill n3, and restore the cluster. Returns the ns until its VM ran elsewhere."""
         rescue = self.rescued(1)
         self.clear()
-        self.floors.append(min(rescue.seen, rescue.fencing) - rescue.killed + self.own_starts(rescue.spread))
         self.back()
         return rescue.running[0] - rescue.killed
 

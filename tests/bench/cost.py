@@ -3,18 +3,12 @@
 import contextlib
 import os
 import re
-import subprocess
-import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from lab.machine import CHECKOUT
-
 MAPPING = re.compile(r"^\w+-\w+ \S+ (\w+) \S+ \d+ +(/[^\n]*).*?^Rss: +(\d+).*?^Anonymous: +(\d+)", re.MULTILINE | re.DOTALL)
 """A mapping of a file in /proc/PID/smaps: offset, path, resident kB, and the kB of these that are private copies."""
-LIBRARIES = "import asyncio, ctypes, dataclasses, json, logging.handlers, sqlite3, tomllib, msgspec, netifaces"
-IMPORTS = {"Python and the libraries": LIBRARIES, "the daemon's modules": "import corolistener.daemon.main"}
 
 
 def spent(pid: int) -> float:
@@ -56,17 +50,3 @@ def together(pids: Sequence[int]) -> float:
                 files[path, offset] = max(files.get((path, offset), 0), int(resident) - int(copied))
             anonymous += rollup(pid)["Pss_Anon"]
     return anonymous + sum(files.values()) / 1024
-
-
-def imported(statement: str) -> float:
-    """Return `together` of an interpreter that has only run this import, as the daemon does, and an empty one as its keeper."""
-    with contextlib.ExitStack() as stack:
-        pids = []
-        for code in (statement, ""):
-            script = f"import sys; sys.path[:] = sys.argv[1:]\n{code}\nprint(flush=True); sys.stdin.read()"
-            words = [sys.executable, "-I", "-S", "-c", script, *sys.path, str(CHECKOUT)]
-            child = stack.enter_context(subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
-            assert child.stdout is not None
-            assert child.stdout.readline(), f"{statement} has failed"
-            pids.append(child.pid)
-        return together(pids)

@@ -6,16 +6,13 @@ WHAT to every VM and prints {"began", "ended"}, wall clock in ns. WHAT is one of
 
     start    define from /tmp/NAME.xml, create suspended, resume: like the daemon
     suspend  suspend
-    react    suspend at corosync's next ring, with the daemon's priority; "began" is the time of that callback
     resume   resume
     end      destroy and undefine
 """
 
 import contextlib
 import json
-import os
 import queue
-import select
 import subprocess
 import sys
 import threading
@@ -58,23 +55,7 @@ def _end(connection: Connection, name: str) -> None:
     domain.undefine()
 
 
-WORKS: dict[str, Work] = {"start": _start, "suspend": _suspend, "react": _suspend, "resume": _resume, "end": _end}
-
-
-def _next_ring() -> Callable[[], None]:
-    """Return a function that blocks until corosync reports the ring after the present one."""
-    from corolistener.corosync import cpg
-    from corolistener.host.realtime import PRIORITY
-
-    def wait() -> None:
-        while not any(isinstance(value, cpg.RingChanged) for value in group.dispatch()):
-            select.select([group], [], [])
-
-    group = cpg.Cpg()
-    group.join("bench")
-    wait()
-    os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
-    return wait
+WORKS: dict[str, Work] = {"start": _start, "suspend": _suspend, "resume": _resume, "end": _end}
 
 
 def work(what: str, parallel: int, names: Sequence[str]) -> None:
@@ -96,9 +77,8 @@ def work(what: str, parallel: int, names: Sequence[str]) -> None:
             failed.append(error)
 
     threads = [threading.Thread(target=run, args=(connection,)) for connection in connections]
-    wait = _next_ring() if what == "react" else sys.stdin.readline
     print("ready", flush=True)
-    wait()
+    sys.stdin.readline()
     began = time.time_ns()
     for thread in threads:
         thread.start()
@@ -109,8 +89,8 @@ def work(what: str, parallel: int, names: Sequence[str]) -> None:
         sys.exit(str(failed[0]))
 
 
-def on(what: str, parallel: int, where: "Mapping[Node, Sequence[str]]", then: Callable[[], object] = tuple) -> tuple[int, int]:
-    """Run the program on these nodes at once, and call `then` when it is ready.
+def on(what: str, parallel: int, where: "Mapping[Node, Sequence[str]]") -> tuple[int, int]:
+    """Run the program on these nodes at once.
 
     Returns the first begin and the last end (ns). Raises AssertionError if one fails.
     """
@@ -126,7 +106,6 @@ def on(what: str, parallel: int, where: "Mapping[Node, Sequence[str]]", then: Ca
         for each in running:
             each.stdin.write("\n")
             each.stdin.flush()
-        then()
         told = [each.communicate(timeout=LIMIT_S) for each in running]
     finally:
         for each in running:

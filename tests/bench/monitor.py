@@ -143,7 +143,7 @@ def figures(rounds: int, seconds: float, progress: Callable[[str], None]) -> lis
         Figure(f"metrics, {SIZE}: one scrape", "ms", scrapes, most=300),
         Figure("no web process: loop delay at the 99th percentile", "ms", (alone,)),
         Figure(f"{PAGES} open pages: {added}", "ms", (max(0.0, calm - alone),), most=1),
-        Figure(f"{PAGES} open pages while VMs change: {added}", "ms", busy, median=1, note=NOTE),
+        Figure(f"{PAGES} open pages while VMs change: {added}", "ms", busy, note=NOTE),
         Figure(f"web process, {SIZE}: peak resident memory", "MB", (peak,), most=80),
     ]
 

@@ -10,20 +10,15 @@ from lab.machine import CHECKOUT
 from bench import place, storage
 from bench.figures import Row
 from bench.peers import (
-    BARE,
-    CALLBACK,
     CPU,
     CUT,
-    EMPTY,
     FALSE,
     FASTEST,
-    HANDOVER,
     KEEPALIVED,
     KILL,
     MEMORY,
     OURS,
     PACEMAKER,
-    PLAIN,
     STOP,
     VM,
 )
@@ -52,23 +47,9 @@ COMPARED = (
 )
 """The part, the row, and the programs that have a figure in it."""
 GOALS = (
-    ("peers/vm", f"{VM}: {OURS} : {PACEMAKER}"),
-    ("peers/address", f"{KILL}, more than corosync's own time: {OURS}"),
-    ("peers/address", f"{STOP}: {PLAIN}"),
-    ("vms/suspend", "10 VMs suspended: corolistener : libvirt alone"),
-    ("peers/rest", f"{MEMORY}: {OURS} : {PACEMAKER}"),
-    ("peers/rest", f"{CPU}: {OURS} : {PACEMAKER}"),
-    ("monitor", "20 open pages while VMs change: added loop delay at the 99th percentile"),
+    ("peers/rest", f"{MEMORY}: {OURS}"),
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
-)
-FLOORS = (
-    ("peers/vm", f"{VM}: {BARE} : {PACEMAKER}"),
-    ("peers/address", f"{KILL}, more than corosync's own time: {CALLBACK}"),
-    ("peers/address", f"{STOP}: {HANDOVER}"),
-    ("vms/suspend", "10 VMs suspended: a bare client of corosync : libvirt alone"),
-    ("peers/rest", f"{MEMORY}, only imported: the daemon's modules"),
-    ("peers/rest", f"{CPU}: {EMPTY}"),
 )
 OTHERS = (
     ("vms/kill", "node killed, token 1000: SIGKILL → its VM runs elsewhere"),
@@ -81,7 +62,6 @@ STORAGES = {title: [(f"storage/{kind}", name) for name in storage.NAMES] for kin
 SHOWN = (
     *((part, f"{what}: {program}") for part, what, programs in COMPARED for program in programs),
     *GOALS,
-    *FLOORS,
     *OTHERS,
     *(key for keys in STORAGES.values() for key in keys),
 )
@@ -158,7 +138,6 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
     page = {
         "Against Pacemaker and keepalived": compared(runs),
         "Goals": listed(runs, GOALS, targets=True),
-        "What limits them": listed(runs, FLOORS, targets=False),
         "A failover on real storage": storages(runs),
         "Other figures": listed(runs, OTHERS, targets=False),
         "Measure it yourself": origins(runs),

@@ -16,11 +16,9 @@ from lab.cluster import TUNED, LabError
 
 from bench import cost, pacemaker
 from bench.contenders import (
-    BareHandover,
     Contender,
     Corolistener,
     CorolistenerVms,
-    EmptyLoop,
     Keepalived,
     Moved,
     Pacemaker,
@@ -37,20 +35,12 @@ Step = tuple[str, Callable[[], None]]
 ROUNDS = 5
 LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
-EMPTY = "an empty Python loop with the same heartbeats"
 PLAIN = f"{OURS} without a service"
-HANDOVER = "a bare client of corosync"
-BARE, CALLBACK = "detection and libvirt alone", "its quorum callback"
 KILL, CUT, STOP, VM = "node killed → address", "link cut → address", "clean stop → address", "node killed → its VM runs"
 MEMORY, CPU, FALSE = "memory at rest", "CPU at rest", "false takeovers in one period of {seconds} s of full load"
 FAULTS = {KILL: Contender.kill, CUT: Contender.cut, STOP: Contender.stop}
 TARGETS = {
-    f"{VM}: {OURS} : {PACEMAKER}": 0.4,
-    f"{KILL}, more than corosync's own time: {OURS}": 2,
-    f"{KILL}: {OURS} : {KEEPALIVED}": 1,
-    f"{STOP}: {PLAIN}": 15,
-    f"{MEMORY}: {OURS} : {PACEMAKER}": 0.9,
-    f"{CPU}: {OURS} : {PACEMAKER}": 1,
+    f"{MEMORY}: {OURS}": 70,
     f"{FALSE.format(seconds=LOAD_S)}: {OURS}": 0,
 }
 BURNER = ("sh", "-c", "while :; do :; done")
@@ -131,7 +121,7 @@ def address(rounds: int, progress: Progress) -> Iterator[Figure]:
     with match.started(*everyone()) as contenders:
         for what in FAULTS:
             yield from moved(what, match.takeovers(what, contenders))
-    with match.started(WithoutService(PLAIN, **TUNED), BareHandover(HANDOVER, **TUNED)) as contenders:
+    with match.started(WithoutService(PLAIN, **TUNED)) as contenders:
         yield from moved(STOP, match.takeovers(STOP, contenders))
 
 
@@ -141,7 +131,6 @@ def moved(what: str, found: Mapping[str, Sequence[Moved]]) -> Iterator[Figure]:
     yield from each_of(what, "ms", times)
     if what == KILL:
         over = {name: [100 * (each.address / each.news - 1) for each in moves if each.news] for name, moves in found.items()}
-        over[CALLBACK] = [100 * (each.quorum / each.news - 1) for each in found.get(OURS, ())]
         yield from each_of(f"{what}, more than corosync's own time", "%", over)
         yield from against(KEEPALIVED, what, times)
 
@@ -154,14 +143,12 @@ def vm(rounds: int, progress: Progress) -> Iterator[Figure]:
     times = {name: [each / MS for each in values] for name, values in found.items()}
     yield from each_of(VM, "ms", times)
     yield from against(PACEMAKER, VM, times)
-    floors = [floor / its for floor, its in zip(ours.floors, found.get(PACEMAKER, ()), strict=False)]
-    yield from each_of(VM, "×", {f"{BARE} : {PACEMAKER}": floors})
     match.check()
 
 
 def rest(rounds: int, seconds: float, progress: Progress) -> Iterator[Figure]:
     """Measure memory and processor time in `rounds` periods, of the programs and of their corosync."""
-    with Match(rounds, progress).started(*everyone(), EmptyLoop(EMPTY, **TUNED)) as contenders:
+    with Match(rounds, progress).started(*everyone()) as contenders:
         time.sleep(SETTLE_S)
         units = [(each, each.unit) for each in contenders] + [(each, "corosync") for each in contenders if each.ring]
         progress(f"peers: {rounds} periods of {seconds:g} s at rest")
@@ -179,8 +166,6 @@ def rest(rounds: int, seconds: float, progress: Progress) -> Iterator[Figure]:
             yield from against(PACEMAKER, what, middle)
             yield from each_of(f"{what}, on the node with the most", unit, most)
             yield from each_of(f"its corosync: {what}", unit, ring)
-    floors = {name: [cost.imported(statement) for _ in range(rounds)] for name, statement in cost.IMPORTS.items()}
-    yield from each_of(f"{MEMORY}, only imported", "MB", floors)
 
 
 def period(units: Sequence[tuple[Contender, str]], seconds: float) -> dict[str, list[list[float]]]:

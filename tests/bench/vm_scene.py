@@ -232,19 +232,12 @@ class VmWorld(Vms):
         del self.power.manner[3]
         return told[0], suspended
 
-    def own_suspends(self, names: Sequence[str], cut: bool = False) -> int:
-        """Return the ns that libvirt alone needs to suspend these VMs on n3 at once: first call to last VM paused.
-
-        With `cut`, the calls follow corosync's first callback after a cut of n3's link.
-        """
-        n1, _, n3 = self.cluster.nodes
-        self.power.manner[3] = Manner.FAILS
+    def own_suspends(self, names: Sequence[str]) -> int:
+        """Return the ns that libvirt alone needs to suspend these VMs on n3 at once: first call to last VM paused."""
+        n3 = self.cluster.node(3)
         time.sleep(REST_S)
-        began, _ = libvirt_own.on("react" if cut else "suspend", len(names), {n3: names}, n3.cut if cut else tuple)
+        began, _ = libvirt_own.on("suspend", len(names), {n3: names})
         last = self.all_are(names, "paused", began, lambda name: name == n3.name)[-1]
-        n3.heal()
-        self.whole(n1)
-        del self.power.manner[3]
         libvirt_own.on("resume", len(names), {n3: names})
         return last - began
 

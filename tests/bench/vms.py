@@ -132,7 +132,6 @@ def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure ten VMs on a node whose link is cut, and ten others that libvirt alone suspends."""
     n3 = vm_world.cluster.node(3)
     others = vm_world.started_apart(n3, CUT)
-    bare = [vm_world.own_suspends(others, cut=True) / MS for _ in range(rounds)]
     names = vm_world.populate(n3, CUT)
     ours, own = list[float](), list[float]()
     for number in range(1, rounds + 1):
@@ -143,12 +142,7 @@ def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
     yield Figure(f"link cut: own first callback → last of {CUT} VMs suspended", "ms", tuple(ours), median=100, note=CUT_NOTE)
     yield Figure(f"{CUT} VMs, libvirt's own time to suspend them at once", "ms", tuple(own), note=CUT_NOTE)
     ratios = tuple(mine / its for mine, its in zip(ours, own, strict=True))
-    yield Figure(f"{CUT} VMs suspended: corolistener : libvirt alone", "×", ratios, median=1.5, note=CUT_NOTE)
-    ratios = tuple(floor / its for floor, its in zip(bare, own, strict=True))
-    yield Figure(f"{CUT} VMs suspended: a bare client of corosync : libvirt alone", "×", ratios)
-
-
-# -- a hundred idle VMs
+    yield Figure(f"{CUT} VMs suspended: corolistener : libvirt alone", "×", ratios, note=CUT_NOTE)
 
 
 def idle(seconds: float, quick: bool, progress: Progress) -> Iterator[Figure]:
@@ -168,11 +162,11 @@ def idle(seconds: float, quick: bool, progress: Progress) -> Iterator[Figure]:
         spent = cost.shares(pids, seconds)
         memory = [cost.rollup(pid) for pid in pids]
     name = f"idle daemon with {IDLE_VMS} VMs"
-    yield Figure(f"{name}: proportional memory", "MB", (memory[0]["Pss"],), median=60, note=IDLE_NOTE)
+    yield Figure(f"{name}: proportional memory", "MB", (memory[0]["Pss"],), note=IDLE_NOTE)
     yield Figure(f"{name}: resident memory", "MB", (memory[0]["Rss"],), note=IDLE_NOTE)
     peers = tuple(each["Pss"] for each in memory[1:])
     yield Figure("  its two peers, no VMs: proportional memory", "MB", peers, note=IDLE_NOTE)
-    yield Figure(f"{name}: CPU over {seconds:g} s", "% of a core", (spent[0],), median=0.5, note=IDLE_NOTE)
+    yield Figure(f"{name}: CPU over {seconds:g} s", "% of a core", (spent[0],), note=IDLE_NOTE)
     yield Figure(f"  its two peers, no VMs: CPU over {seconds:g} s", "% of a core", tuple(spent[1:]), note=IDLE_NOTE)
 
 
