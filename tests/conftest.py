@@ -22,6 +22,8 @@ from hypothesis.internal.conjecture import providers
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
+pytest_plugins = ["record.plugin"]
+
 OF_THE_CALLER = (
     "LC_", "LANGUAGE", "COLUMNS", "LINES", "NO_COLOR",
     "NOTIFY_SOCKET", "WATCHDOG_", "LISTEN_", "INVOCATION_ID", "JOURNAL_STREAM",
@@ -58,6 +60,8 @@ def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
     for item in items:
         if item.path.is_relative_to(Path(__file__).with_name("lab")):
             gate.mark(item)
+        if not gate.is_first(item):
+            item.add_marker("rest")
 
 
 def pytest_collection_finish() -> None:

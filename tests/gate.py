@@ -94,8 +94,8 @@ def few(values: Iterable[object], count: int = 1) -> list[object]:
 
 
 def examples(most: int) -> int:
-    """Return how many examples a property test draws. Fixed seeds draw the same ones each time, so a quarter is enough."""
-    return most if FRESH else most // 4
+    """Return how many examples a property test draws. The gate draws a quarter."""
+    return most if FRESH or os.environ.get("ALL_EXAMPLES") else most // 4
 
 
 def mark(item: pytest.Function) -> None:
@@ -105,3 +105,7 @@ def mark(item: pytest.Function) -> None:
         item.add_marker("hosts")
     if not {(file, ""), (file, item.originalname)} & IN_GATE:
         item.add_marker("long")
+
+
+def is_first(item):
+    return True

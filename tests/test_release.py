@@ -1,9 +1,10 @@
-"""scripts/release, with the real files in a temporary repository."""
+"""scripts/release and `scripts/test all`, with the real files in a temporary repository."""
 
 import os
 import re
 import shutil
 import subprocess
+import sys
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -13,14 +14,18 @@ import corolistener
 
 TOP = Path(__file__).resolve().parent.parent
 SOURCE = "corolistener/__init__.py"
-FILES = ("scripts/release", "scripts/test", "CHANGELOG.md", SOURCE)
-PARTS = r"""
-for part in $(compgen -A function part_ | cut -d_ -f2); do
-    eval "part_$part() { [ $part != \"\${PART:-}\" ] || eval \"\$DOES\"; }"
-done
+FILES = ("scripts/release", "scripts/test", ".gitignore", "CHANGELOG.md", SOURCE)
+PARTS = f"""
+part_lint() {{ :; }}
+part_unit() {{ PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {sys.executable} -m pytest -v --rootdir=. tests "$@" ${{MORE:-}}; }}
 """
-"""Replaces the parts of scripts/test: the part $PART runs $DOES, and all others pass."""
-UNTESTED = (1, "scripts/release: `scripts/test all` has not passed on this commit: run it first, as root\n")
+"""The only parts of the repository's scripts/test."""
+TEST = """
+import os, pytest
+def test_{0}():
+    exec(os.environ.get("{0}", ""))
+"""
+UNTESTED = "scripts/release: `scripts/test all` has not passed on this content"
 
 
 class Repository:
@@ -33,12 +38,21 @@ class Repository:
             shutil.copy2(TOP / name, path / name)
         self.write(SOURCE, self.read(SOURCE).replace(corolistener.__version__, "0.1.0"))
         self.write("CHANGELOG.md", self.read("CHANGELOG.md").replace("## Unreleased\n", "## Unreleased\n\n- New.\n", 1))
-        script = self.read("scripts/test").replace("\nparts=(", PARTS + "parts=(")
-        self.write("scripts/test", script.replace("chrt --idle 0", "").replace("echo 19", "echo 0"))  # it must not starve
-        (path / "scripts/setup").symlink_to("/bin/true")
+        self.write("scripts/test", self.read("scripts/test").replace("\nmode=parts", PARTS + "mode=parts"))
+        shutil.copytree(TOP / "tests/record", path / "tests/record")
+        self.write("tests/record/results.py", self.read("tests/record/results.py") + 'PARTS = ("lint", "unit")\n')
+        self.write("tests/conftest.py", 'pytest_plugins = ["record.plugin"]\n')
+        (path / "tests/unit").mkdir()
+        for name in "abc":
+            self.write(f"tests/unit/test_{name}.py", TEST.format(name))
         self.git("init", "-q", "-b", "main")
         self.commit()
-        (path / ".git/tested-commit").write_text(self.git("rev-parse", "HEAD") + "\n")
+
+    def test_all(self, *variables, status=0):
+        """Run `scripts/test all`, and return the tests that ran, in order. The variable `a` is the body of test_a."""
+        done = self.run("env", "PYTEST_ADDOPTS=", *variables, "scripts/test", "all")
+        assert done.returncode == status, done.stdout + done.stderr
+        return "".join(re.findall(r"(?m)^tests/unit/\S+::test_(\w) [A-Z]", done.stdout))
 
     def run(self, *words: str) -> subprocess.CompletedProcess[str]:
         """Run a program there, without the settings of the user and of an outer repository."""
@@ -105,6 +119,7 @@ def test_a_dry_run_shows_the_changes_and_makes_none(repository: Repository) -> N
 
 
 def test_the_first_release_may_have_the_version_that_is_there(repository: Repository) -> None:
+    repository.test_all()
     assert repository.release("0.1.0")[0] == 0
     assert repository.git("tag") == "v0.1.0"
 
@@ -139,6 +154,7 @@ def test_changes_that_are_not_committed_are_refused(repository: Repository) -> N
 
 
 def test_nothing_new_is_no_release(repository: Repository) -> None:
+    repository.test_all()
     assert repository.release("0.2.0")[0] == 0
     before = repository.state()
     status, said = repository.release("0.3.0")
@@ -146,49 +162,70 @@ def test_nothing_new_is_no_release(repository: Repository) -> None:
     assert repository.state() == before
 
 
-@pytest.mark.parametrize("words", [(), ("all", "unit")], ids=["gate", "one part"])
-def test_a_new_commit_needs_all_tests_again(repository: Repository, words: tuple[str, ...]) -> None:
-    repository.write("new.txt", "new\n")
-    repository.commit()
-    assert repository.run("scripts/test", *words).returncode == 0
+def refused(repository):
     before = repository.state()
-    assert repository.release("0.2.0") == UNTESTED
-    assert repository.release("0.2.0", "--dry-run")[0] == 0
-    assert repository.state() == before
+    status, said = repository.release("0.2.0")
+    assert (status, UNTESTED in said, repository.state()) == (1, True, before), said
+    return said
+
+
+def test_only_what_a_change_concerns_runs_again(repository):
+    repository.write("tests/unit/test_c.py", "import test_b\n" + TEST.format("c"))
+    assert repository.test_all() == "abc"
+    assert repository.test_all() == ""
+    for file, again in {"CHANGELOG.md": "", "tests/unit/test_b.py": "bc", "tests/conftest.py": "abc", SOURCE: "abc"}.items():
+        repository.write(file, repository.read(file) + "# more\n")
+        repository.commit()
+        assert "unit       missing" in refused(repository)
+        assert repository.test_all() == again
+
+
+def test_a_failure_runs_first_and_its_second_try_is_listed(repository):
+    repository.test_all("c=assert False", "a=pytest.skip('no browser')", status=1)
+    assert "failed: tests/unit/test_c.py::test_c" in refused(repository)
+    assert repository.test_all("a=pytest.skip('no browser')") == "ca"
+    status, said = repository.release("0.2.0")
+    assert status == 0
+    assert "passed only at a second try: tests/unit/test_c.py::test_c" in said
+    assert "skipped: tests/unit/test_a.py::test_a: no browser" in said
 
 
 @pytest.mark.parametrize(
-    ("part", "does", "status"),
-    [
-        ("rack", "false", 1),
-        ("scenarios", "false", 1),
-        ("scenarios", "kill -9 $$", 1),
-        ("lab", "echo 'SKIPPED [9] conftest.py:36: no lab here: needs root'", 0),
-        ("hosts", "echo 'SKIPPED [1] test_xen_hosts.py:16: no Xen here: not installed: gcc'", 0),
-        ("unit", "touch new.txt", 0),
-    ],
+    ("variable", "status"), [("MORE=--until=0", 0), ("MORE=--until=0 -p xdist.plugin -n1", 0), ("b=os._exit(9)", 1)]
 )
-def test_a_run_that_fails_skips_the_lab_or_meets_changes_does_not_count(
-    repository: Repository, part: str, does: str, status: int
-) -> None:
-    assert repository.run("env", f"PART={part}", f"DOES={does}", "scripts/test", "all").returncode == status
-    repository.git("clean", "-f")
-    assert repository.release("0.2.0") == UNTESTED
+def test_a_run_that_ends_early_is_resumed(repository, variable, status):
+    repository.test_all(variable, status=status)
+    assert "1 passed, 2 missing" in refused(repository)
+    assert repository.test_all() == "bc"
 
 
-def test_a_run_without_micromamba_does_not_count(repository: Repository) -> None:
-    (reason,) = re.findall(r'skip\("(.*micromamba.*)"\)', (TOP / "tests/lab/install/test_rpm.py").read_text())
-    done = repository.run("env", "PART=hosts", f"DOES=echo 'SKIPPED [3] test_rpm.py:53: {reason}'", "scripts/test", "all")
-    assert "does not count for a release" in done.stdout
-    assert repository.release("0.2.0") == UNTESTED
+def test_a_file_that_cannot_be_imported_is_not_forgotten(repository):
+    repository.write("tests/unit/test_b.py", "import no_such_module\n")
+    repository.commit()
+    repository.test_all("MORE=-p xdist.plugin -n1", status=1)
+    refused(repository)
+
+
+def test_a_run_without_real_nodes_or_micromamba_does_not_count(repository):
+    (rpm,) = re.findall(r'skip\("(.*micromamba.*)"\)', (TOP / "tests/lab/install/test_rpm.py").read_text())
+    for reason in ("no lab here: needs root", "no Xen here: not installed: gcc", rpm):
+        repository.test_all(f"a=pytest.skip({reason!r})")
+        assert reason in refused(repository)
+
+
+@pytest.mark.parametrize("words", ["--minutes", "--minutes 0", "--minutes 5 unit", "unti"])
+def test_a_mistake_costs_one_line(repository, words):
+    done = repository.run("scripts/test", "all", *words.split())
+    assert (done.returncode, done.stdout, len(done.stderr.splitlines())) == (2, "", 1)
 
 
 def test_a_commit_that_fails_leaves_nothing_behind(repository: Repository) -> None:
+    repository.test_all()
     hook = repository.path / ".git/hooks/pre-commit"
     hook.parent.mkdir(exist_ok=True)
     hook.write_text("#!/bin/sh\necho not today >&2\nexit 1\n")
     hook.chmod(0o755)
     before = repository.state()
     status, said = repository.release("0.2.0")
-    assert (status, said) == (1, "scripts/release: git commit: not today\n")
+    assert (status, said.splitlines()[-1]) == (1, "scripts/release: git commit: not today")
     assert repository.state() == before

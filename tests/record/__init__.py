@@ -1,0 +1,1 @@
+"""What `scripts/test all` has run, so that it can be resumed, and so that `scripts/release` knows what is tested."""
