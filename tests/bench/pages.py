@@ -128,7 +128,7 @@ def origins(runs: Runs) -> str:
 
 def put(text: str, heading: str, table: str) -> str:
     """Return the page with this table in place of the first one in the section `heading`."""
-    old = re.search(rf"^## {heading}\n(?:(?![|#]).*\n)*((?:\|.*\n)+)", text, re.MULTILINE)
+    old = re.search(rf"^##+ {heading}\n(?:(?![|#]).*\n)*((?:\|.*\n)+)", text, re.MULTILINE)
     assert old, f"no table in the section {heading!r}"
     return text[: old.start(1)] + table + text[old.end(1) :]
 
@@ -142,7 +142,9 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
         "Other figures": listed(runs, OTHERS, targets=False),
         "Measure it yourself": origins(runs),
     }
-    for name, tables in ((PAGE, page), (README, {"Figures": compared(runs)})):
+    recipe = {part: run for part, run in runs.items() if part == "storage/readme"}
+    readme = {"Figures": storages(recipe), "In the lab": compared(runs)}
+    for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():
             text = put(text, heading, table)

@@ -42,12 +42,12 @@ NETWORKS = (RING, STORAGE, CONTROL)
 
 
 class Computer:
-    """A computer with a port on each of NETWORKS. Its addresses end in `number`. `disks` are more options for the kernel."""
+    """A computer with a port on each of NETWORKS. Its addresses end in `number`. `options` are added to those of the kernel."""
 
     def __init__(self, lab: Cluster, name: str, number: int) -> None:
         self.lab, self.name, self.number = lab, name, number
         self.directory = lab.directory / name
-        self.disks: list[str] = []
+        self.options: list[str] = []
         self._kernel: Entered | None = None
         self.directory.mkdir()
         for network in NETWORKS:
@@ -85,7 +85,7 @@ class Computer:
         argv = [
             *("taskset", "-c", str(core), "unshare", "--pid", "--mount-proc", "--kill-child"),
             *("sh", "-c", BOARD, str(KERNEL), "mem=1G", "seccomp=auto", f"uml_dir={self.directory}", *cards),
-            *(f"ubd0={self.directory}/changes,{DISK.resolve()}", *self.disks, "root=/dev/ubda", "rw"),
+            *(f"ubd0={self.directory}/changes,{DISK.resolve()}", *self.options, "root=/dev/ubda", "rw"),
             *("con=null", "con0=null,fd:1", "ssl=null", "console=tty0"),
             "pty.legacy_count=0",  # udev would take longer for these 512 devices than for all the rest
             *("init=/bin/sh", "--", "-c", f'"{boot}"'),

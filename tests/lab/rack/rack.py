@@ -34,6 +34,8 @@ INSTALL = f"""
     cd {CHECKOUT}
     ln -s $PWD/.venv/bin/corolistener /usr/local/sbin/
     cp -r conf/corolistener.service conf/corolistener-keeper.service conf/corosync.service.d /etc/systemd/system
+    # The unit has PrivateTmp, which would hide a checkout below /tmp from `config pull`.
+    printf '[Service]\\nBindReadOnlyPaths=%s\\n' $PWD >/etc/systemd/system/corosync.service.d/checkout.conf
     cp conf/tmpfiles.conf /etc/tmpfiles.d/corolistener.conf
     mkdir /etc/corolistener
     printf '[Service]\\nExecStart=sleep infinity\\n' >/etc/systemd/system/manager.service
@@ -60,6 +62,12 @@ def cannot() -> str:
     if not (DISK.exists() and KERNEL.exists()):
         return f"no {DISK} or no {KERNEL}: run scripts/setup as root, on amd64"
     return cluster.cannot() if Path("/dev/net/tun").exists() else "no /dev/net/tun"
+
+
+def calm_token(example: Path) -> str:
+    """Add IDLE_TOKEN to an example of corosync.conf, and return the new text."""
+    example.write_text(example.read_text().replace("\ntotem {\n", f"\ntotem {{\n\t{IDLE_TOKEN}\n"))
+    return example.read_text()
 
 
 def on_all(computers: Iterable[Computer], action: Callable[[Computer], T]) -> list[T]:
@@ -132,9 +140,9 @@ class Rack:
         """Make the cluster as install.md says, with the watchdog as its proof. Return when the VM writes."""
         first, *others = self.nodes
         # `init` starts from these examples.
-        settings, ring = (self.lab.directory / "product/conf" / name for name in ("corolistener.toml", "corosync.conf.example"))
+        settings = self.lab.directory / "product/conf/corolistener.toml"
         settings.write_text(with_values(settings.read_text(), **SETTINGS, **self.storage.settings))
-        ring.write_text(ring.read_text().replace("\ntotem {\n", f"\ntotem {{\n\t{IDLE_TOKEN}\n"))
+        calm_token(settings.with_name("corosync.conf.example"))
         said = first.sh(
             f"corolistener init --yes --address {first.address()} --cloud-ip {CLOUD_IP}/24 --unit manager.service "
             f"--vms qemu:///system {self.storage.init}"
@@ -196,7 +204,10 @@ class Rack:
 
     def tails(self) -> str:
         """Return the end of every node's journal, or of its console if it does not answer."""
-        journal = "for unit in corosync corolistener libvirtd; do journalctl --no-pager -n 40 -u $unit; done"
+        journal = """
+            journalctl --no-pager -u corosync | grep -vE 'KNET|QB|SERV' | tail -n 30
+            journalctl --no-pager -n 40 -u corolistener -u libvirtd
+        """
         return "\n".join(
             f"--- {node.name}\n{node.sh(journal) if node.answers() else node.console()[-2000:]}" for node in self.nodes
         )

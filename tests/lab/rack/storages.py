@@ -39,7 +39,7 @@ class Served:
         self._disk = self.server.directory / "data"
         with self._disk.open("wb") as file:
             file.truncate(128 << 20)
-        self.server.disks = [f"ubd1={self._disk}"]
+        self.server.options = [f"ubd1={self._disk}"]
         self.server.power_up()
 
     def start(self) -> None:
