@@ -36,7 +36,7 @@ class Past:
         self._node, self._programs = node, Programs()
         self._reading, self._running = asyncio.Lock(), asyncio.Lock()
         self._thread: concurrent.futures.Future[list[Event] | None] | None = None
-        self._command = own_command(node.settings.path)
+        self._program = own_command(node.settings.path)
         self._basis: vm_changes.Sources | None = None
         self._newest = self._known_since = int(node.started_ms)
         self._changed: dict[VmName, int] = {}
@@ -110,7 +110,7 @@ class Past:
         try:
             async with asyncio.timeout(RUN_S), self._running:
                 await asyncio.sleep(PAUSE_S)
-                program, output = await self._programs.output(("nice", *self._command, *words), b"")
+                program, output = await self._programs.output(("nice", *self._program, *words), b"")
         except TimeoutError:
             raise RequestRefused("timeout", f"the stores did not answer within {RUN_S:g} s") from None
         except OSError as error:
