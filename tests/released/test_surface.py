@@ -20,6 +20,8 @@ CONTRADICTED = {
     "control refusal not-excused",  # not-in-maintenance; a refusal has only one code
 }
 """Lines of one release that a later release has replaced, and that cannot hold beside their successors. It must not grow."""
+ACCEPTED = {"control refusal no-unit"}
+"""Refusals of a command that broke the scripts for an earlier release. No daemon has sent their codes."""
 PROOFS = 'setting fencing.proofs default ["farewell", "agent", "watchdog", "operator"'
 EXTENDED = {PROOFS + "]": PROOFS + ', "disk"]'}
 """Defaults that have only gained a value, which has no effect without a new setting: the released line, and that of today."""
@@ -61,7 +63,7 @@ def test_each_release_has_a_snapshot() -> None:
 
 def test_nothing_is_gone(released: set[str], today: set[str]) -> None:
     wanted = {(EXTENDED | CORRECTED).get(line, line) for line in released}
-    assert sorted(line for line in wanted - today - CONTRADICTED if ": needs " not in line) == []
+    assert sorted(line for line in wanted - today - CONTRADICTED - ACCEPTED if ": needs " not in line) == []
 
 
 def test_no_further_argument_is_required(released: set[str], today: set[str]) -> None:

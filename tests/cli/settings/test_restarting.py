@@ -1,7 +1,6 @@
 """The restart after a change of the settings: consent, order, and the first trouble. tests/lab/install has it with systemd."""
 
 import copy
-import io
 from types import SimpleNamespace
 
 import pytest
@@ -50,9 +49,9 @@ def cluster(root, daemon, monkeypatch):
     ("flags", "typing", "restarted"),
     [((), None, []), ((), "\n", []), ((), "", []), ((), "y\n", [9, 13, 7]), (("--restart",), None, [9, 13, 7])],
 )
-def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, flags, typing, restarted):
+def test_the_restart_needs_consent_and_ends_with_the_master(typed, cluster, monkeypatch, keyboard, flags, typing, restarted):
     monkeypatch.setattr("corolistener.cli.common.session.terminal", lambda: typing is not None)
-    monkeypatch.setattr("sys.stdin", io.StringIO("y\n" if typing is None else typing))
+    keyboard("y\n" if typing is None else typing)
     assert typed("settings", "set", "vms.uri=qemu:///system", *flags).status == 0
     assert cluster.restarted == restarted
 

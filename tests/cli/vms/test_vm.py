@@ -345,7 +345,7 @@ def test_on_a_terminal_progress_is_one_line(scene: Scene, root: Path) -> None:
 
 def test_wishes_reach_the_node_that_has_the_vm(typed: Type, scene: Scene) -> None:
     words = ("--priority", "9", "--order", "-1", "--together", "shop,mail", "--apart", "", "--nodes", "n1,3", "--manage", "yes")
-    assert typed("vm", "set", "db", *words) == (0, "db is changed\n", "")
+    assert typed("vm", "set", "db", *words) == (0, "db is changed\nnode 3 is n3\n", "")
     (action,) = [what for _, node, what in scene.teller.w.told if type(what).__name__ == "EditVm" and node == 3]
     policy = action.policy  # type: ignore[union-attr]
     assert (policy.priority, policy.start_order, policy.managed, policy.nodes) == (9, -1, True, {1, 3})
