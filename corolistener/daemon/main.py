@@ -352,6 +352,7 @@ class _Shell:
         jobs = {} if prepared else await asyncio.to_thread(stop_jobs)
         if prepared or restart_job(jobs):
             await self._node.cover_restart()
+            await self._node.membership.announce_restart()
             self.kept = True
             self._node.left.set()
         elif self._node.pump.broken is not None:

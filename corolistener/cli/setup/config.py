@@ -202,7 +202,7 @@ def _pull(args: argparse.Namespace) -> int:
     does not answer, the status is 1.
     """
     from corolistener.effects.keys.keys import AUTHKEY
-    from corolistener.effects.peer.pull import Pull, Pulled, pull
+    from corolistener.effects.peer.pull import REACH_S, Pull, Pulled, pull
     from corolistener.settings.schema import PATH
 
     if (args.token or args.token_file or args.force or args.settings) and not args.source:
@@ -214,6 +214,8 @@ def _pull(args: argparse.Namespace) -> int:
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
     wanted, before = replace(wanted, old_protocol=args.old_protocol), _text(wanted.conf)
+    if not args.source:
+        wanted = replace(wanted, connect_s=REACH_S)
     found = _given_way(wanted, pull(wanted))
     if args.token not in ("", "-"):
         complain("other users can see this token in the process list: give --token - or --token-file FILE")

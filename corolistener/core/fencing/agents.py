@@ -37,6 +37,7 @@ def deadline(s: FencingScope) -> list[Instant]:
     attempts = s.fencing.attempts.values()
     at = [each.retry_at for each in attempts if each.ticket is None and each.done_at is None]
     at += [Instant(each.done_at + s.config.timing.agent_ms) for each in attempts if each.done_at is not None]
+    at += s.fencing.restarts_until.values()
     return [*at, *s.fencing.grace_until.values(), *s.fencing.spared_until.values(), *start_grace.deadline(s)]
 
 
@@ -55,8 +56,8 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
 
 def _waited(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether the delays are over: after a cluster startup, after a manual reload of corosync, of a slave, of xapi."""
-    at = max(s.fencing.spared_until.get(node, now), alone.fences_at(s, node), _patient_until(s, node, now))
-    return start_grace.over(s, node, now) and now >= at
+    at = max(alone.fences_at(s, node), _patient_until(s, node, now))
+    return start_grace.over(s, node, now) and now >= at and not s.fencing.spares(node, now)
 
 
 def _patient_until(s: FencingScope, node: NodeId, now: Instant) -> Instant:

@@ -78,6 +78,8 @@ class Fencing:
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
     spared_until: dict[NodeId, Instant] = field(default_factory=dict)
     """Until when only an operator may fence each node: after a manual reload of corosync, or an outage of the storage."""
+    restarts_until: dict[NodeId, Instant] = field(default_factory=dict)
+    """The same for each node that has announced a restart, until it is a member again."""
     futile: set[NodeId] = field(default_factory=set)
     """The lost nodes whose VMs no member could run, for lack of their storage."""
     tokens: dict[NodeId, str] = field(default_factory=dict)
@@ -109,6 +111,10 @@ class Fencing:
     def spare(self, nodes: Iterable[NodeId], until: Instant) -> None:
         """Delay the fencing of these nodes, in case they are lost before `until`."""
         self.spared_until.update(dict.fromkeys(sorted(nodes), until))
+
+    def spares(self, node: NodeId, now: Instant) -> bool:
+        """Return whether only an operator may fence this node now."""
+        return now < self.spared_until.get(node, now) or now < self.restarts_until.get(node, now)
 
     def stop_waiting(self) -> None:
         """Drop the pending fencing retries, because this node is not master. Running fence agents are not stopped."""

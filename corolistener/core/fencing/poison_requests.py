@@ -44,7 +44,7 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
         return []
     lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
     new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
-    due = [node for node in new if now >= max(fencing.grace_until.get(node, now), fencing.spared_until.get(node, now))]
+    due = [node for node in new if now >= fencing.grace_until.get(node, now) and not fencing.spares(node, now)]
     return [node for node in due if ProofKind.DISK in proofs.accepted(s, node) and start_grace.over(s, node, now)]
 
 

@@ -4,7 +4,7 @@ from corolistener.core.fencing import evidence, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
 from corolistener.core.membership import presence
-from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, ViewFormed
+from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost, RestartAnnounced, ViewFormed
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Inventory, VmState
@@ -14,6 +14,8 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Confirm
 from corolistener.ids import Instant, NodeId
 
+RESTART_MS = 60_000
+"""For this time after an announced restart, the node is neither switched off nor asked to give its VMs up."""
 REMIND_MS = 60_000
 
 
@@ -142,6 +144,10 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
             s.fencing.grace_until[node] = Instant(fact.pending[node] + s.config.timing.restart_ms)
 
 
+def restart_announced(s: FencingScope, fact: RestartAnnounced, now: Instant) -> None:
+    s.fencing.restarts_until[fact.node] = Instant(now + RESTART_MS)
+
+
 def lease_expired(s: FencingScope, fact: LeaseExpired, now: Instant) -> None:
     """Reset the timeouts of all lost nodes: without a lease, this node might not notice that a lost node returns."""
     s.fencing.blind()
@@ -152,6 +158,8 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
         s.fencing.blind()
     s.fencing.met = fact.formed.met
+    for node in s.group.peers:
+        s.fencing.restarts_until.pop(node, None)
 
 
 def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:

@@ -53,6 +53,13 @@ class NodesLost:
 
 
 @dataclass(frozen=True, slots=True)
+class RestartAnnounced:
+    """A member's daemon has ended for a planned restart, of itself or of corosync."""
+
+    node: NodeId
+
+
+@dataclass(frozen=True, slots=True)
 class NodeLeft:
     """A node has left gracefully."""
 
@@ -103,6 +110,7 @@ Fact = (
     | QuorumLost
     | LeaseExpired
     | NodesLost
+    | RestartAnnounced
     | NodeLeft
     | ServiceReleased
     | Readmitted

@@ -14,6 +14,7 @@ from corolistener.core.membership.facts import (
     PrimaryViewJoined,
     QuorumLost,
     Readmitted,
+    RestartAnnounced,
     RingLeft,
     ServiceReleased,
     ViewFormed,
@@ -47,6 +48,8 @@ def group_changed(s: MembershipScope, event: GroupChanged, now: Instant) -> Fact
     for node, why in event.left:
         if node in s.group.peers and node != s.me and why is not Departure.NODEDOWN:
             s.out.note(NoteCode.PENDING, node=node, reason=why.value, wait_ms=s.config.timing.restart_ms)
+            if why is Departure.LEAVE:
+                yield RestartAnnounced(node)
     alive, pending = set(s.group.peers), dict(s.group.pending)
     yield from tell_lost(s, s.group.group_changed(event, now), alive, pending)
 

@@ -20,7 +20,7 @@ from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 
 class Departure(Enum):
-    """Why a daemon left the group (CPG's reasons)."""
+    """Why a daemon left the group (CPG's reasons). LEAVE announces a restart; any other end of a daemon is PROCDOWN."""
 
     LEAVE = "leave"
     NODEDOWN = "nodedown"

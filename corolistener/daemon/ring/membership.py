@@ -34,6 +34,7 @@ from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
 GROUP = "corolistener"
+ANNOUNCE_S = 0.5
 RECONNECT = Backoff(first_ms=100, most_ms=5000)
 ASK_S = 1.0
 AGAIN_S = 0.01
@@ -102,6 +103,12 @@ class _Handles:
         for handle in self._open:
             handle.close()
         self._open.clear()
+
+    def leave(self) -> None:
+        """Leave the group explicitly. A handle that is only closed counts as a process that has died. Raises CsError."""
+        if self.sender is not None:
+            self.sender.stop()
+        self.group.leave()
 
     def timers(self) -> Timers:
         token, consensus = (int(self.map.get(key)) for key in TIMERS)
@@ -384,6 +391,13 @@ class Membership:
         if counted != self._counted:
             self._counted = counted
             self._post([counted])
+
+    async def announce_restart(self) -> None:
+        """Tell the members that another daemon process follows. The core hears nothing afterwards, so the process must end."""
+        if self._handles is not None:
+            self._unwatch()
+            with contextlib.suppress(CsError, TimeoutError):  # the members then wait only for restart_ms
+                await asyncio.wait_for(detached(self._handles.leave), ANNOUNCE_S)
 
     def retire(self) -> None:
         """Leave the CPG group permanently, to signal to the other nodes that this node has stopped making decisions.

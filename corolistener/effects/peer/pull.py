@@ -38,6 +38,8 @@ from corolistener.wire import pull_old
 
 TIMEOUT_S = 5.0
 """Timeout of a pull. It limits how long this node's startup is delayed if no other node answers."""
+REACH_S = 1.2
+"""How long the pull before corosync's start waits for a node that may be off: enough for one lost packet."""
 DEAD_MS = 10_000
 """TCP timeout while we wait for a reply: if the node sends no packet for this time, the connection is treated as closed."""
 CLOSED = "the connection was closed"
@@ -93,6 +95,7 @@ class Pull:
     - `restart`: False asks whether the member's daemon can be restarted, and True asks it to restart.
     - `nodes`: if set, the addresses of each node to ask, instead of the addresses in `conf`.
     - `old_protocol`: True if an operator allows the old protocol for this request.
+    - `connect_s`: the timeout for connecting, which is short even if `timeout_s` is long.
     """
 
     conf: Path
@@ -112,6 +115,7 @@ class Pull:
     shared: str = ""
     old_protocol: bool = False
     restart: bool | None = None
+    connect_s: float = TIMEOUT_S
 
     def request(self, cluster: bytes, asks_from: str) -> wire.Request:
         """Return the message for the purpose of this pull. `asks_from` is the source address of the connection."""
@@ -334,8 +338,7 @@ async def _ask(address: str, asker: Asker) -> Answered | tuple[str, str]:
 
 async def _exchange(address: str, asker: Asker) -> Answered:
     try:
-        async with asyncio.timeout(TIMEOUT_S):  # the connect timeout is short, even if the request timeout is long
-            reader, writer = await _connected(address, asker.wanted.port)
+        reader, writer = await _connected(address, asker.wanted.port, asker.wanted.connect_s)
     except TimeoutError:
         raise PeerError(0, "no answer in time") from None
     try:
@@ -394,17 +397,17 @@ def _ahead(theirs: float, asked: float, answered: float) -> float:
     return max(0.0, theirs - answered) + min(0.0, theirs - asked)
 
 
-async def _connected(address: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+async def _connected(address: str, port: int, limit_s: float) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Resolve `address` and try each of its IP addresses in turn. Returns the first successful connection. Raises OSError."""
     found = sorted(map(str, (await detached(lambda: resolved([address])))[address]))
     if not found:
         raise OSError("the name is not known")
     for ip in found[:-1]:
         try:
-            return await asyncio.open_connection(ip, port)
+            return await asyncio.wait_for(asyncio.open_connection(ip, port), limit_s)
         except OSError:
             continue
-    return await asyncio.open_connection(found[-1], port)
+    return await asyncio.wait_for(asyncio.open_connection(found[-1], port), limit_s)
 
 
 def _understood(address: str, file: wire.File, asker: Asker) -> Facts:

@@ -5,6 +5,7 @@ The answers come from the simulated machines and their disks. They do not depend
 
 from collections.abc import Collection
 
+from corolistener.core.fencing.proofs import RESTART_MS
 from corolistener.core.ledger import adopted, sync
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
@@ -266,6 +267,8 @@ class Health:
         if accounts.proof(ledger, node) is not None:
             return lost
         waited, found = max(lost + self.awaited_ms(node), self.online_at(self.members)), []
+        if (restarted_at := self.world.machines[node].restarted_at) is not None:
+            waited = max(waited, restarted_at + RESTART_MS)
         if known.watchdog_ms and _watchdog_counts(options, ledger, node) and not self.world.options.two_node:
             found.append(lost + known.watchdog_ms + timing.margin_ms)
         found += self._answered_at(ledger, node) if ProofKind.DISK in options.proofs else []

@@ -36,11 +36,13 @@ def _restarted(world: World, node: NodeId, words: Sequence[str]) -> None:
     `words` contains two delays in ms:
     - from the end of the old process to the start of the new process;
     - from the moment when the new process connects to corosync until the hypervisor reports the node's capacity.
+
+    With the third word `announced`, the old process tells the members, as releases from 0.4.0 on do.
     """
-    pause, late = map(int, words)
+    pause, late = map(int, words[:2])
     if node not in world.daemons:
         return
-    world.daemon_ends(node, Departure.PROCDOWN)
+    world.daemon_ends(node, Departure.LEAVE if "announced" in words else Departure.PROCDOWN)
     world.heap.after(pause, partial(_begins, world, node, late))
 
 
@@ -132,7 +134,7 @@ def _retires(world: World, node: NodeId, daemon: Daemon) -> None:
     """Simulate a daemon whose core has failed: leave the CPG group, then poll the group's membership."""
     if daemon.connected:
         daemon.connected = False
-        world.totem.disconnect(node, Departure.LEAVE)
+        world.totem.disconnect(node, Departure.PROCDOWN)
 
     def look() -> None:
         if world.daemons.get(node) is daemon:
@@ -221,7 +223,9 @@ def first_words(dice: Random, begun: Sequence[tuple[int, str]]) -> list[Drawn]:
 
 
 def _restart_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
-    return (str(dice.choice((20, 300, 1000, 2000))), str(dice.choice((0, dice.randint(1, 40), dice.randint(1, 40), 3000))))
+    pause, *how = dice.choice(("20", "300 announced", "1000", "2000 announced")).split()
+    late = dice.choice((0, dice.randint(1, 40), dice.randint(1, 40), 3000))
+    return (pause, str(late), *how)
 
 
 CARE_FAULTS: dict[str, Fault] = {

@@ -102,6 +102,8 @@ class Machine:
     reload_refused: bool = False
     frozen: bool = False
     """True if the whole machine is frozen, so that no process runs."""
+    restarted_at: int | None = None
+    """When its daemon last announced a restart."""
     out: bool = False
     """True if this machine's daemon has stopped corosync."""
     barred: bool = False

@@ -312,6 +312,10 @@ class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
         for node in self._nodes(names):
             self.w.daemon_ends(node, Departure.PROCDOWN)
 
+    def do_daemon_exits_to_restart(self, *names: str) -> None:
+        for node in self._nodes(names):
+            self.w.daemon_ends(node, Departure.LEAVE)
+
     def do_daemon_start(self, *names: str) -> None:
         for node in self._nodes(names):
             self.w.start_daemon(node)

@@ -224,7 +224,7 @@ class Daemon:
     def leave(self) -> None:
         self.left = True
         self.world.tell(self.machine.id, "leaves")
-        self.world.heap.after(0, lambda: self.world.daemon_ends(self.machine.id, Departure.LEAVE, self))
+        self.world.heap.after(0, lambda: self.world.daemon_ends(self.machine.id, Departure.PROCDOWN, self))
 
 
 class Nodes(ABC):
@@ -436,6 +436,8 @@ class Nodes(ABC):
         if daemon is None or (only is not None and daemon is not only):
             return
         del self.daemons[node]
+        if reason is Departure.LEAVE:
+            self.machines[node].restarted_at = self.heap.now
         daemon.alive = False
         self.totem.disk_votes.daemon_ended(node)
         self._daemon_ended(node)
