@@ -89,8 +89,23 @@ def _handing_over(s: VmsScope, now: Instant) -> bool:
 def empty(s: VmsScope, now: Instant) -> bool:
     """Return True if no VMs are left, or if the wait for them timed out. The node then suspends remaining VMs and leaves."""
     assert s.departure.emptying is not None
-    over = now >= s.departure.emptying + EMPTYING_MS + SHUT_DOWN_MS
+    ends_at = s.departure.emptying + EMPTYING_MS + SHUT_DOWN_MS
+    over = now >= ends_at
+    if over and any(_may_still_shut_down(instance, now) for instance in _ours(s)):
+        over = now >= ends_at + SHUT_DOWN_MS
     return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
+
+
+def _may_still_shut_down(instance: Instance, now: Instant) -> bool:
+    """Return True if the guest has not had its time to shut down. It can be asked only after its migration has ended."""
+    runs = instance.state is VmState.RUNNING or instance.sending
+    return runs and (instance.asked_at is None or now < instance.asked_at + SHUT_DOWN_MS)
+
+
+def out_of_time(s: VmsScope, now: Instant) -> bool:
+    """Return True if this leaving node must give its migrations up, so that the guests can shut down."""
+    since = s.departure.emptying
+    return since is not None and now >= since + EMPTYING_MS and s.config.vms.on_shutdown is not OnShutdown.REFUSE
 
 
 def stopping(s: VmsScope, now: Instant) -> bool:
@@ -98,7 +113,7 @@ def stopping(s: VmsScope, now: Instant) -> bool:
     how = s.config.vms.on_shutdown
     if s.departure.emptying is None or how is OnShutdown.REFUSE:
         return False
-    return how is OnShutdown.STOP or now >= s.departure.emptying + EMPTYING_MS or nobody_takes(s)
+    return how is OnShutdown.STOP or out_of_time(s, now) or nobody_takes(s)
 
 
 def nobody_takes(s: VmsScope) -> bool:

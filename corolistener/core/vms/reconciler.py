@@ -395,7 +395,7 @@ def deadline(s: VmsScope) -> list[Instant]:
         at.append(over)
     if s.departure.emptying is not None:
         over = Instant(s.departure.emptying + EMPTYING_MS)
-        at += [s.departure.ask_at, over, Instant(over + SHUT_DOWN_MS)]
+        at += [s.departure.ask_at, over, Instant(over + SHUT_DOWN_MS), Instant(over + 2 * SHUT_DOWN_MS)]
     if s.instances.any and not s.lease.ever_held and s.adopt_until is not None:
         at.append(s.adopt_until)
     return at

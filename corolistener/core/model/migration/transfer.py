@@ -13,6 +13,8 @@ SLOW_MS = 15_000
 """A migration counts as slow after this time without progress."""
 GIB_MS = 1000
 """The additional time without traffic for each GiB of the VM, because the target may have to allocate all of it first."""
+START_TIMEOUTS = 5
+"""How many timeouts may pass before the first page. The target starts its instance then, and the source sees no progress."""
 SHRINKS = 0.99
 """A round counts as smaller than another if it has at most this share of its size."""
 ROUNDS_MOST = 3
@@ -80,7 +82,8 @@ class Progress:
 
     def hopeless(self, timeout_ms: int, memory_kib: int, now: Instant) -> str:
         """Return why the migration must be given up, or ''."""
-        if now >= self.moved_at + timeout_ms + (memory_kib >> 20) * GIB_MS:
+        still_ms = timeout_ms if self.last.round else START_TIMEOUTS * timeout_ms
+        if now >= self.moved_at + still_ms + (memory_kib >> 20) * GIB_MS:
             where = f"after {self.last.sent // MIB} MiB" if self.last.sent else "before the first page"
             return f"it has stalled {where}: nothing was sent for {(now - self.moved_at) // 1000} s"
         tried = self.last.sent - self.mark >= ROUNDS_MOST * self.most * SHRINKS

@@ -13,6 +13,7 @@ from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms import departure
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -45,6 +46,8 @@ def _watch(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) ->
         return []
     if instance.sending and (why := (moves.cancelled(row) if row is not None else "") or instance.stuck):
         _abort(s, instance, transfer, why, now)  # with `stuck`, the job has outlived our connection to the hypervisor
+    if instance.sending and departure.out_of_time(s, now):
+        _abort(s, instance, transfer, "its node leaves, and the guest needs the remaining time to shut down", now)
     if instance.stuck and transfer.ending_at is None:
         transfer.ending_at = now
     _report(s, instance, transfer, now)

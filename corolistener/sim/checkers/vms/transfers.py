@@ -4,8 +4,10 @@ from dataclasses import dataclass
 
 from corolistener.core.model.config import MigrationConfig
 from corolistener.core.model.migration import moves
+from corolistener.core.model.migration.transfer import START_TIMEOUTS
 from corolistener.core.protocol.actions import SteerMigration, TicketedAction
 from corolistener.core.state import State
+from corolistener.core.vms.departure import EMPTYING_MS
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.machines import Machine
@@ -74,7 +76,8 @@ class TransferChecker(VmRule):
         now = self.world.heap.now
         if seen.cancelled_at is not None and now > max(seen.since, seen.cancelled_at) + SLACK_MS:
             return "it is cancelled"
-        if now > max(seen.since, seen.moved_at) + TIMEOUT_MS + SLACK_MS:
+        still_ms = TIMEOUT_MS if job.copy is not None else START_TIMEOUTS * TIMEOUT_MS
+        if now > max(seen.since, seen.moved_at) + still_ms + SLACK_MS:
             return f"it has stalled since {seen.moved_at} ms"
         if job.copy is not None and now > seen.since + seen.still_ms + _bound_ms(job.copy):
             return f"it is in round {job.copy.round}"
@@ -87,6 +90,8 @@ class TransferChecker(VmRule):
         if job is None or job.copy is None or job.aborted or (seen := self.seen.get(job)) is None:
             return None
         s = self.world.daemons[machine.id].pump.core.state
+        if s.departure.emptying is not None and s.pace.last_step >= s.departure.emptying + EMPTYING_MS:
+            return None  # the guest needs the remaining time to shut down
         failed = s.instances.vms[action.name].stuck or moves.cancelled(s.replica.ledger.placements[action.name])
         blind = machine.id in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS
         if failed or blind or seen.cancelled_at is not None or not _converges(job.copy):
