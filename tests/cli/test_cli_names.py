@@ -63,7 +63,7 @@ def test_commands_and_refusals_show_no_ids(typed: Type, scene: Scene) -> None:
     says(typed, "maintenance n1 on", "n1")
     says(typed, "why node n1", "at n0 asked for that; `corolistener maintenance n1 off` ends it")
     says(typed, "vm migrate db --to n1", "db does not fit on n1: n1 takes no VMs now")
-    assert scene.node.reason_not_to_start("db", "", ()) == "db belongs on n2"
+    assert scene.node.reason_not_to_start("db", "", ()) == "db belongs on n2; `corolistener vm migrate --to NODE db` moves it"
 
     scene.play("kill n3", "advance 15s")
     says(typed, "why vm db", "if you are certain that n2 is off, `corolistener fence --confirm n2`")

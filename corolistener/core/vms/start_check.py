@@ -5,6 +5,7 @@ from collections.abc import Iterable
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.rows import Placed
+from corolistener.core.protocol import commands
 from corolistener.core.vms import activation, watchdog
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -59,7 +60,10 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
         return "" if arriving else f"{name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
     if row.node == s.me and watchdog.holds_back(s):
         return "the watchdog of this node is not armed yet"
-    return "" if row.node == s.me else f"{name} belongs on {presence.called(s, row.node)}"
+    if row.node == s.me:
+        return ""
+    instead = commands.about_vm("migrate --to NODE" if row.on else "start --on NODE", name)
+    return f"{name} belongs on {presence.called(s, row.node)}; `{instead}` moves it"
 
 
 def _writes(s: VmsScope, row: Placed) -> str:

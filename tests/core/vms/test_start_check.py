@@ -34,9 +34,9 @@ def until(teller: Teller, so: object, most_ms: int = 60_000) -> None:
 def test_it_may_be_started_where_it_belongs_and_nowhere_else() -> None:
     teller = cluster("vm create a on n1", "settle")
     assert refusal(teller, 1) == ""
-    assert refusal(teller, 2) == "a belongs on n1"
+    assert refusal(teller, 2) == "a belongs on n1; `corolistener vm migrate --to NODE a` moves it"
     teller.play(["vm stop a", "advance 5s"])
-    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on n1"]
+    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on n1; `corolistener vm migrate --to NODE a` moves it"]
 
 
 def test_what_nobody_placed_is_not_ours_to_judge_even_without_a_quorum() -> None:
@@ -59,7 +59,7 @@ def test_while_it_migrates_it_may_only_begin_where_it_goes() -> None:
     until(teller, lambda: refusal(teller, 2) == "")
     assert [refusal(teller, 1), refusal(teller, 3)] == ["a is on its way from n1 to n2"] * 2
     teller.play(["settle"])
-    assert [refusal(teller, 1), refusal(teller, 2)] == ["a belongs on n2", ""]
+    assert [refusal(teller, 1), refusal(teller, 2)] == ["a belongs on n2; `corolistener vm migrate --to NODE a` moves it", ""]
 
 
 def test_one_that_is_stopped_first_begins_nowhere_until_it_has_stopped() -> None:
@@ -100,7 +100,7 @@ def test_a_node_that_has_given_it_up_leaves_it_to_the_others() -> None:
 def test_a_vm_is_its_uuid_whatever_it_is_called() -> None:
     teller = cluster("vm create a on n1", "settle")
     assert refusal(teller, 1, "renamed", "uuid-of-a") == ""
-    assert refusal(teller, 2, "renamed", "uuid-of-a") == "a belongs on n1"
+    assert refusal(teller, 2, "renamed", "uuid-of-a") == "a belongs on n1; `corolistener vm migrate --to NODE a` moves it"
     taken = "another VM of this name is managed by the cluster, with UUID uuid-of-a"
     assert [refusal(teller, node, A, "uuid-of-another") for node in (1, 2)] == [taken] * 2
 
