@@ -16,6 +16,12 @@ import stat
 import sys
 import time
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from corolistener.host.storage_probe import T
+
 CELL = 4096
 ACCESS = {"read": os.O_RDONLY, "write": os.O_RDWR | os.O_DSYNC, "exclusive": os.O_RDWR | os.O_DSYNC | os.O_EXCL}
 ACCESS["shared"] = ACCESS["write"]
@@ -26,10 +32,23 @@ MISSING = "No such file or directory: check the path and the mount; `corolistene
 BUSY = "it is in use: it or one of its partitions is mounted, is swap, or is held by device-mapper, RAID or a program"
 
 
+def _permitted(path: str, call: "Callable[[], T]") -> "T":
+    try:
+        return call()
+    except PermissionError:
+        from corolistener.host.storage_probe import as_owner
+
+        return as_owner(path, call)
+
+
+def _look(path: str) -> os.stat_result:
+    return _permitted(path, lambda: os.stat(path))
+
+
 def _is_device(path: str) -> bool:
     try:
         return stat.S_ISBLK(os.stat(path).st_mode)
-    except FileNotFoundError:
+    except (FileNotFoundError, PermissionError):
         return False
 
 
@@ -47,10 +66,11 @@ class Opened:
             if why := shares.refusal(path):
                 raise OSError(why)
             numbered = shares.numbers_files(path)
-        mode = os.stat(path).st_mode  # before the open, which would start a watchdog or wait for a FIFO
+        mode = _look(path).st_mode  # before the open, which would start a watchdog or wait for a FIFO
         if not (stat.S_ISBLK(mode) or stat.S_ISREG(mode)):
             raise OSError("it is not a block device or a regular file")
-        self.file = open(os.open(path, ACCESS[access] | os.O_DIRECT), "rb", buffering=0)  # noqa: SIM115
+        descriptor = _permitted(path, lambda: os.open(path, ACCESS[access] | os.O_DIRECT))
+        self.file = open(descriptor, "rb", buffering=0)  # noqa: SIM115
         if access == "exclusive":  # other tools read through the page cache, which knows nothing of other machines' writes
             os.posix_fadvise(self.file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
         self.look, self.cells = os.fstat(self.file.fileno()), self.file.seek(0, os.SEEK_END) // CELL
@@ -86,7 +106,7 @@ class Worker:
 
     def _open(self, anew: bool) -> Opened:
         if self._opened is not None and anew:
-            look = os.stat(self._path)
+            look = _look(self._path)
             if not (look.st_nlink and os.path.samestat(look, self._opened.look) and look.st_size >= self._opened.look.st_size):
                 self._close()
             self._returned()

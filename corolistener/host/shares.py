@@ -4,11 +4,10 @@ import contextlib
 import os
 import re
 
-from corolistener.host.storage_probe import listed_point, mount_of
+from corolistener.host.storage_probe import as_owner, followed, listed_point, mount_of
 
 LOCKING = re.compile(r"cifs|smb3|ceph|gfs2|ocfs2|fuse\.(ceph|ceph-fuse|glusterfs)")
 """File systems that lock a file for each write, or lease it to a client. The lock of a dead node blocks the others."""
-STEPS_MOST = 64
 
 
 def refusal(path: str) -> str:
@@ -30,21 +29,6 @@ def numbers_files(path: str) -> bool:
     return mount.kind.startswith("nfs") or not mount.remote
 
 
-def followed(path: str) -> str:
-    """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
-    found, parts = "/", path.split("/")
-    for _ in range(STEPS_MOST):
-        if not parts:
-            break
-        found = os.path.normpath(os.path.join(found, parts.pop(0)))
-        if found != "/" and mount_of(found).remote:
-            break
-        with contextlib.suppress(OSError):
-            link = os.readlink(found)
-            found, parts = "/" if link.startswith("/") else os.path.dirname(found), [*link.split("/"), *parts]
-    return os.path.normpath(os.path.join(found, *parts))
-
-
 def identity(path: str) -> str:
     """Return a word that changes when the name leads to another device or mount. Returns even if a share hangs."""
     found = followed(path)
@@ -53,3 +37,17 @@ def identity(path: str) -> str:
         if not mount.remote and (device := os.stat(found).st_rdev):
             return f"device{device}"
     return f"mount{mount.number}"
+
+
+def permits(path: str, access: int) -> bool:
+    """Return whether root, the owner or QEMU's user has this access (os.W_OK ...) to a path. Blocks like `refusal`."""
+
+    def ask() -> None:
+        if not os.access(path, access, effective_ids=True):
+            raise PermissionError
+
+    try:
+        as_owner(path, ask)
+    except PermissionError:
+        return False
+    return True

@@ -9,21 +9,28 @@ With paths as arguments, the program flushes them instead (effects/vm/late_write
 
 import contextlib
 import errno
+import glob
 import json
 import mmap
 import os
+import pwd
 import re
 import select
 import socket
 import stat
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import NamedTuple, TypeVar
 
 T = TypeVar("T")
 BLOCK = 4096
+STEPS_MOST = 64
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
+UNITS = "/etc/systemd/system/*.*/*.mount"
+"""The mount units that are enabled."""
+NOT_MOUNTED = " is not mounted"
+QEMU_USERS = ("libvirt-qemu", "qemu")
 PROGRESS = b"."
 NFS = ("nfs", "nfs4")
 REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
@@ -79,18 +86,87 @@ def names_devices(path: str) -> bool:
     return path.startswith("/dev/") and not path.startswith("/dev/shm")
 
 
+def followed(path: str) -> str:
+    """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
+    remote = {row[4] for row in _rows(MOUNTS) if REMOTE.fullmatch(row[row.index("-") + 1])}
+    found, parts = "/", path.split("/")
+    for _ in range(STEPS_MOST):
+        if not parts:
+            break
+        found = os.path.normpath(os.path.join(found, parts.pop(0)))
+        if found != "/" and found in remote:
+            break
+        with contextlib.suppress(OSError):
+            link = os.readlink(found)
+            found, parts = "/" if link.startswith("/") else os.path.dirname(found), [*link.split("/"), *parts]
+    return os.path.normpath(os.path.join(found, *parts))
+
+
 def mount_of(path: str) -> Mount:
-    """Return the mount that contains a path. Links are not followed: the storage may hang."""
+    """Return the mount that contains a path. Only local links are followed: the storage may hang."""
     mounts = {row[4].rstrip("/"): row for row in _rows(MOUNTS)}
-    point = _deepest([f"{point}/" for point in mounts], path)
+    point = _deepest([f"{point}/" for point in mounts], followed(path))
     if (row := mounts.get(point)) is None:
         return Mount()
     return Mount(row[0], point, row[row.index("-") + 1], tuple(row[-1].split(",")))
 
 
 def listed_point(path: str) -> str:
-    """Return the mount point that contains a path by /etc/fstab; '' for the root."""
-    return _deepest([row[1] for row in _rows(FSTAB) if len(row) > 3 and "noauto" not in row[3].split(",")], path)
+    """Return the mount point that contains a path by /etc/fstab or by a mount unit; '' for the root."""
+    points = [
+        followed(row[1]) for row in _rows(FSTAB) if len(row) > 3 and row[1][0] == "/" and "noauto" not in row[3].split(",")
+    ]
+    for unit in glob.glob(UNITS):
+        with contextlib.suppress(OSError), open(unit, errors="surrogateescape") as file:
+            points += re.findall(r"(?m)^Where *= *(.*\S)", file.read())
+    return _deepest(points, path)
+
+
+def in_fstab(point: str) -> bool:
+    """Return whether /etc/fstab describes this mount point."""
+    return any(followed(row[1]) == point for row in _rows(FSTAB) if len(row) > 2)
+
+
+def as_owner(path: str, call: Callable[[], T]) -> T:
+    """Make a call that uses `path`. If a share refuses it because root is squashed, repeat it as the file's owner, and then as
+    QEMU's user. An open file keeps these rights. All threads change their user meanwhile, so the daemon must not call this."""
+    try:
+        return call()
+    except PermissionError:
+        for uid, gid in _owners(path) if os.geteuid() == 0 else ():
+            with contextlib.suppress(PermissionError), as_user(uid, gid):
+                return call()
+        raise
+
+
+def _owners(path: str) -> Iterator[tuple[int, int]]:
+    while not os.path.exists(path) and path != os.path.dirname(path):  # root may be unable to enter the directory
+        path = os.path.dirname(path)
+    with contextlib.suppress(OSError):
+        look = os.stat(path)
+        yield look.st_uid, look.st_gid
+    for name in QEMU_USERS:
+        with contextlib.suppress(KeyError):
+            user = pwd.getpwnam(name)
+            yield user.pw_uid, user.pw_gid
+
+
+@contextlib.contextmanager
+def as_user(uid: int, gid: int) -> Iterator[None]:
+    """Let this process, which is root's, use files as another user."""
+    before = os.getegid()
+    try:
+        os.setegid(gid)
+        os.seteuid(uid)
+        yield
+    finally:
+        os.seteuid(0)
+        os.setegid(before)
+
+
+def opened(path: str, flags: int) -> int:
+    """Open a file on a share, as its owner if necessary. Raises OSError."""
+    return as_owner(path, lambda: os.open(path, flags))
 
 
 def _kind(path: str) -> int:
@@ -103,10 +179,14 @@ def _kind(path: str) -> int:
         return stat.S_IFREG
 
 
+def _room(path: str) -> os.statvfs_result:
+    return as_owner(path, lambda: os.statvfs(path))
+
+
 def _read(path: str) -> None:
     """Read the first block from the storage itself, because the page cache answers long after a failure. Raises OSError."""
     try:
-        with open(os.open(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file, mmap.mmap(-1, BLOCK) as block:
+        with open(opened(path, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as file, mmap.mmap(-1, BLOCK) as block:
             os.preadv(file.fileno(), [block], 0)
     except OSError as error:
         if error.errno not in ANSWERED:
@@ -119,10 +199,10 @@ def flush(path: str) -> None:
     An error is an answer too: the kernel has given the writes up.
     """
     with contextlib.suppress(OSError):
-        os.statvfs(path)  # NFS asks its server, even if the file cannot be opened by a squashed root
+        _room(path)  # NFS asks its server, even if the file cannot be opened
         if (kind := _kind(path)) not in (stat.S_IFREG, stat.S_IFBLK):
             return
-        with open(path, "rb", buffering=0) as file:
+        with open(opened(path, os.O_RDONLY), "rb", buffering=0) as file:
             os.fsync(file)
             if kind == stat.S_IFREG:
                 file.read(1)  # on NFS, a buffered read waits for all direct writes to the file
@@ -184,12 +264,12 @@ class Probe:
         real = self._ask(os.path.realpath, path)
         point = _deepest([row[4] for row in _rows(MOUNTS)], real)
         if len(expected := _deepest([listed_point(real), self.mounted_at], real)) > len(point):
-            raise Failed(f"{expected} is not mounted")
+            raise Failed(expected + NOT_MOUNTED)
         return point
 
     def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
         point = self._mount_point(path)
-        read_only = self._ask(os.statvfs, path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server, unlike for stat
+        read_only = self._ask(_room, path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server, unlike for stat
         if read_only and any(written for _, written in disks):
             raise Failed("it is mounted read-only")
         if mount_of(point).kind not in NFS:  # there, a file may be delegated to a lost node, and block for the server's lease

@@ -46,7 +46,7 @@ from corolistener.effects.vm.settings import kind_of
 from corolistener.effects.vm.storages import Disk, lasting, storage_of, unlocked, written_disks
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
-from corolistener.host import shares, storage_probe
+from corolistener.host import storage_probe
 from corolistener.host.weak_watchdog import weakness
 from corolistener.ids import NeedsId, NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
@@ -290,7 +290,7 @@ class VmEffects:
 
 def _storage_of(disk: str | None, declared: tuple[str, ...]) -> str:
     """Return the storage that contains the heartbeat disk, if that is a block device. A share may hang, and is not touched."""
-    if disk is None or storage_probe.mount_of(shares.followed(disk)).remote:
+    if disk is None or storage_probe.mount_of(disk).remote:
         return ""
     return storage_of(Disk("", "block", disk), declared, {}) or ""
 

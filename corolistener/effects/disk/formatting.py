@@ -1,6 +1,7 @@
 """Makes a heartbeat disk, but only of a device or file that shows no sign of another use."""
 
 import asyncio
+import contextlib
 import mmap
 import os
 import secrets
@@ -65,7 +66,7 @@ class Formatting:
 
     def examine(self, force: bool, look_s: float = LOOK_S) -> None:
         """Raise RequestRefused or EffectError unless the device may be formatted. `force` accepts signatures."""
-        if not in_time(self.path, lambda: os.path.lexists(self.path)) and not storage_probe.names_devices(self.path):
+        if not in_time(self.path, self._exists) and not storage_probe.names_devices(self.path):
             self.new = self._file = True
             if why := in_time(self.path, lambda: self._obstacle(force)):
                 raise RequestRefused("bad-request", why)
@@ -76,6 +77,9 @@ class Formatting:
             needed = f"{self.layout.slots} slots need {self.layout.size * CELL // 1024} KiB"
             raise RequestRefused("too-small", f"{self.path} has {image.size * CELL // 1024} KiB, but {needed}")
         self._examine_content(image.size, force, look_s)
+
+    def _exists(self) -> bool:
+        return os.path.lexists(self.path) or shares.permits(self.path, os.F_OK)
 
     def _examine_content(self, size: int, force: bool, look_s: float) -> None:
         self._seen = self._read(min(size, CELLS_MOST))
@@ -103,7 +107,7 @@ class Formatting:
             self._wipefs("--all", "--force")
         used = []
         if self._file:
-            in_time(self.path, self._fill)
+            in_time(self.path, lambda: storage_probe.as_owner(self.path, self._fill))
         else:
             used = [(index, EMPTY) for index in range(self.layout.size) if self._seen[index] != EMPTY]
         image = asyncio.run(self._device.exchange(used, [range(self.layout.size)]))
@@ -111,6 +115,17 @@ class Formatting:
         table = slots.arranged(empty, self.layout, cluster, "")
         writes = slots.writes(image, self.layout, empty, table, cluster, time.time())
         asyncio.run(self._device.exchange([*writes, (MAGIC, self.layout.header)]))
+
+    def discard(self) -> None:
+        """Delete a file that this attempt has created, and its hidden directory if that is empty."""
+        if not self.new:
+            return
+        self._device.close()
+        path = Path(self.path)
+        with contextlib.suppress(EffectError):
+            in_time(self.path, lambda: storage_probe.as_owner(self.path, lambda: path.unlink(missing_ok=True)))
+            if path.parent.name == HIDDEN:
+                in_time(self.path, lambda: storage_probe.as_owner(self.path, path.parent.rmdir))
 
     def _obstacle(self, force: bool) -> str:
         """Return why the file must not be created, or ''. Blocks."""
@@ -123,9 +138,8 @@ class Formatting:
         mount = storage_probe.mount_of(str(directory))
         if not (force or mount.remote or mount.point == str(directory)):
             return f"{directory} is a local directory: mount the share there, or give --force if other nodes reach it"
-        if not os.access(parent if parent.exists() else directory, os.W_OK):
-            mend = f"if the export squashes root, create {HIDDEN} in it on the server, and give that to the anonymous user"
-            return f"root may not write to {directory}: {mend}"
+        if not shares.permits(str(parent if os.path.exists(parent) else directory), os.W_OK):
+            return f"root may not write to {directory}: if the export squashes root, give it to QEMU's user on the server"
         room = os.statvfs(directory)
         return f"{directory} is full" if room.f_blocks and room.f_bavail * room.f_frsize < self.layout.size * CELL else ""
 

@@ -18,6 +18,7 @@ from xml.etree import ElementTree
 from corolistener.core.model.health import WHY_MOST, StorageFailure
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import Event, StoragesChanged
+from corolistener.effects.vm.devices.mounts import Mount
 from corolistener.effects.vm.domain_xml import content, disk_of
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storages import storage_of
@@ -63,7 +64,7 @@ class Worker:
     """
 
     def __init__(self, lock: str, recovered: Callable[[], None] = lambda: None) -> None:
-        self._lock, self._mounted_at, self._mounts, self._recovered = lock, "", b"", recovered
+        self._lock, self.mounted_at, self._mounts, self._recovered = lock, "", b"", recovered
         self._process: tuple[socket.socket, subprocess.Popen[bytes]] | None = None
         self._left: list[subprocess.Popen[bytes]] = []
         self._hangs = False
@@ -84,8 +85,8 @@ class Worker:
             assert self._process is not None
             if not self._hangs:
                 self._mounts = _mounts()
-                self._process[0].send(json.dumps([path, disks, self._mounted_at]).encode())
-            why, self._mounted_at = json.loads(await self._answer(self._process[0]))
+                self._process[0].send(json.dumps([path, disks, self.mounted_at]).encode())
+            why, self.mounted_at = json.loads(await self._answer(self._process[0]))
         except TimeoutError:
             self._hangs = True
             return HANGS
@@ -176,7 +177,7 @@ class StorageWatch:
     async def _watch(self, storage: str) -> None:
         lock = self._settings.locks and f"{self._settings.locks}/storage-{zlib.crc32(storage.encode()):08x}"
         worker, last, inputs, disks = Worker(lock, partial(self._record, storage, "")), None, object(), Disks()
-        with contextlib.closing(worker):
+        with contextlib.closing(worker), contextlib.closing(Mount()) as mount:
             while True:
                 if path := storage if storage.startswith(("/", CEPH)) else self.pools.get(storage):
                     if inputs is not self.rows:
@@ -188,6 +189,8 @@ class StorageWatch:
                     if why is not None and (why in ("", *WAITING) or last != ""):
                         self._record(storage, why)
                     self._note_speed(storage, worker.slow and not why)
+                    if why is not None:
+                        mount.tested(why, worker.mounted_at)
                     last = why
                 await asyncio.sleep(EVERY_S)
 

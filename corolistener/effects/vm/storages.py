@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
-from corolistener.host.storage_probe import mount_of, names_devices, volume_path
+from corolistener.host.storage_probe import followed, mount_of, names_devices, volume_path
 
 LINKS_MOST = 8
 POOL = "pool:"
@@ -44,6 +44,10 @@ class Disk(NamedTuple):
 def storage_of(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) -> str | None:
     """Return the most specific shared storage that contains a disk, or None for a local disk. `pools` maps pools to paths."""
     found = [each for each in declared if _holds(each, disk, pools)]
+    if not found and disk.kind in ("file", "dir"):
+        place = followed(disk.place)
+        paths = ((each, pools.get(each, each)) for each in declared)
+        found = [each for each, path in paths if path.startswith("/") and _within(place, followed(path))]
     if not found and disk.kind == "block":
         paths = ((each, pools.get(each, each)) for each in declared)
         found = [each for each, path in paths if path.startswith("/") and _on_device(disk.place, path)]

@@ -1,0 +1,77 @@
+"""Keeps the mount of a shared storage: mounts it if it is missing, and has it outlast the daemon at a shutdown."""
+
+import asyncio
+import contextlib
+import os
+import zlib
+
+from corolistener.errors import EffectError
+from corolistener.host import storage_probe, systemd
+from corolistener.host.programs import Programs
+from corolistener.host.threads import detached
+
+AGAIN_S = 5.0
+LIMIT_S = 180.0
+"""The timeout of one attempt. mount.nfs goes on trying for two minutes."""
+
+
+class Mount:
+    """The mount of one storage. At most one attempt is in flight, and the storage's tests never wait for it."""
+
+    def __init__(self) -> None:
+        self._programs = Programs()
+        self._work: asyncio.Task[None] | None = None
+        self._ordered = ""
+
+    def tested(self, why: str, point: str) -> None:
+        """Act on a test of the storage. `why` it has failed, or ''; `point`: where it was last mounted, or ''."""
+        if self._work is not None and not self._work.done():
+            return
+        if why.endswith(storage_probe.NOT_MOUNTED):
+            self._work = asyncio.create_task(self._mount(why.removesuffix(storage_probe.NOT_MOUNTED)))
+        elif not why and point != self._ordered:
+            self._work = asyncio.create_task(self._order(point))
+
+    def close(self) -> None:
+        if self._work is not None:
+            self._work.cancel()
+
+    async def _mount(self, point: str) -> None:
+        """systemd is asked if it knows the mount, so that its order, its log and an operator's mask apply."""
+        state = ""
+        if systemd.systemd():
+            state = await self._output("systemctl", "show", "--property=LoadState", point)
+        if state not in ("", "LoadState=not-found"):
+            await self._output("systemctl", "start", "--job-mode=fail", point)
+        elif await detached(lambda: storage_probe.in_fstab(point)):
+            await self._output("mount", "--target", point)
+        await asyncio.sleep(AGAIN_S)
+
+    async def _order(self, point: str) -> None:
+        """Start an empty unit that stands between the mount and the daemon. systemd stops the three in the reverse order.
+
+        The daemon's own unit must not follow the mount: its restart would wait for a server that is away.
+        """
+        self._ordered = point
+        if not point:
+            return
+        with contextlib.suppress(EffectError):
+            if await detached(systemd.runs_this_process):
+                mount = await self._output("systemd-escape", "--path", "--suffix=mount", point)
+                await self._output(
+                    "systemd-run",
+                    f"--unit=corolistener-storage-{zlib.crc32(os.fsencode(point)):08x}",  # so there is only one
+                    "--description=corolistener leaves before its storage is unmounted",
+                    f"--property=After={mount}",
+                    "--property=Before=corolistener.service virt-guest-shutdown.target",
+                    "--remain-after-exit",
+                    "/bin/true",
+                )
+
+    async def _output(self, *words: str) -> str:
+        """Run a program, and return its output. The next test of the storage shows whether it has helped."""
+        try:
+            _, output = await asyncio.wait_for(self._programs.output(words, b""), LIMIT_S)
+        except OSError:
+            return ""
+        return output.strip()
