@@ -158,6 +158,21 @@ class Lines:
         finally:
             self._give(connection)
 
+    @contextlib.contextmanager
+    def fresh(self) -> Iterator[Connection]:
+        """Open a connection outside the pool, to ask about networks, secrets or pools. Raises libvirtError.
+
+        virtqemud keeps its own connection to their daemons for each client, and never reopens it after their restart.
+        """
+        if self.kind == ALONE:
+            yield self._ear
+            return
+        connection = libvirt.open(self._uri)
+        try:
+            yield connection
+        finally:
+            _end(connection)
+
     def warm(self) -> None:
         """Open connections in advance, so that connecting does not delay an urgent VM suspend. Raises libvirtError, Fault."""
         with contextlib.ExitStack() as stack:

@@ -326,10 +326,11 @@ def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str],
     """Look up the declared storage pools in libvirt. Returns their paths ("" if a pool has no path), and the active pools."""
     paths: dict[str, str] = {}
     reached = set()
-    with lines.line() as connection:
-        for storage in declared:
-            if not storage.startswith(POOL):
-                continue
+    pools = [storage for storage in declared if storage.startswith(POOL)]
+    if not pools:
+        return {}, frozenset()
+    with lines.fresh() as connection:
+        for storage in pools:
             try:
                 pool = connection.storagePoolLookupByName(storage.removeprefix(POOL))
                 paths[storage] = ElementTree.fromstring(pool.XMLDesc(0)).findtext("target/path", "")

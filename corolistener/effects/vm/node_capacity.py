@@ -45,7 +45,12 @@ class Room:
         def ask() -> tuple[int, int, frozenset[str]]:
             with lines.line() as connection:
                 info = connection.getInfo()
-                return int(info[1]) * 1024 - self._driver.own_kib(connection), int(info[2]), unknown(connection, needs)
+                memory_kib = int(info[1]) * 1024 - self._driver.own_kib(connection)
+                missing = unknown(connection, needs)
+            if missing:
+                with lines.fresh() as connection:
+                    missing = unknown(connection, missing)
+            return memory_kib, int(info[2]), missing
 
         memory_kib, cpus, missing = await within(ASK_S, ask)
         local = [each for each in needs if each.startswith(ON_DISK)]
