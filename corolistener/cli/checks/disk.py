@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 TOPIC = "disk"
 BALLOT_BEATS = 3
 """The winner of a split reads the claims, writes its ballot, and writes its mark."""
-KERNEL_NAME = re.compile(r"/dev/((s|v|xv)d[a-z]+[0-9]*|nvme[0-9np]+|dm-[0-9]+)")
+KERNEL_NAME = re.compile(r"/dev/((s|v|xv)d[a-z]+[0-9]*|nvme[0-9np]+|dm-[0-9]+|mapper/mpath[a-z]+(-part[0-9]+|[0-9]*))")
 
 
 def look(found: Found) -> Iterator[Finding]:
@@ -85,7 +85,7 @@ def beat(found: Found, status: "Status") -> Iterator[Finding]:
 
 def unstable(path: str) -> str:
     """Return a warning if the kernel may give this name to another device; else ''."""
-    why = f"the name {path} can differ between nodes and boots: use a path in /dev/disk/by-id or /dev/mapper"
+    why = f"the name {path} can differ between nodes and boots: use a path in /dev/disk/by-id"
     return why if KERNEL_NAME.fullmatch(path) else ""
 
 
