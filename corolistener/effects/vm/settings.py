@@ -6,6 +6,8 @@ from enum import Enum
 from urllib.parse import parse_qsl, urlencode, urlsplit, urlunsplit
 
 UNSAFE = "unsafe"
+PROTECTS = "owners stopped"
+"""The text by which to tell that an installed hook of libvirt keeps the owners of images."""
 GIVES = "\ngive_devices() {"
 """The text by which to tell that an installed hook of libvirt gives block devices to QEMU's user."""
 ENCRYPTED = ("", "tls", "ssh", "libssh", "libssh2")

@@ -1,0 +1,48 @@
+"""The paths of a VM's disks, from the XML that libvirt gives to its hook. A hook must not call libvirt."""
+
+import glob
+import grp
+import os
+import pwd
+from xml.etree import ElementTree
+from xml.etree.ElementTree import Element
+
+LABEL = "seclabel[@model='dac']"
+
+
+def label_of(domain: Element, source: Element) -> str:
+    """Return USER:GROUP to which libvirt would give this disk, or '' if it leaves the owner alone. A plus marks a number."""
+    label = domain.find(f"{LABEL}[@relabel='yes']")
+    if label is None or source.find(f"{LABEL}[@relabel='no']") is not None:
+        return ""
+    return source.findtext(f"{LABEL}/label") or label.findtext("imagelabel", "")
+
+
+def ids_of(label: str) -> tuple[int, int]:
+    """Return the numbers of a label's user and group. Raises KeyError."""
+    user, _, group = label.replace("+", "").partition(":")
+    uid = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
+    gid = int(group) if group.isdecimal() else grp.getgrnam(group).gr_gid
+    return uid, gid
+
+
+def paths_of(source: Element, libvirt: str) -> list[str]:
+    """Return the files or devices of a <source>. `libvirt` is the directory of qemu.conf."""
+    if "pool" in source.attrib:
+        return _of_volume(source.attrib["pool"], source.attrib["volume"], libvirt)
+    path = source.get("file") or source.get("dev")
+    return [path] if path else []
+
+
+def _of_volume(pool: str, volume: str, libvirt: str) -> list[str]:
+    files = (f"{directory}/storage/{pool}.xml" for directory in ("/run/libvirt", libvirt))
+    file = next(filter(os.path.exists, files), None)
+    if file is None:
+        return []
+    top = ElementTree.parse(file).getroot()
+    device = top.find("source/device")
+    if top.get("type") == "iscsi" and device is not None:
+        target = glob.escape(device.attrib["path"])
+        return glob.glob(f"/dev/disk/by-path/*-iscsi-{target}-lun-{volume.rpartition(':')[2]}")
+    directory = "/dev" if top.get("type") == "mpath" else top.findtext("target/path", "")
+    return [f"{directory}/{volume}"] if directory else []
