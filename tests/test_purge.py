@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.cli.common.libvirt_defaults import LINES
 from corolistener.effects.keys.certificates import ALL, MARK
 
 CHECKOUT = Path(__file__).parents[1]
@@ -32,7 +33,7 @@ def purged(root: Path, files: dict[str, bytes]) -> set[str]:
 def test_no_key_of_our_cluster_is_left(tmp_path: Path, example: str) -> None:
     pems = [f"etc/pki/{name}" for each in ALL for name in (each.ca, *each.certificates, *each.keys)]
     files = dict.fromkeys((*LEFTOVERS, *AUTHKEYS, *pems, "etc/pki/libvirt/private/.serverkey.pem.new"), MARK)
-    assert purged(tmp_path, {**files, CONF: (CHECKOUT / "conf" / example).read_bytes()}) == {CONF}
+    assert purged(tmp_path, {**files, CONF: (CHECKOUT / "conf" / example).read_bytes()}) == {f"{CONF}.purged"}
 
 
 def test_an_imported_cluster_keeps_what_corosync_and_libvirt_need(tmp_path: Path) -> None:
@@ -48,3 +49,27 @@ def test_secrets_at_configured_paths_are_removed(tmp_path: Path, name: str) -> N
     secrets = ("srv/a b/key", "srv/a b/key.previous", "srv/s/last-good-settings.json", "srv/s.left-1/last-good-settings.json")
     others = {"srv/a b/keyring", "srv/s/other", "srv/no/last-good-settings.json"}
     assert purged(tmp_path, {f"etc/corolistener/{name}": settings, **dict.fromkeys((*secrets, *others), b"x")}) == others
+
+
+@pytest.mark.parametrize("copy", ["before-init", "0"])
+def test_corosync_gets_the_distributions_file_back(tmp_path, copy):
+    ours = (CHECKOUT / "conf/corosync.conf.example").read_bytes()
+    purged(tmp_path, {CONF: ours, f"{CONF}.{copy}": b"Debian's", AUTHKEYS[0]: b"key"})
+    assert (tmp_path / CONF).read_bytes() == b"Debian's"
+
+
+@pytest.mark.parametrize(
+    ("lines", "left"), [(LINES, b""), (LINES.replace(b"= 0", b"= 1"),) * 2, (b"dynamic_ownership = 0\n",) * 2]
+)
+def test_only_the_unedited_lines_of_an_earlier_setup_are_removed(tmp_path, lines, left):
+    purged(tmp_path, {"etc/libvirt/qemu.conf": b"a = 1\n" + lines + b"b = 2\n"})
+    assert (tmp_path / "etc/libvirt/qemu.conf").read_bytes() == b"a = 1\n" + left + b"b = 2\n"
+
+
+@pytest.mark.parametrize(("nodes", "started"), [(1, ["my web.xml"]), (2, [])])
+def test_only_the_last_node_gets_its_autostart_back(tmp_path, nodes, started):
+    autostart = tmp_path / "etc/libvirt/qemu/autostart"
+    autostart.mkdir(parents=True)
+    files = {"etc/corosync/autostart.before-init": b"my web\ndeleted\n", "etc/libvirt/qemu/my web.xml": b""}
+    purged(tmp_path, {**files, CONF: b"\tring0_addr: 192.0.2.1\n" * nodes})
+    assert [link.name for link in autostart.iterdir()] == started

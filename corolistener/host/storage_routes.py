@@ -1,6 +1,7 @@
 """Finds out whether a shared storage is reached through the same network card as the ring. Sends nothing, and blocks."""
 
 import contextlib
+import ipaddress
 import re
 import socket
 from collections.abc import Iterable
@@ -12,6 +13,8 @@ from corolistener.host.local_node import DISCARD, devices_with, own_addresses
 from corolistener.host.resolver import resolved
 
 CLASSES, POOLS = Path("/sys/class"), Path("/etc/libvirt/storage")
+ELSEWHERE = ("203.0.113.255", "2001:db8:ffff::1")
+"""Addresses that are reserved for documentation, so the kernel looks up the default route for them."""
 ON_DEVICES = ("gfs2", "ocfs2")
 ON_A_NETWORK = re.compile(r"nfs4?|cifs|smb3|ceph|fuse(\..*)?")
 
@@ -31,6 +34,17 @@ def shares_link(storages: Iterable[str], ring_address: str) -> bool:
         elif any(ring & _cards(_source(str(each))) for found in resolved(servers).values() for each in found):
             return True
     return False
+
+
+def main_address(storages: Iterable[str]) -> str:
+    """Return the local address of the route to a storage's server, or else of the default route; '' without such a route."""
+    servers = [server for storage in storages for server in _servers(storage) or ()]
+    addresses = [str(each) for found in resolved(servers).values() for each in sorted(found, key=str)]
+    for source in filter(None, map(_source, (*addresses, *ELSEWHERE))):
+        own = ipaddress.ip_address(source)
+        if not (own.is_loopback or own.is_link_local):
+            return source
+    return ""
 
 
 def _servers(storage: str) -> list[str] | None:

@@ -65,6 +65,15 @@ def disable(unit: str) -> bool:
     return True
 
 
+def enable(unit: str) -> bool:
+    """Enable and start a unit. Returns False if it was not disabled. Raises EffectError."""
+    _must("daemon-reload")
+    if _run("is-enabled", unit).stdout.strip() != "disabled":
+        return False
+    _must("enable", "--now", unit)
+    return True
+
+
 def restart_running(*units: str) -> None:
     """Restart each of the units if it exists and is running."""
     for unit in units:

@@ -485,10 +485,13 @@ class Examined(NamedTuple):
     warnings: list[Remark]
 
 
-def examine(path: str | None = None, offered: bytes | None = None) -> Examined:
-    """Read the settings, and return all errors and warnings together. `offered` replaces the installed shared settings."""
+def examine(path: str | None = None, offered: bytes | None = None, optional: bool = False) -> Examined:
+    """Read the settings, and return all errors and warnings together. `offered` replaces the installed shared settings.
+
+    With `optional`, the file at `path` may be missing.
+    """
     reading = _Reading(path or PATH, KNOWN)
-    reading.read_toml(must_exist=path is not None)
+    reading.read_toml(must_exist=path is not None and not optional)
     reading.check_agents()
     inherited = reading.read_shared(offered)
     reading.read_vmmgr()

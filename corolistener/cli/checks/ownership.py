@@ -1,11 +1,6 @@
-"""Turns off libvirt's `dynamic_ownership` during the setup, and checks that it is off (safety rule 8).
-
-With libvirt's default, the end of any instance gives its images back to root, even while the VM runs on another node.
-With the value 0, nothing gives a file to QEMU's user, and only our hook gives it the block devices.
-"""
+"""Checks that QEMU's user gets the disks of its VMs, and keeps them while an instance ends on another node (safety rule 8)."""
 
 import contextlib
-import grp
 import os
 import pwd
 import re
@@ -14,22 +9,19 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from corolistener.cli.checks.findings import ERROR, NOTE, OK, Finding, Found
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import local_s
-from corolistener.effects.vm.settings import GIVES, QEMU, kind_of
-from corolistener.errors import EffectError
+from corolistener.cli.common import libvirt_defaults
+from corolistener.cli.common.libvirt_defaults import MOST
+from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
 from corolistener.host import files
+from corolistener.integrations.libvirt_hook.sources import ids_of
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
     from corolistener.effects.vm.audit import Use
 
-QEMU_CONF = "/etc/libvirt/qemu.conf"
 SETTING = re.compile(rb"^[ \t]*dynamic_ownership[ \t]*=[ \t]*([0-9]+)", re.MULTILINE)
-LINES = b"\n# corolistener: the end of an instance here must not take its images from an instance on another node.\n"
-LINES += b"dynamic_ownership = 0\n"
-MOST = 1 << 20
-OWNER = "images must then belong to QEMU's user (Debian: chown libvirt-qemu IMAGE)"
 OPENS = 'while [ $# -gt 0 ]; do test -r "$2" && test "$1" "$2"; echo $?; shift 2; done'
 """Asks the kernel, and so an NFS server too. An `open` could recall a delegation, and makes udev renew a device."""
 
@@ -40,26 +32,10 @@ def matters(settings: Settings) -> bool:
     return shared and settings.vms.uri is not None and kind_of(settings.vms.uri).own_files
 
 
-def turn_off(settings: Settings) -> bool:
-    """Add the setting, unless the file has a value already. Return True if libvirt must be restarted. Raises EffectError."""
-    path = Path(QEMU_CONF).resolve()
-    if not matters(settings) or not path.parent.is_dir():
-        return False
-    try:
-        text, look = files.read(path, MOST) if path.exists() else (b"", None)
-        if SETTING.search(text):
-            return False
-        files.put(path, text + LINES, files.owner_of(look) if look else files.Owner(0o600), path.with_suffix(".new"))
-    except OSError as error:
-        raise EffectError("write", files.words(error, path)) from None
-    print(f"wrote dynamic_ownership = 0 into {QEMU_CONF}; {OWNER}")
-    return True
-
-
 def _changes_owners() -> bool:
     """Return whether libvirt changes the owners of disks. Raises OSError."""
     try:
-        value = SETTING.search(files.read(Path(QEMU_CONF), MOST)[0])  # libvirt uses the first value
+        value = SETTING.search(files.read(Path(libvirt_defaults.QEMU_CONF), MOST)[0])  # libvirt uses the first value
     except FileNotFoundError:
         return True
     return value is None or bool(value[1].strip(b"0"))
@@ -74,25 +50,31 @@ def is_off() -> bool:
 
 
 def check(found: Found) -> Iterator[Finding]:
-    """Check that libvirt leaves the owners of shared images alone."""
+    """Check that libvirt gives files to QEMU's user, and that our hook keeps it from taking shared images back."""
     if not matters(found.settings):
         return
-    try:
-        changes = _changes_owners()
-    except OSError as error:
-        yield Finding(NOTE, "vms", f"cannot check that dynamic_ownership is 0: {error.strerror}", QEMU_CONF)
-        return
-    if changes:
+    harm = "with dynamic_ownership = 0, new disks, snapshots, backups and TPMs fail with 'Permission denied'"
+    if libvirt_defaults.changed():
+        yield Finding(
+            WARNING, "vms", f"{harm}: {libvirt_defaults.COMMAND} restores libvirt's defaults", libvirt_defaults.QEMU_CONF
+        )
+    elif is_off():
+        mend = f"corolistener does not need that line; remove it, and run {libvirt_defaults.COMMAND}"
+        yield Finding(NOTE, "vms", f"{harm}: {mend}", libvirt_defaults.QEMU_CONF)
+    elif (hook := _hook()) and PROTECTS not in hook:
         harm = "libvirt takes a shared image from the VM that runs elsewhere when an old instance ends here"
-        yield Finding(ERROR, "vms", f"{harm}: write dynamic_ownership = 0 and restart libvirtd; {OWNER}", QEMU_CONF)
-    else:
-        yield Finding(OK, "vms", "libvirt does not change the owners of images", QEMU_CONF)
+        yield Finding(ERROR, "vms", f"{harm}: `corolistener hooks install`", libvirt_defaults.QEMU_CONF)
+
+
+def _hook() -> str:
+    """Return the text of libvirt's hook, or ''. Another check reports a missing hook."""
+    hook = Path(libvirt_defaults.QEMU_CONF).parent / "hooks" / QEMU.hook
+    return hook.read_text(errors="replace") if os.access(hook, os.X_OK) else ""
 
 
 def disks(uses: Sequence["Use"]) -> Iterator[Finding]:
     """Report each of these disks that exists, and that QEMU's user could not open at the start of its VM."""
-    hook = Path(QEMU_CONF).parent / "hooks" / QEMU.hook
-    gives = os.access(hook, os.X_OK) and GIVES in hook.read_text(errors="replace")
+    gives = GIVES in _hook()
     there = [use for use in uses if os.path.exists(use.path)]
     tried = [use for use in there if not (gives and _is_given(use))]
     wrong = [each for user in sorted({use.user for use in tried}) for each in _closed(user, tried)]
@@ -105,13 +87,12 @@ def _is_given(use: "Use") -> bool:
 
 def _closed(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
     """Try the disks of one user. In libvirt's `label`, USER:GROUP, a plus sign marks a number."""
-    user, _, group = label.replace("+", "").partition(":")
     try:
-        uid = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
-        gid = int(group) if group.isdecimal() else grp.getgrnam(group).gr_gid
+        uid, gid = ids_of(label)
     except KeyError:
         yield Finding(ERROR, "vms", f"a VM must run as {label}, and this node has no such user or group")
         return
+    user = str(uid)
     with contextlib.suppress(KeyError):
         user = pwd.getpwuid(uid).pw_name
     own = [use for use in uses if use.user == label]

@@ -10,8 +10,8 @@ from shlex import quote
 
 import corolistener
 from corolistener.cli.checks.findings import ERROR, OK, WARNING
-from corolistener.cli.checks.ownership import QEMU_CONF
 from corolistener.cli.checks.vms import hook_of
+from corolistener.cli.common.libvirt_defaults import QEMU_CONF
 from corolistener.coroconf.tree import Document
 from corolistener.coroconf.validate_totem import crypto
 from corolistener.effects.keys.keys import AUTHKEY

@@ -9,10 +9,11 @@ from functools import partial
 from pathlib import Path
 
 from corolistener.cli.checks import fencing, host, locks, ownership
-from corolistener.cli.checks.findings import ERROR, OK, WARNING, Check, Finding, Found
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
+from corolistener.cli.common import libvirt_defaults
 from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
-from corolistener.host import kernel
+from corolistener.host import kernel, systemd
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
 from corolistener.settings.schema import Settings
@@ -37,7 +38,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _hook, "the directory of libvirt's hooks"),
         Check("vms", _own_memory, "the hypervisor's boot options"),
         Check("vms", _open_files),
-        Check("vms", ownership.check, ownership.QEMU_CONF),
+        Check("vms", ownership.check, libvirt_defaults.QEMU_CONF),
         Check("vms", _guests, "systemd"),
         Check("vms", _rivals),
         Check("vms", fencing.watchdog, "the watchdog's driver"),
@@ -122,7 +123,8 @@ def _hook(found: Found) -> Iterator[Finding]:
     """
     hook, kind = hook_of(found.settings), kind_of(found.settings.vms.uri)
     if not os.access(hook, os.X_OK):
-        text = "libvirt's hook is not installed, so users can start VMs on the wrong node: `corolistener hooks install`"
+        harm = "users can start VMs on the wrong node, and libvirt may take an image from a VM that runs elsewhere"
+        text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"
         yield Finding(WARNING if kind.locks else ERROR, "vms", text, hook)
         return
     written = os.stat(hook).st_ctime
@@ -146,14 +148,13 @@ def _hypervisors(modular: str) -> dict[str, float]:
 
 
 def _guests(found: Found) -> Iterator[Finding]:
-    """Warn if libvirt-guests is enabled.
-
-    That service shuts down the VMs when the node shuts down. The cluster would then assume that users had stopped the VMs, and
-    would not restart them.
-    """
+    """Check that libvirt-guests shuts the unmanaged VMs down with the host, and only those."""
     if host.enabled("libvirt-guests"):
-        text = "libvirt-guests would shut VMs down with the host: `systemctl disable libvirt-guests`"
-        yield Finding(WARNING, "vms", text)
+        if not libvirt_defaults.guests_spare_managed():
+            yield Finding(WARNING, "vms", f"libvirt-guests would shut managed VMs down too: {libvirt_defaults.COMMAND}")
+    elif systemd.systemd() and systemd.knows(libvirt_defaults.GUESTS):
+        text = "libvirt-guests is not enabled, so unmanaged VMs are killed when this host shuts down"
+        yield Finding(NOTE, "vms", f"{text}: {libvirt_defaults.COMMAND}")
 
 
 def _rivals(found: Found) -> Iterator[Finding]:

@@ -10,15 +10,16 @@ import sys
 from pathlib import Path
 
 import corolistener
-from corolistener.cli.common import session
+from corolistener.cli.common import libvirt_defaults, session
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.hooks import hook_calls, vmmanager
 from corolistener.effects.vm.managed_list import NAME
-from corolistener.effects.vm.settings import GIVES, QEMU, kind_of
+from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host import systemd
 from corolistener.settings.schema import PATH, Settings, shipped_hook
 
-ACTIONS = ("list", "run", "install", "status", "node-changed", "relocate", "placed")
+ACTIONS = ("list", "run", "install", "status", "restore-libvirt", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
 VMMANAGER = "/usr/local/mgr5/sbin"
 """The directory in which VMmanager's scripts expect the `corolistener` program."""
@@ -41,6 +42,8 @@ def arguments(parser: Parser) -> None:
         verb.add_argument(
             "--directory", metavar="DIR", default=DIRECTORY, help=f"libvirt hook directory (default: {DIRECTORY})"
         )
+    restore = verbs.add_parser("restore-libvirt", help="undo what `init` of an earlier release has switched off in libvirt")
+    restore.set_defaults(perform=_restore_libvirt)
     vmmanager.arguments(verbs)
 
 
@@ -63,6 +66,38 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
+def _restore_libvirt(args: argparse.Namespace) -> int:
+    """The hook and the drop-in of libvirt-guests come first, because they replace the old settings."""
+    settings = session.load(args.config)
+    install(settings, Path(DIRECTORY))
+    libvirt_defaults.restore_ownership()
+    if not systemd.systemd():
+        print("restart libvirtd, because systemd does not run here; VMs keep running")
+        return 0
+    libvirt_defaults.restore_guests()
+    systemd.restart_running("libvirtd", kind_of(settings.vms.uri).daemon)
+    print("restarted libvirt; VMs keep running")
+    return 0
+
+
+def refuse_obstacles(uri: str | None, directory: Path) -> None:
+    """Raise RequestRefused or ConfigError if the hook for this hypervisor cannot be installed."""
+    place = directory / kind_of(uri).hook
+    found = _found(place)
+    if found is not None and MARK not in found:
+        raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
+    if not directory.parent.is_dir():
+        raise RequestRefused("no-libvirt", f"there is no {directory.parent}: libvirt is not installed here")
+
+
+def remove(uri: str | None) -> None:
+    """Delete libvirt's hook, if it is ours. Raises ConfigError, OSError."""
+    place = Path(DIRECTORY, kind_of(uri).hook)
+    if MARK in (_found(place) or ""):
+        place.unlink()
+        print(f"deleted {place}")
+
+
 def install(settings: Settings, directory: Path) -> bool:
     """Install libvirt's hook and print the result. Raises ConfigError, RequestRefused.
 
@@ -72,24 +107,21 @@ def install(settings: Settings, directory: Path) -> bool:
     wanted, place = filled(settings), directory / kind_of(settings.vms.uri).hook
     found = _found(place)
     _link(Path(VMMANAGER, "corolistener"))
-    if found is not None and MARK not in found:
-        raise RequestRefused("foreign-file", f"{place} was not created by corolistener and is left unchanged")
+    refuse_obstacles(settings.vms.uri, directory)
     if found == wanted:
         print(f"{place} is already installed")
         return False
-    if not directory.parent.is_dir():
-        raise RequestRefused("no-libvirt", f"there is no {directory.parent}: libvirt is not installed here")
     _put(place, directory / ".corolistener.new", wanted)
     print(f"wrote {place}")
     return found is None
 
 
 def renew(config: str | None) -> None:
-    """Update an earlier release's hook of this daemon, with which no VM on a block device starts. `check` reports a failure."""
+    """Update an earlier release's hook of this daemon, which does less for the owners of disks. `check` reports a failure."""
     place = Path(DIRECTORY, QEMU.hook)
     with contextlib.suppress(ConfigError):
         found = _found(place) or ""
-        if MARK not in found or GIVES in found:
+        if MARK not in found or (GIVES in found and PROTECTS in found):
             return
         settings = session.load(config)
         if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:

@@ -21,7 +21,7 @@ from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.settings import changing
-from corolistener.cli.setup import disk, init_options, steps
+from corolistener.cli.setup import disk, init_options, obstacles, repeated, steps
 from corolistener.cli.setup.init_options import CAVEAT, SOFTDOG, TIMERS, Wanted
 from corolistener.client import ClientError
 from corolistener.confchange.apply import config_id
@@ -65,13 +65,17 @@ def run(args: argparse.Namespace) -> int:
     with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
         new_settings = steps.shared_text(args, wanted.settings)
+        obstacles.refuse(steps.settings_file(args), new_settings, parse(text))
         plan += [*_plan(args, conf, wanted, found), *_outages(wanted, found, read_facts(parse(text)))]
         if not steps.confirmed(args, plan):
             return 0 if args.dry_run else 1
         replaced = [steps.settings_file(args), shared_of(steps.settings_file(args)), keys.AUTHKEY, conf]
-        if formatting is not None and formatting.new:
-            replaced.append(Path(formatting.path))
-        steps.carry_out(args, lambda: _write(args, conf, text, new_settings, formatting), replaced)
+        try:
+            steps.carry_out(args, lambda: _write(args, conf, text, new_settings, formatting), replaced)
+        except BaseException:
+            if formatting is not None:
+                formatting.discard()
+            raise
     return _finish(args, read_facts(parse(text)))
 
 
@@ -122,6 +126,7 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
     added = init_options.added(args, found)
+    repeated.judge(args, found, present, added)
     if added and len(present.nodes) == 1:
         return _add(args, found, present, Wanted(present.cluster_name, present.nodes[0].addresses, "", added))
     if added:
@@ -144,6 +149,7 @@ def _unchanged(args: argparse.Namespace, present: Facts) -> int:
 def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted) -> int:
     """Add VMs or softdog to a running cluster of one node. The nodes that join it get the same."""
     wanted = _with_watchdog(wanted, found)
+    obstacles.refuse_for_vms(wanted.settings.get(("vms", "uri")), wanted.settings.get(("vms", "shared_storage"), ()))
     with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
         plan += [f"change the shared settings: {_shown(wanted.settings)}", *_outages(wanted, found, facts)]

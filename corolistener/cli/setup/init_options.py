@@ -3,7 +3,8 @@
 import argparse
 import ipaddress
 import os
-from collections.abc import Callable, Mapping
+import re
+from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,6 +18,7 @@ from corolistener.errors import RequestRefused
 from corolistener.host import systemd, weak_watchdog
 from corolistener.host.local_node import answered, devices_with, own_addresses
 from corolistener.host.resolver import resolved
+from corolistener.host.storage_routes import main_address
 from corolistener.settings import types as kinds
 from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE, clears
@@ -24,6 +26,8 @@ from corolistener.settings.words import NONE, clears
 TIMERS = {"normal": "conf/corosync.conf.example", "tuned": "conf/corosync.conf.tuned.example"}
 CLUSTER, BRIDGE, MANAGER = "VMmanager", "vmbr0", "VMmanager's"
 LIBVIRT = Path("/etc/libvirt/qemu.conf")
+HOST_ONLY = re.compile(r"(virbr|docker|podman|cni-podman|lxcbr|lxdbr|incusbr)\d+|br-[0-9a-f]{12}")
+"""The bridges of libvirt and of containers. They have the same address on every host."""
 SOFTDOG = {("fencing", "watchdog_module"): "softdog", ("fencing", "weak_watchdogs"): True}
 CAVEAT = "softdog is a timer of the kernel: if the kernel hangs and later goes on, a VM can run twice"
 
@@ -70,12 +74,14 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
 
     manager = os.path.exists(found.vmmgr.mgrctl)
     cluster = answer("name", "Name of the cluster", "cluster" if asks and not manager else CLUSTER)
-    usual = _usual(args.device or BRIDGE)
+    usual = _usual(args.device or BRIDGE, storages_in(args.shared_storage or NONE) or found.vms.shared_storage)
     addresses = _ring(answer("address", "Ring address of this node, or a comma-separated list, one per link", usual))
     vms = _vms(args, answer, "qemu:///system" if asks and LIBVIRT.exists() else "none")
     softdog = _softdog(args, found, vms, asks)
     ip = answer("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
     cloud = {} if ip == "none" else _cloud(ip, answer("device", "Bridge for the cloud IP", BRIDGE))
+    if args.device and not cloud and args.device not in devices_with(addresses[0]):
+        complain(f"--device {args.device} is not used, because there is no --cloud-ip")
     if args.hook is not None and not clears(args.hook):
         service = {("service", "hook"): str(Path(args.hook).absolute())}
     elif args.unit is None and (found.service.unit or "service.hook" in found.lines):
@@ -108,11 +114,15 @@ def _vms(args: argparse.Namespace, answer: Callable[[str, str, str], str], usual
             raise RequestRefused("bad-request", "--shared-storage needs --vms, the hypervisor")
         return {}
     storage = answer("shared_storage", "Storage shared by all nodes, e.g. /srv/vms, comma-separated", "none")
+    listed = storages_in(storage)
+    return {("vms", "uri"): uri, ("vms", "shared_storage"): listed, ("vms", "return_after_maintenance"): True}
+
+
+def storages_in(text: str) -> list[str]:
     try:
-        listed = kinds.storages_in(storage)
+        return kinds.storages_in(text)
     except ValueError as error:
         raise RequestRefused("bad-request", f"--shared-storage: {error}") from None
-    return {("vms", "uri"): uri, ("vms", "shared_storage"): listed, ("vms", "return_after_maintenance"): True}
 
 
 def _softdog(
@@ -131,16 +141,21 @@ def _softdog(
     return dict(SOFTDOG) if countdown.agrees("Use softdog?", unanswered=False) else {}
 
 
-def _usual(device: str) -> str:
-    """Return the default ring address: the first address of the bridge `device`, or else this machine's first address.
+def _usual(device: str, storages: Iterable[str]) -> str:
+    """Return the default ring address: that of the bridge `device`, or else that of the route to the storage or the world.
 
-    Return "" if there is no address.
+    Without such a route, return the lowest address that may lead to other machines, or "".
     """
     own = sorted(
         (each for each in own_addresses() if not (each.is_loopback or each.is_link_local)),
         key=lambda each: (each.version, each),
     )
-    return str(next((each for each in own if device in devices_with(str(each))), own[0] if own else ""))
+    devices = {str(each): devices_with(str(each)) for each in own}
+    bridged = [address for address, names in devices.items() if device in names]
+    if bridged:
+        return bridged[0]
+    outward = (address for address, names in devices.items() if not any(map(HOST_ONLY.fullmatch, names)))
+    return main_address(storages) or next(outward, "") or next(iter(devices), "")
 
 
 def _ring(text: str) -> tuple[str, ...]:

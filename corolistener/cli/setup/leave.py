@@ -9,13 +9,14 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from corolistener.answers.changes import Followed
 from corolistener.answers.members import Left, Members
 from corolistener.answers.status import Status
 from corolistener.cli.checks import ring
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
-from corolistener.cli.setup import steps
+from corolistener.cli.setup import originals, steps
 from corolistener.client import Client, ClientError
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import read_facts
@@ -24,7 +25,7 @@ from corolistener.effects.keys import certificates
 from corolistener.effects.peer import old_nodes, settings_files
 from corolistener.effects.peer.pull import Pull, ask_removal
 from corolistener.effects.peer.pull_server import ADMIT_S
-from corolistener.errors import EffectError, RequestRefused
+from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host import files, systemd
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
@@ -39,7 +40,7 @@ def arguments(parser: Parser) -> None:
     parser.add_argument(
         "--forget",
         action="store_true",
-        help="with --remove: also rename the cluster's files, so that this node can join another cluster",
+        help="with --remove, or on the last node: also undo `init` or `join`; the cluster's files are renamed",
     )
     parser.add_argument(
         "--force", action="store_true", help="leave even if a program votes no or the other nodes would lose quorum"
@@ -59,6 +60,8 @@ def run(args: argparse.Namespace) -> int:
 
     If the operation fails, this node stays in the cluster. Raises RequestRefused, ConfigError, EffectError, ClientError.
     """
+    if args.forget and _is_last(args):
+        return _dissolve(args)
     if args.forget and not args.remove:
         complain("--forget needs --remove")
         return EX_USAGE
@@ -79,14 +82,63 @@ def run(args: argparse.Namespace) -> int:
         for unit in systemd.UNITS:
             systemd.disable(unit)
     if args.forget:
-        _forget(args, found)
+        _forget(args, found, last=False)
     return 0
 
 
-def _forget(args: argparse.Namespace, found: Settings) -> None:
+def _is_last(args: argparse.Namespace) -> bool:
+    with contextlib.suppress(ConfigError):
+        facts = steps.cluster_here(Path(steps.settings(args).cluster.corosync_conf))
+        return facts is not None and len(facts.nodes) == 1
+    return False
+
+
+def _dissolve(args: argparse.Namespace) -> int:
+    """End a cluster of one node. That works without a daemon too, because the ring's address may be gone."""
+    found = steps.settings(args)
+    plan = ["end the cluster, because this is its last node; its VMs go on under libvirt alone"]
+    plan.append("stop and disable corolistener and corosync")
+    if not steps.confirmed(args, [*plan, *_forget_plan(args, found)]):
+        return 0 if args.dry_run else 1
+    with contextlib.suppress(ClientError):
+        _release_vms(args)
+        if not systemd.systemd():
+            session.request(args.config, "leave", {"removed": False, "forced": True, "drain": True})
+    if systemd.systemd():
+        systemd.leave()
+    if status := waiting.until(args.timeout, lambda: _stopped(args), "stop both, and repeat the command"):
+        return status
+    for unit in systemd.UNITS if systemd.systemd() else ():
+        systemd.disable(unit)
+    _forget(args, found, last=True)
+    if found.disk.device:
+        print(f"the heartbeat disk {found.disk.device} is no longer used")
+    return 0
+
+
+def _release_vms(args: argparse.Namespace) -> None:
+    """Disarm the node, so that its VMs keep running when the daemon ends. Raises RequestRefused, ClientError."""
+    with session.admin(args.config) as daemon:
+        vms = session.vms(daemon)["vms"]
+        me = daemon.status()["node"]["id"]
+        if not any(vm["on"] and vm["node"] == me for vm in vms):
+            return
+        try:
+            answer: Followed = daemon.request("disarm", {"reason": "leave --forget"})
+            unstoppable = any(node.get("disarmed") == "fed" for node in daemon.status()["nodes"])
+            if unstoppable or answer["late"] or not answer["in_force"]:
+                mend = "run `corolistener arm`, stop the VMs, and repeat the command"
+                raise RequestRefused("refused", f"the watchdog may reset this machine with its VMs: {mend}")
+        except RequestRefused as refused:
+            if not args.force:
+                raise RequestRefused(refused.code, f"{refused.why}; --force leaves nevertheless") from None
+
+
+def _forget(args: argparse.Namespace, found: Settings, last: bool) -> None:
     put_aside(belongings(args, found))
     for path in certificates.remove():
         print(f"deleted {path}")
+    originals.restore(found, last)
 
 
 def objection(daemon: Client, status: Status) -> str:
@@ -99,7 +151,7 @@ def objection(daemon: Client, status: Status) -> str:
     if status["panic"]:
         return f"{render.panic(status['panic'])}: no VM would be moved off"
     if len(status["nodes"]) == 1:
-        return "this is the only node: to shut the cluster down, stop corolistener and corosync"
+        return "this is the only node: to shut the cluster down, stop corolistener and corosync; `leave --forget` undoes `init`"
     if not status["quorate"]:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {word}` on a quorate node"
     planned = session.plan(daemon, lose=[me])
@@ -158,9 +210,15 @@ def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str]) -
         lines.append("remove this node from the nodelist of all others")
         lines += ["disable corosync and corolistener"] if systemd.systemd() else []
     if args.forget:
-        lines.append(f"rename {', '.join(map(str, belongings(args, found)))}")
-        lines += ["delete the certificates for live migration, and close libvirt's TLS port"] if certificates.ours() else []
+        lines += _forget_plan(args, found)
     return lines
+
+
+def _forget_plan(args: argparse.Namespace, found: Settings) -> list[str]:
+    lines = [f"rename {', '.join(map(str, belongings(args, found)))}"]
+    if certificates.ours():
+        lines.append("delete the certificates for live migration, and close libvirt's TLS port")
+    return [*lines, "delete libvirt's hook, and restore the earlier corosync.conf"]
 
 
 def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[int, str]) -> int:

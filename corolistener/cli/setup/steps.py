@@ -13,13 +13,13 @@ from typing import Any
 from corolistener.answers.changes import JoinToken
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.answers.status import Status
-from corolistener.cli.checks import check, ownership, ports
+from corolistener.cli.checks import check, ports
 from corolistener.cli.checks.findings import ERROR, WARNING
 from corolistener.cli.common import modules, session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.hooks import hooks
-from corolistener.cli.setup import verdict
+from corolistener.cli.setup import originals, verdict
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.first import is_distributions
@@ -42,6 +42,7 @@ PLACES = {
     "conf/corolistener.service": "systemd/system/corolistener.service",
     "conf/corolistener-keeper.service": "systemd/system/corolistener-keeper.service",
     "conf/corosync.service.d/corolistener.conf": "systemd/system/corosync.service.d/corolistener.conf",
+    "conf/libvirt-guests.service.d/corolistener.conf": "systemd/system/libvirt-guests.service.d/corolistener.conf",
     "conf/logrotate": "logrotate.d/corolistener",
     "conf/tmpfiles.conf": "tmpfiles.d/corolistener.conf",
 }
@@ -183,13 +184,11 @@ def prompt(question: str) -> str:
         raise RequestRefused("cancelled", "cancelled; nothing was changed") from None
 
 
-def vms_plan(uri: str | None = None) -> list[str]:
+def vms_plan() -> list[str]:
     """Return descriptions of the extra setup steps for a machine that runs VMs, one line per step."""
-    owner = f"write dynamic_ownership = 0 into {ownership.QEMU_CONF} if VMs share files; {ownership.OWNER}"
     return [
         f"make certificates for live migration in {certificates.PKI} unless you have your own, and open libvirt's TLS port",
-        *([owner] if kind_of(uri).own_files else []),
-        f"install libvirt's hook in {hooks.DIRECTORY}, restart libvirt, and disable libvirt-guests",
+        f"install libvirt's hook in {hooks.DIRECTORY}, and restart libvirt",
     ]
 
 
@@ -199,7 +198,7 @@ def start_plan(vms: str | None, corosync: bool = True) -> list[str]:
     - `vms`: the hypervisor's URI, if this machine has VMs to manage.
     - `corosync`: True if corosync will be restarted along with the daemon.
     """
-    lines = vms_plan(vms) if vms else []
+    lines = vms_plan() if vms else []
     if not systemd.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
         return [*lines, f"wait until you have started {what}: systemd does not run here"]
@@ -227,14 +226,16 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
     """
     which = systemd.UNITS if corosync else systemd.DAEMON
     shipped_files = unpackaged() if systemd.systemd() else {}
+    conf = Path(settings(args).cluster.corosync_conf)
+    replaced = [*originals.paths(conf), *replaced]
     restorers, before, opened = [restorer(path) for path in (*replaced, *_own_files(shipped_files))], None, False
     try:
+        originals.keep(conf)
         steps()
         found = settings(args)
         if corosync:
             ports.refuse_taken(found, corosync_conf(args))
         new_hook = found.vms.uri is not None and hooks.install(found, Path(hooks.DIRECTORY))
-        new_setting = ownership.turn_off(found)
         opened = tls.provide(found, key_paths(found), corosync_conf(args))
         if systemd.systemd():
             for line in systemd.install(shipped_files):
@@ -246,15 +247,16 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
         _roll_back(restorers, which, before, opened)
         complain("setup failed and was rolled back: this machine is as it was before")
         raise
-    if systemd.systemd() and found.vms.uri is not None:
-        _after_vms(found, (new_hook or new_setting) and not opened)
+    if systemd.systemd() and new_hook and not opened:
+        systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
+        print("restarted libvirt, so that it finds its hook; VMs keep running")
 
 
 def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
     """Return the files that the setup may write besides the configuration: libvirt's files, units and certificates."""
     certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
     hook_files = [Path(hooks.DIRECTORY, kind.hook) for kind in (QEMU, XEN)]
-    return [*hook_files, Path(ownership.QEMU_CONF), *shipped_files, *certificate_files]
+    return [*hook_files, *shipped_files, *certificate_files]
 
 
 def _roll_back(
@@ -282,14 +284,6 @@ def _restart(conf: Path, which: Sequence[str]) -> None:
         if systemd.UNITS[0] in error.action and (why := corosync_check.objection(conf.read_bytes())):
             raise EffectError(error.action, f"corosync does not start with {conf}: {why}") from None
         raise
-
-
-def _after_vms(found: Settings, changed: bool) -> None:
-    if changed:
-        systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
-        print("restarted libvirt, so that it finds its hook and settings; VMs keep running")
-    if systemd.disable("libvirt-guests"):
-        print("disabled libvirt-guests: corolistener moves VMs or shuts them down with the host")
 
 
 def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless: Callable[[], str] = str) -> int:

@@ -1,10 +1,11 @@
-"""The setup turns off libvirt's `dynamic_ownership`, and `check` demands that."""
+"""`check` accepts libvirt's default `dynamic_ownership`, and names the way back to it."""
 
 from pathlib import Path
 
 import pytest
 
 from corolistener.cli.checks import ownership
+from corolistener.cli.common import libvirt_defaults
 from corolistener.settings.schema import Settings, Vms
 
 from .test_check import found
@@ -14,7 +15,7 @@ SHARING = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/srv/shared",)
 
 @pytest.fixture
 def conf(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(ownership, "QEMU_CONF", str(path := tmp_path / "qemu.conf"))
+    monkeypatch.setattr(libvirt_defaults, "QEMU_CONF", str(path := tmp_path / "qemu.conf"))
     return path
 
 
@@ -22,26 +23,33 @@ def levels(settings: Settings = SHARING) -> list[str]:
     return [each.level for each in ownership.check(found(settings))]
 
 
-@pytest.mark.parametrize("text", [None, "", "#dynamic_ownership = 0\nuser = 'root'"])
-def test_the_default_is_an_error_until_the_setup_has_run(conf: Path, text: str | None) -> None:
-    if text is not None:
-        conf.write_text(text)
+@pytest.mark.parametrize(
+    ("before", "after", "restored"), [("", "", ""), ("a = 1\n", "b = 2\n", "a = 1\nb = 2\n"), ("# a", "b = 2", "# a\nb = 2")]
+)
+def test_the_lines_of_an_earlier_setup_are_a_warning_until_they_are_removed(conf, before, after, restored):
+    conf.write_text(before + libvirt_defaults.LINES.decode() + after)
+    assert levels() == ["warning"]
+    libvirt_defaults.restore_ownership()
+    assert (conf.read_text(), levels()) == (restored, [])
+
+
+def test_an_administrators_value_is_reported_and_kept(conf):
+    conf.write_text("dynamic_ownership = 0\n")
+    libvirt_defaults.restore_ownership()
+    assert (conf.read_text(), levels()) == ("dynamic_ownership = 0\n", ["note"])
+
+
+def test_the_default_is_an_error_with_the_hook_of_an_earlier_release(conf):
+    hook = conf.parent / "hooks/qemu.d/corolistener"
+    hook.parent.mkdir(parents=True)
+    hook.write_text("#!/bin/sh\n")
+    hook.chmod(0o755)
     assert levels() == ["error"]
-    assert ownership.turn_off(SHARING)
-    assert conf.read_text().startswith(text or "")
-    assert levels() == ["ok"]
-    assert not ownership.turn_off(SHARING)
-
-
-def test_an_administrators_value_is_reported_and_kept(conf: Path) -> None:
-    conf.write_text(" dynamic_ownership=1\n")
-    assert not ownership.turn_off(SHARING)
-    assert (conf.read_text(), levels()) == (" dynamic_ownership=1\n", ["error"])
 
 
 @pytest.mark.parametrize(
     "vms", [Vms(uri="qemu:///system", shared_storage=("rbd",)), Vms(uri="xen:///", shared_storage=("/s",))]
 )
 def test_without_shared_files_of_qemu_nothing_is_needed(conf: Path, vms: Vms) -> None:
-    assert not ownership.turn_off(Settings(vms=vms))
-    assert (conf.exists(), levels(Settings(vms=vms))) == (False, [])
+    conf.write_bytes(libvirt_defaults.LINES)
+    assert levels(Settings(vms=vms)) == []

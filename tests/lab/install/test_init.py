@@ -187,3 +187,28 @@ def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
     assert all(
         each in node.cli("settings", "show").stdout for each in (f'ip = "{CLOUD_IP}"', 'unit = "systemd-timedated.service"')
     )
+
+
+def test_the_ring_follows_the_default_route_and_a_dry_run_refuses_what_would_fail(make_cluster):
+    (node,) = fresh(make_cluster, 1, hypervisor=True)
+    node.ip("link set vmbr0 down", "link set vmbr0 name eno1", "link set eno1 up")
+    node.ip("link add virbr0 up type bridge", "address add 10.0.122.1/24 dev virbr0")
+    init = ("init", "--yes", "--vms", "qemu:///system", "--shared-storage", SHARED)
+    assert f"this node at {node.address}," in node.cli(*init, "--dry-run").stdout
+    node.ip("link add side up type bridge", "address add 10.0.1.1/24 dev side", "route add default dev eno1")
+    assert f"this node at {node.address}," in node.cli(*init, "--dry-run").stdout
+
+    node.run(["install", "-D", "/bin/true", "/etc/libvirt/hooks/qemu.d/corolistener"])
+    for words in (init, ("init", "--yes", "--vms", "no uri")):
+        dry, real = (node.cli(*words, *more, check=False) for more in (["--dry-run"], []))
+        assert real.returncode
+        assert (dry.returncode, dry.stderr) == (real.returncode, real.stderr)
+
+
+def test_a_second_init_names_each_option_that_it_does_not_apply(make_cluster):
+    (node,) = fresh(make_cluster, 1)
+    with typed(node, *INIT) as running:
+        ended(node, running)
+    assert node.cli(*INIT, "--address", node.address, "--timers", "normal", "--dry-run").stderr == ""
+    for option in ("--cloud-ip=none", "--device=eth9", "--unit=other", "--hook=/bin/true", "--timers=tuned", "--force"):
+        assert f"{option.partition('=')[0]} is not " in node.cli("init", option, "--dry-run").stderr

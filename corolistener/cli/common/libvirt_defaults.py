@@ -1,0 +1,52 @@
+"""Restores the defaults of libvirt that the setup of releases before 0.4.0 has changed. A purge does the same in postrm."""
+
+from pathlib import Path
+
+from corolistener.errors import EffectError
+from corolistener.host import files, systemd
+from corolistener.settings.schema import shipped
+
+QEMU_CONF = "/etc/libvirt/qemu.conf"
+LINES = b"\n# corolistener: the end of an instance here must not take its images from an instance on another node.\n"
+LINES += b"dynamic_ownership = 0\n"
+MOST = 1 << 20
+GUESTS = "libvirt-guests.service"
+DROP_IN = f"{GUESTS}.d/corolistener.conf"
+COMMAND = "`corolistener hooks restore-libvirt`"
+
+
+def changed() -> bool:
+    """Return whether qemu.conf has the lines of an earlier setup, unedited."""
+    try:
+        return LINES in files.read(Path(QEMU_CONF), MOST)[0]
+    except OSError:
+        return False
+
+
+def restore_ownership() -> None:
+    """Remove those lines. libvirt must then be restarted. Raises EffectError."""
+    if not changed():
+        return
+    path = Path(QEMU_CONF).resolve()
+    try:
+        text, look = files.read(path, MOST)
+        before, _, after = text.partition(LINES)
+        if after and not before.endswith(b"\n"):
+            before += b"\n"
+        files.put(path, before + after, files.owner_of(look), path.with_suffix(".new"))
+    except OSError as error:
+        raise EffectError("write", files.words(error, path)) from None
+    print(f"removed dynamic_ownership = 0 from {QEMU_CONF}")
+
+
+def guests_spare_managed() -> bool:
+    """Return whether libvirt-guests has the drop-in that hides the managed VMs from it."""
+    return any(Path(directory, DROP_IN).exists() for directory in systemd.UNIT_DIRECTORIES)
+
+
+def restore_guests() -> None:
+    """Enable libvirt-guests, unless it is masked. Raises EffectError."""
+    if not guests_spare_managed():
+        print(*systemd.install({Path("/etc/systemd/system", DROP_IN): Path(shipped(f"conf/{DROP_IN}"))}))
+    if systemd.enable(GUESTS):
+        print("enabled libvirt-guests: it shuts the unmanaged VMs down with the host")

@@ -1,0 +1,64 @@
+"""What would make `init` fail. It is tested before any change, so that `--dry-run` refuses the same as the real run."""
+
+import contextlib
+import os
+import pwd
+import re
+from collections.abc import Iterable
+from functools import partial
+from pathlib import Path
+
+from corolistener.cli.checks import ports
+from corolistener.cli.common.libvirt_defaults import QEMU_CONF
+from corolistener.cli.hooks import hooks
+from corolistener.coroconf.tree import Document
+from corolistener.effects.disk.formatting import in_time
+from corolistener.effects.vm.settings import QEMU, kind_of
+from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import storage_probe
+from corolistener.settings import schema
+
+
+def refuse(own_file: Path, shared: bytes | None, conf: Document) -> None:
+    """Raise ConfigError or RequestRefused if a cluster with these shared settings and this corosync.conf cannot be made."""
+    examined = schema.examine(str(own_file), shared, optional=True)
+    if examined.settings is None:
+        raise examined.problems[0]
+    ports.refuse_taken(examined.settings, conf)
+    refuse_for_vms(examined.settings.vms.uri, examined.settings.vms.shared_storage)
+
+
+def refuse_for_vms(uri: str | None, storages: Iterable[str]) -> None:
+    """Raise ConfigError or RequestRefused if no VM could be managed here."""
+    if uri is None:
+        return
+    hooks.refuse_obstacles(uri, Path(hooks.DIRECTORY))
+    user = _qemu_user()
+    if user is None or kind_of(uri) is not QEMU or os.geteuid() != 0:
+        return
+    for path in storages:
+        if path.startswith("/") and storage_probe.mount_of(path).remote:
+            with contextlib.suppress(EffectError):  # a server that is away may return
+                in_time(path, partial(_refuse_closed, path, user))
+
+
+def _refuse_closed(path: str, user: pwd.struct_passwd) -> None:
+    """Refuse a share that QEMU cannot enter, unless root can still change that from here."""
+    if not os.path.isdir(path) or os.access(path, os.W_OK):
+        return
+    for group in os.getgrouplist(user.pw_name, user.pw_gid):
+        with storage_probe.as_user(user.pw_uid, group):
+            if os.access(path, os.X_OK, effective_ids=True):
+                return
+    mend = f"on the server, give the directory and the images to uid {user.pw_uid}, or export it with no_root_squash"
+    raise RequestRefused("bad-request", f"{path}: root is squashed, and QEMU's user {user.pw_name} cannot enter it: {mend}")
+
+
+def _qemu_user() -> pwd.struct_passwd | None:
+    named = []
+    with contextlib.suppress(OSError):
+        named = re.findall(r'(?m)^[ \t]*user\s*=\s*"\+?([^"]+)"', Path(QEMU_CONF).read_text(errors="replace"))
+    for name in named or storage_probe.QEMU_USERS:
+        with contextlib.suppress(KeyError):
+            return pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
+    return None

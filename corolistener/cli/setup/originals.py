@@ -1,0 +1,71 @@
+"""What this machine had before `init` or `join`, for `leave --forget`. A purge reads the same files (debian/*.postrm)."""
+
+import contextlib
+import os
+import shutil
+from pathlib import Path
+
+from corolistener.cli.common import libvirt_defaults
+from corolistener.cli.hooks import hooks
+from corolistener.coroconf.facts import read_facts
+from corolistener.coroconf.first import is_distributions
+from corolistener.coroconf.tree import parse
+from corolistener.effects.vm.settings import kind_of
+from corolistener.errors import ConfigError, EffectError
+from corolistener.host import files, systemd
+from corolistener.settings.schema import Settings
+
+AUTOSTART = Path("/etc/libvirt/qemu/autostart")
+
+
+def paths(conf: Path) -> tuple[Path, Path]:
+    """Return the copy of the distribution's corosync.conf, and the list of the VMs that libvirt started at boot."""
+    return conf.with_name(f"{conf.name}.before-init"), conf.with_name("autostart.before-init")
+
+
+def keep(conf: Path) -> None:
+    """Write both files. The saved versions of corosync.conf do not serve, because old ones are deleted. Raises EffectError."""
+    copy, listed = paths(conf)
+    try:
+        with contextlib.suppress(FileNotFoundError, ConfigError):
+            if is_distributions(read_facts(parse(conf.read_bytes()))):
+                shutil.copy2(conf, copy)
+        names = [os.fsencode(link.stem) + b"\n" for link in sorted(AUTOSTART.glob("*.xml"))]
+        if names and not listed.exists():
+            listed.write_bytes(b"".join(names))
+    except OSError as error:
+        raise EffectError("keep", files.words(error, conf)) from None
+
+
+def restore(found: Settings, last: bool) -> None:
+    """Give corosync and libvirt back their files. The cluster's corosync.conf must be gone. Raises EffectError, ConfigError.
+
+    Only the `last` node gets its autostart back: on any other, the VMs run elsewhere.
+    """
+    conf = Path(found.cluster.corosync_conf)
+    copy, listed = paths(conf)
+    try:
+        hooks.remove(found.vms.uri)
+        if copy.exists():
+            copy.rename(conf)
+            print(f"restored the earlier {conf}")
+        if last and listed.exists():
+            _start_at_boot(os.fsdecode(listed.read_bytes()).split("\n"))
+        listed.unlink(missing_ok=True)
+    except OSError as error:
+        raise EffectError("restore", files.words(error, conf)) from None
+    earlier_release = libvirt_defaults.changed()
+    libvirt_defaults.restore_ownership()
+    if systemd.systemd() and found.vms.uri is not None:
+        if earlier_release:
+            systemd.enable(libvirt_defaults.GUESTS)
+        systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
+
+
+def _start_at_boot(names: list[str]) -> None:
+    for name in names:
+        definition = AUTOSTART.with_name(f"{name}.xml")
+        link = AUTOSTART / definition.name
+        if definition.exists() and not link.is_symlink():
+            link.symlink_to(definition)
+            print(f"libvirt starts {name} at boot again")

@@ -1,0 +1,66 @@
+"""The options of a second `init` that differ from the cluster which this machine is in. None is ignored in silence."""
+
+import argparse
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from corolistener.cli.common.parser import complain, some_words
+from corolistener.cli.setup.init_options import TIMERS, storages_in
+from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.tree import parse
+from corolistener.errors import RequestRefused
+from corolistener.host.local_node import node_here
+from corolistener.host.resolver import resolved
+from corolistener.settings.schema import Settings, shipped
+from corolistener.settings.words import NONE
+
+
+def judge(args: argparse.Namespace, found: Settings, facts: Facts, added: Mapping[tuple[str, str], Any]) -> None:
+    """Warn about each option that has no effect. `added` are the settings that the caller handles. Raises RequestRefused."""
+    if args.address:
+        _address(args.address, facts)
+    for option, key, present in _different(args, found):
+        if key not in added:
+            mend = f"`corolistener settings set {'.'.join(key)}=VALUE` changes that"
+            complain(f"{option} is not applied, because the cluster exists and has {present}: {mend}")
+    if args.timers:
+        example = read_facts(parse(Path(shipped(TIMERS[args.timers])).read_bytes()))
+        if example.effective_token_ms != facts.effective_token_ms:
+            complain("--timers is not applied, because the cluster exists: fencing.md says how to change its timers")
+    if args.force and args.disk is None:
+        complain("--force is not used, because there is no --disk")
+
+
+def _address(text: str, facts: Facts) -> None:
+    """A first node is refused another address, because the printed `join` would use the wrong network."""
+    me = node_here(facts.nodes)
+    present = next(node.addresses for node in facts.nodes if node.nodeid == me)
+    given = some_words(text)
+    ips = resolved([*given, *present])
+    if all(any(ips[each] & ips[own] for own in present) for each in given):
+        return
+    why = f"--address is not applied, because this node is in the ring with {', '.join(present)}"
+    if len(facts.nodes) == 1:
+        raise RequestRefused("exists", f"{why}: run `corolistener leave --forget`, and then `init` again")
+    complain(f"{why}: `corolistener node edit NODE --address` changes that")
+
+
+def _different(args: argparse.Namespace, found: Settings) -> Iterator[tuple[str, tuple[str, str], str]]:
+    """Yield each option that differs from its setting, with the setting's key and value."""
+    cloud = found.address
+    storages = args.shared_storage and ",".join(storages_in(args.shared_storage))
+    rows = (
+        ("--cloud-ip", args.cloud_ip, ("cloud", "ip"), cloud and f"{cloud.ip}/{cloud.prefix}"),
+        ("--device", args.device, ("cloud", "device"), found.cloud.device),
+        ("--unit", args.unit, ("service", "unit"), found.service.unit),
+        ("--hook", args.hook, ("service", "hook"), found.service.hook),
+        ("--vms", args.vms, ("vms", "uri"), found.vms.uri),
+        ("--shared-storage", storages, ("vms", "shared_storage"), ",".join(found.vms.shared_storage)),
+        ("--softdog", "softdog" if args.softdog else None, ("fencing", "watchdog_module"), found.fencing.watchdog_module),
+        ("--disk", NONE if args.disk == NONE else None, ("disk", "device"), found.disk.device),
+    )
+    for option, given, key, value in rows:
+        present = str(value or NONE)
+        if given is not None and present not in (given or NONE, f"{given}.service"):
+            yield option, key, present
