@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from lab import guest
 from lab.agents import Manner
-from lab.hypervisor import domain_xml, give
+from lab.hypervisor import domain_xml
 from lab.machine import tell
 from lab.node import Node
 from lab.stories import status
@@ -89,7 +89,6 @@ class VmWorld(Vms):
         for name in names:
             image = node.path(f"{OWN}/{name}.img")
             image.write_bytes(guest.image())
-            give(image)
             node.path(f"/tmp/{name}.xml").write_text(domain_xml(name, f"{OWN}/{name}.img"))
         return names
 

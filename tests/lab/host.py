@@ -13,7 +13,8 @@ corosync but without the project. Each host sees it through an overlay, so a new
 it writes survives a loss of power. A host is in namespaces like any other machine of the lab: its only network is the lab's
 bridge, and it can change neither this machine's kernel settings nor its clock.
 
-`add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "postgresql", "build" (what
+`add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "everyday" (also virtinst
+and other tools), "postgresql", "build" (what
 the package's build needs), "readme" (what the README installs), "pcs" (with Pacemaker), or "source" (libvirt, and what
 install.md#by-hand needs). These also have the cluster's storage. With LAB_RELEASE, the last two do not exist.
 
@@ -45,7 +46,7 @@ CONFINED = ["setpriv", "--bounding-set", ",".join(f"-{each}" for each in FORBIDD
 
 LIBVIRT = {
     "libvirt/libvirtd.conf": 'host_uuid_source = "machine-id"\n',
-    "libvirt/qemu.conf": "namespaces = []\ncgroup_controllers = []\nremember_owner = 0\ndynamic_ownership = 0\n",
+    "libvirt/qemu.conf": "namespaces = []\ncgroup_controllers = []\nremember_owner = 0\n",
     "tmpfiles.d/lab.conf": "d /run/vm 1777\n",
 }
 """Files in /etc that differ from Debian's: all hosts have the same firmware, may make no devices, and share a directory that
@@ -155,7 +156,7 @@ class Host(Machine):
             storage = self.directory.with_name("shared")
             storage.mkdir(exist_ok=True)
             (self.directory / "shared").symlink_to(storage)
-        if self._layer in ("vms", "source"):
+        if self._layer in ("vms", "source", "everyday"):
             files |= LIBVIRT
         for name, text in files.items():
             self.path(f"/etc/{name}").parent.mkdir(parents=True, exist_ok=True)

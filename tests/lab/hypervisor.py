@@ -12,8 +12,8 @@
 libvirtd is a unit of the node like corosync. A QEMU process is not its child: it survives the end of libvirtd and dies with the
 node's power. virtlogd is not needed, because QEMU's output goes to a file.
 
-QEMU runs as the user that LAB_QEMU_USER names, by default as root. All tests use libvirt's own user (tests/conftest.py),
-so a file that QEMU writes must be given to that user: `give`.
+QEMU runs as the user that LAB_QEMU_USER names, by default as root. All tests use libvirt's own user (tests/conftest.py).
+libvirt gives it the disks. Only a file that libvirt does not know must be given to that user: `give`.
 """
 
 import os
@@ -56,14 +56,13 @@ auth_tcp = "none"
 auth_unix_ro = "none"
 auth_unix_rw = "none"
 """
-# The node has its own namespaces, so QEMU gets no others. Other nodes use the same files, so no owner is remembered on them.
+# The node has its own namespaces, so QEMU gets no others. No owner is remembered, as on NFS, which lacks the attributes.
 QEMU_CONF = """\
 user = "root"
 group = "root"
 security_driver = "none"
 namespaces = []
 cgroup_controllers = []
-dynamic_ownership = 0
 remember_owner = 0
 stdio_handler = "file"
 """
@@ -167,7 +166,6 @@ class Storage:
         if self.image(name).exists():
             raise LabError(f"{name} has an image already")  # a counter that starts again would look like a VM that runs twice
         self.image(name).write_bytes(guest.image())
-        give(self.image(name))
         return f"{SHARED}/{name}.img"
 
     def counts(self, name: str) -> guest.Counts:
@@ -279,15 +277,17 @@ class Hypervisor:
         path = f"/tmp/{name}.xml"
         self.node.path(path).write_text(xml or domain_xml(name))
         self.virsh("define", path)
+        for image in re.findall("<qemu:arg value='file=([^,']+)", xml or ""):  # libvirt does not know such a disk
+            self.node.run(["chmod", "666", image], check=False)
 
     def reserve(self, path: str) -> str:
-        """Make an empty file for QEMU, and return its path. Without dynamic ownership, a file that libvirt makes is root's."""
+        """Make an empty file for QEMU, as a host with `dynamic_ownership = 0` needs it. Return its path."""
         self.node.run(["install", "-o", str(QEMU_UID), "-m", "600", "/dev/null", path])
         return path
 
     def snapshot(self, vm: str, name: str, *options: str, directory: str = SHARED) -> None:
         """Take an external snapshot of a VM's first disk, into the file VM.NAME."""
-        file = self.reserve(f"{directory}/{vm}.{name}")
+        file = f"{directory}/{vm}.{name}"
         self.virsh("snapshot-create-as", vm, name, "--disk-only", "--diskspec", f"hda,file={file}", *options)
 
     def migrate(self, name: str, to: "Hypervisor") -> None:

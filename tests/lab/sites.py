@@ -14,7 +14,7 @@ import pytest
 
 from lab import disk, guest, pairs, qdevice
 from lab.cluster import Cluster, Conf, Node, plain_conf, stays, wait_for
-from lab.hypervisor import domain_xml, give
+from lab.hypervisor import domain_xml
 from lab.stories import everything, settled, status
 from lab.vm_stories import QUICK, Vms, vms
 
@@ -107,7 +107,6 @@ class San:
         for node in cluster.nodes:
             for name, lun in self.luns.items():
                 node.run(["cp", "-a", lun.device(node), f"/etc/lun-{name}"])  # the machine's own device keeps its owner
-                give(node.path(f"/etc/lun-{name}"))
 
     def start(self, made: Vms, name: str, node: Node) -> None:
         xml = domain_xml(name, f"/etc/lun-{name}").replace("disk type='file'", "disk type='block'")

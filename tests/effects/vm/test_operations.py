@@ -92,7 +92,6 @@ def test_a_vm_with_snapshots_is_reported_as_immovable_until_they_are_deleted(
     async def story() -> None:
         async with opened(one), opened(two):
             vm = await running(one, "größe 日本語")
-            one.libvirtd.reserve(f"{SHARED}/{vm.name}.s1")
             for number, options in enumerate([("--disk-only",), ()], 1):  # first an external snapshot, then an internal one
                 one.libvirtd.virsh("snapshot-create-as", vm.name, f"s{number}", *options)
                 await eventually(partial(hindered, one, vm, "a snapshot" if number == 1 else "2 snapshots"))
@@ -115,7 +114,7 @@ def test_a_vm_whose_disk_is_copied_is_immovable_until_that_ends(pair: tuple[Qemu
         async with opened(one), opened(two):
             vm = await running(one, "copied")
             job = ("--transient-job", "--format", "raw")
-            one.libvirtd.virsh("blockcopy", vm.name, "hda", one.libvirtd.reserve(f"{SHARED}/{vm.name}.copy"), *job)
+            one.libvirtd.virsh("blockcopy", vm.name, "hda", f"{SHARED}/{vm.name}.copy", *job)
             await eventually(lambda: "disk hda is being copied" in obstacle(one, vm))
             refused = await one.do(migration(one, vm, two))
             assert (refused.result, "block job" in refused.why) == (Result.FAILED, True), "libvirt says the same"

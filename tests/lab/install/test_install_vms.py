@@ -92,7 +92,7 @@ def test_vms_run_through_an_upgrade_a_new_key_reboots_and_a_purge(rack: Cluster,
         for each, name in zip(hosts, VMS, strict=True):
             start_vm(rack, each, name)
             assert name in each.run(["machinectl", "list"]).stdout
-            assert each.show("libvirt-guests", "UnitFileState") == {"UnitFileState": "disabled"}
+            assert each.show("libvirt-guests", "UnitFileState") == {"UnitFileState": "enabled"}
         checked(first)
 
         wait_for(lambda: all(witness.running_on(name) for name in VMS), "the witness sees all VMs")

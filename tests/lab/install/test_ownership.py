@@ -1,23 +1,18 @@
-"""libvirt's default `dynamic_ownership` takes an image from a running VM. What the setup writes prevents that.
+"""libvirt's default `dynamic_ownership` takes an image from a running VM. Our hook prevents that.
 
-Block devices must still work, and `check` must name a disk that QEMU's user cannot open.
+On a host without that default, block devices must still work, and `check` must name a disk that QEMU's user cannot open.
 """
 
-import sys
 from pathlib import Path
 
 import pytest
 
 from lab import disk, guest
-from lab.hypervisor import QEMU_UID, domain_xml
+from lab.hypervisor import QEMU_UID, domain_xml, give
 from lab.machine import SHARED
 from lab.node import Node
 from lab.vm_stories import checked, vms
 from lab.waiting import wait_for
-
-SETUP = f"""from corolistener.cli.checks import ownership
-from corolistener.settings.schema import Settings, Vms
-assert ownership.turn_off(Settings(vms=Vms(uri="qemu:///system", shared_storage=("{SHARED}",))))"""
 
 
 @pytest.fixture(autouse=True)
@@ -25,37 +20,42 @@ def can(machine_can: None) -> None:
     """Skip the test, with the reason, if this machine cannot run a lab."""
 
 
-def complaint(node: Node) -> list[str]:
-    return [line for line in checked(node) if "dynamic_ownership" in line]
-
-
-def test_the_end_of_an_instance_takes_the_image_until_the_setup_has_run() -> None:
-    with vms(nodes=2, verdict=False, vms={"manage": "tagged"}, timers={"token": 3000, "coefficient": 0}) as made:
+def test_the_end_of_an_instance_takes_the_image_until_the_hook_is_installed():
+    with vms(nodes=2, verdict=False, timers={"token": 3000, "coefficient": 0}) as made:
         n1, n2 = made.cluster.nodes
-        made.cluster.storage.create_image("web")
         image = made.cluster.storage.image("web")
-        for node in (n1, n2):
-            conf = node.path("/etc/libvirt/qemu.conf")
-            conf.write_text(conf.read_text().replace("dynamic_ownership = 0\n", ""))
-            node.hypervisor.restart()
-            node.hypervisor.define("web")
+        made.start("web", n1)
+        n2.hypervisor.define("web")
+        assert image.stat().st_uid == QEMU_UID
+        assert "lock" in n2.hypervisor.ask("start", "web").stderr  # libvirt ends the instance that cannot lock the image
+        assert image.stat().st_uid == 0
 
-        def owner_after_a_second_instance() -> int:
-            n1.hypervisor.virsh("start", "web")
-            assert image.stat().st_uid == QEMU_UID
-            assert "lock" in n2.hypervisor.ask("start", "web").stderr  # libvirt ends the instance that cannot lock the image
-            owner = image.stat().st_uid
-            n1.hypervisor.virsh("destroy", "web")
-            return owner
+        give(image)
+        made.install_hooks()
+        assert "belongs on n1" in n2.hypervisor.ask("start", "web").stderr
+        assert image.stat().st_uid == QEMU_UID
+        by_hand = n1.hypervisor.ask("migrate", "--live", "--unsafe", "web", "qemu+tcp://n2/system")
+        assert "`corolistener vm migrate" in by_hand.stderr
+        wait_for(lambda: n1.cli("vm", "migrate", "web", check=False).returncode == 0, "the advised command works")
+        assert image.stat().st_uid == QEMU_UID
 
-        assert complaint(n2)[0].startswith("error")
-        assert owner_after_a_second_instance() == 0
-        for node in (n1, n2):
-            node.run([sys.executable, "-c", SETUP])
-            node.hypervisor.restart()
-        n1.run(["chown", str(QEMU_UID), f"{SHARED}/web.img"])
-        assert not complaint(n2)
-        assert owner_after_a_second_instance() == QEMU_UID
+        n2.hypervisor.snapshot("web", "top", "--no-metadata")
+        n2.hypervisor.virsh("destroy", "web")
+        assert image.with_suffix(".top").stat().st_uid == QEMU_UID
+        assert [node.name for node in (n1, n2) if f"{SHARED}/web" in node.run(["findmnt", "-l"]).stdout] == []
+
+
+def test_a_protection_that_libvirtd_has_left_behind_ends_at_the_next_start():
+    with vms(nodes=1, verdict=False) as made:
+        n1 = made.node(1)
+        made.install_hooks()
+        made.start("web", n1)
+        xml = n1.hypervisor.virsh("dumpxml", "web")
+        n1.cli("vm", "stop", "web")
+        n1.run([HOOK, "web", "stopped", "end", "-"], input=xml)
+        assert "Read-only" in n1.run(["chown", "0", f"{SHARED}/web.img"], check=False).stderr
+        n1.cli("vm", "start", "web")
+        made.runs_on("web", n1)
 
 
 LUN, HOOK = "/dev/shm/lun", "/etc/libvirt/hooks/qemu.d/corolistener"
@@ -69,6 +69,8 @@ def about_disks(node: Node) -> str:
 def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: Path) -> None:
     with disk.SharedDisk(tmp_path, faults=False) as lun, vms(nodes=1, verdict=False, vms={"manage": "tagged"}) as made:
         n1 = made.node(1)
+        n1.run(["sh", "-c", "echo dynamic_ownership = 0 >>/etc/libvirt/qemu.conf"])
+        n1.hypervisor.restart()
         with lun.file.open("r+b") as file:
             file.write(guest.image())
         n1.run(["cp", "-a", lun.device(n1), LUN])  # a device node of its own
@@ -93,3 +95,5 @@ def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: P
         n1.run(["chown", "0", image])
         assert f"{image}: db does not start here" in about_disks(n1)
         assert "Permission denied" in n1.hypervisor.ask("start", "db").stderr, "the hook leaves shared files alone"
+        n1.hypervisor.reserve(image)
+        n1.hypervisor.virsh("start", "db")

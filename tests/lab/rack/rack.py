@@ -33,7 +33,7 @@ T = TypeVar("T")
 INSTALL = f"""
     cd {CHECKOUT}
     ln -s $PWD/.venv/bin/corolistener /usr/local/sbin/
-    cp -r conf/corolistener.service conf/corolistener-keeper.service conf/corosync.service.d /etc/systemd/system
+    cp -r conf/corolistener.service conf/corolistener-keeper.service conf/*.service.d /etc/systemd/system
     # The unit has PrivateTmp, which would hide a checkout below /tmp from `config pull`.
     printf '[Service]\\nBindReadOnlyPaths=%s\\n' $PWD >/etc/systemd/system/corosync.service.d/checkout.conf
     cp conf/tmpfiles.conf /etc/tmpfiles.d/corolistener.conf

@@ -34,7 +34,7 @@ class Recipe(Rack):
     def typed(self, node: Computer, beginning: str, given: str = "") -> str:
         """Type one of the page's commands, and return its output."""
         command = self.command(beginning)
-        said = node.sh(f"cd /root; echo {given} | {{ {command}; }}")
+        said = node.sh(f"cd /root; {{ {command}; }} <<END\n{given}\nEND")
         print(f"{node.name}# {command}\n{said}", file=sys.stderr, flush=True)
         return said
 
@@ -65,14 +65,22 @@ class Recipe(Rack):
 
     def found(self) -> None:
         """Make the cluster and start the VM. Return when it writes."""
+        self.form()
+        self.typed(self.nodes[0], "cp")
+        self.start_vm()
+
+    def form(self) -> None:
+        """Run `init` and `join`."""
         first, second = self.nodes
         example = calm_token(self.lab.directory / "product/conf/corosync.conf.example")
         if self._package:
             first.write("/usr/share/corolistener/conf/corosync.conf.example", example)
         _, token = invitation(self.typed(first, "corolistener init"))
         self.typed(second, "corolistener join", token.strip())
-        self.typed(first, "install")
+
+    def start_vm(self) -> None:
+        """Start the VM, whose image must be on the share."""
         self._witness = Witness(self.storage.reader())
-        self.typed(first, "virt-install")
+        self.typed(self.nodes[0], "virt-install")
         on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()

@@ -78,7 +78,7 @@ class Nfs(Served):
     init = f"--shared-storage {SHARED}"
     settings: ClassVar = {}
     reach = f"mountpoint {SHARED} || mount {SHARED}; stat -f {SHARED}"
-    create = f"install -o libvirt-qemu -g libvirt-qemu -m 600 {IMAGE} {SHARED}/web.img"
+    create = f"install -m 600 {IMAGE} {SHARED}/web.img"
     disk = f"<disk type='file' device='disk'>{DRIVER}<source file='{SHARED}/web.img'/></disk>"
 
     def __init__(self, lab: Cluster, options: str) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from lab import disk, guest
 from lab.disk import Manner, SharedDisk
-from lab.hypervisor import domain_xml, give
+from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted, status
@@ -174,7 +174,6 @@ def slowly_started(delay_s: int) -> Iterator[tuple[Vms, Node]]:
         made.witness.stop()
         made.cluster.storage.create_image("web")
         n1.run(["qemu-img", "create", "-f", "qcow2", f"{SHARED}/data.img", "1M"])
-        give(made.cluster.storage.image("data"))
         mount(n1, n2)
         n3.path("/run/delay").write_text("0")
         n3.run(["mkdir", NAS])

@@ -72,7 +72,7 @@ def test_a_drain_ends_although_guests_are_too_busy() -> None:
         pids = n3.hypervisor.processes()
 
         (made.cluster.storage.directory / "backup.xml").write_text(BACKUP)
-        n3.run(["qemu-img", "create", "-f", "qcow2", n3.hypervisor.reserve(f"{SHARED}/scratch"), "1M"])
+        n3.run(["qemu-img", "create", "-f", "qcow2", f"{SHARED}/scratch", "1M"])
         n3.hypervisor.virsh("backup-begin", "idle", f"{SHARED}/backup.xml", "--reuse-external")
         wait_for(lambda: "running a backup" in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the job is known")
         assert "domjobabort idle" in n1.cli("vm", "migrate", "idle", check=False).stderr

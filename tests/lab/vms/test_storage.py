@@ -9,7 +9,7 @@ import pytest
 
 from lab import disk, guest
 from lab.disk import Manner, SharedDisk
-from lab.hypervisor import domain_xml, give
+from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted, status
@@ -116,7 +116,6 @@ def test_a_block_device_hangs_for_all_and_then_fails_for_one(tmp_path: Path) -> 
             file.write(guest.image())
         for node in nodes:
             node.run(["sh", "-c", f"cp -a {shared.device(node)} /etc/lun && ln -s /etc/lun {lun} && ln -s {lun} /run/web-disk"])
-            give(node.path("/etc/lun"))
         xml = domain_xml("web", "/run/web-disk").replace("disk type='file'", "disk type='block'")
         start(made, n3, xml.replace("source file=", "source dev="))
         try:

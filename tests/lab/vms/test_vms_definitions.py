@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from lab import guest
-from lab.hypervisor import DISK, domain_xml, give
+from lab.hypervisor import DISK, domain_xml
 from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted, refused
@@ -41,7 +41,7 @@ def disks(node: Node, *options: str) -> list[str]:
 
 def copied(made: Vms, name: str) -> str:
     """Copy the first image of `web` within the shared storage, and return the path of the copy on the nodes."""
-    give(shutil.copy(made.cluster.storage.image("web"), made.cluster.storage.image(name)))
+    shutil.copy(made.cluster.storage.image("web"), made.cluster.storage.image(name))
     return f"{SHARED}/{name}.img"
 
 
@@ -127,7 +127,7 @@ def test_a_vm_on_a_local_disk_never_starts_from_the_shared_copy_unless_forced() 
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         n1.cli("vm", "stop", "web", "--force")
-        give(shutil.copy(made.cluster.storage.image("web"), n3.path(LOCAL)))
+        shutil.copy(made.cluster.storage.image("web"), n3.path(LOCAL))
         n3.hypervisor.define("web", domain_xml("web", LOCAL))
         wait_for(lambda: LOCAL in shown(n1)["bound"], "the cluster knows the local disk")
         assert LOCAL in refused(n1, "vm", "start", "web", "--on", "n2")
@@ -216,7 +216,6 @@ def test_the_memory_of_an_unmanaged_vm_counts() -> None:
     with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         n1.path(LOCAL).write_bytes(guest.image())
-        give(n1.path(LOCAL))
         n1.hypervisor.define("local", domain_xml("local", LOCAL, memory_mib=64))
         n1.hypervisor.virsh("start", "local")
         made.start("small", n2)

@@ -1,0 +1,100 @@
+"""The README's recipe to the letter, with the package, real NFS and AppArmor. The tests share one rack."""
+
+import pytest
+
+from lab import everyday
+from lab.rack.computer import RING
+from lab.rack.rack import cannot, on_all
+from lab.rack.recipe import SHARE, Recipe
+
+IMAGE = f"{SHARE}/web.qcow2"
+HOOKS = "/etc/libvirt/hooks/qemu.d"
+
+
+@pytest.fixture(scope="module")
+def real(package):
+    if reason := cannot():
+        pytest.skip(f"no rack here: {reason}")
+    with Recipe(package) as rack:
+        rack.found()
+        yield rack
+        rack.witness.assert_no_step_back()
+
+
+def pair(rack):
+    """Return the VM's host and the other."""
+    holder = rack.settle()
+    return holder, next(node for node in rack.nodes if node is not holder)
+
+
+def failed_writes(node):
+    said = node.sh("""virsh qemu-monitor-command web --pretty '{"execute": "query-blockstats"}' | grep failed_wr_operations""")
+    return sum(int(line.split()[1].strip(",")) for line in said.splitlines())
+
+
+def test_the_vm_fails_over(real):
+    n1, n2 = real.nodes
+    assert "(enforce)" in n1.sh("cat /proc/$(pidof qemu-system-x86_64)/attr/current")
+    real.wait_for(lambda: n1.succeeds(real.command("corolistener plan")), "the plan promises the failover")
+    n1.power_off()
+    real.wait_for(lambda: real.witness.counts.starts == 2, "the guest boots again")
+    assert real.wait_for(real.holder, "the cluster knows where the VM runs") is n2
+    assert "n2" in n2.sh(f"timeout 15 {real.command('corolistener vm list')}", check=False)
+    assert "runs on n2" in real.typed(n2, "corolistener incident")
+    assert real.repair() is n2
+
+
+def test_no_instance_that_ends_elsewhere_takes_the_image(real):
+    holder, other = pair(real)
+    starts = real.witness.counts.starts
+    other.write("/root/web.xml", holder.sh("virsh dumpxml --inactive web"))
+    assert "belongs on" in other.sh("virsh create /root/web.xml", check=False)
+
+    other.write(f"{HOOKS}/fails", '#!/bin/sh\n[ "$2" != started ]\n')
+    other.sh(f"chmod +x {HOOKS}/fails")
+    assert "Hook script execution failed" in holder.sh("corolistener vm migrate web", check=False)
+    other.sh(f"rm {HOOKS}/fails")
+
+    # A start that passes the hook gets the image's owner set, fails on its lock, and ends like an outdated instance.
+    other.sh(f"""cp {HOOKS}/corolistener /root/hook; sed -i '2i [ "$2" != prepare ] || exit 0' {HOOKS}/corolistener""")
+    assert "lock" in other.sh("virsh create /root/web.xml", check=False)
+    real.writes()
+    assert (failed_writes(holder), real.witness.counts.starts) == (0, starts)
+
+    other.sh(f"sed -i '2i exit 0' {HOOKS}/corolistener")
+    assert "lock" in other.sh("virsh create /root/web.xml", check=False)
+    real.wait_for(lambda: failed_writes(holder), "without the hook, the guest's writes fail", 60, 0.1)
+    other.sh(f"chown libvirt-qemu: {IMAGE}; cp /root/hook {HOOKS}/corolistener")
+
+
+def test_a_restart_of_corosync_and_a_reboot_keep_the_guest(real):
+    holder, other = pair(real)
+    starts = real.witness.counts.starts
+    holder.sh("systemctl restart corosync")
+    assert real.settle() is holder
+    boots = holder.boots()
+    holder.sh("systemctl reboot", check=False)
+    real.wait_for(lambda: holder.boots() > boots, "the host boots")
+    assert real.holder(holder) is other
+    real.repair()
+    assert real.witness.counts.starts == starts
+
+
+def test_the_nas_boots_last(real):
+    pair(real)
+    starts = real.witness.counts.starts
+    real.storage.server.cut(RING)
+    for node in real.nodes:
+        node.power_off()
+    for node in real.nodes:
+        node.power_up()
+    on_all(real.nodes, lambda node: node.await_up())
+    assert not any(node.succeeds(f"mountpoint {SHARE}") for node in real.nodes)
+    real.storage.server.heal()
+    real.repair()
+    assert real.witness.counts.starts == starts + 1
+
+
+def test_the_whole_day(real):
+    _, host = pair(real)
+    assert everyday.failures(host.sh, "managed", SHARE, managed=True) == {}
