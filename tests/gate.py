@@ -6,9 +6,11 @@ A parameter can still be marked `long`.
 
 import os
 from collections.abc import Iterable
+from pathlib import Path
 
 import pytest
 
+TESTS = Path(__file__).parent
 FRESH = os.environ.get("FRESH_SEEDS") == "1"
 STORIES = {
     "bindings": ["bindings", "bindings_cmap"],
@@ -42,6 +44,9 @@ STORIES = {
         "vms_definitions an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not",
         "vms_definitions a_transient_vm_migrates_and_fails_over",
     ],
+    "everyday libvirt": ["everyday a_short_day"],
+    "a share that comes late": ["late_share a_share_of_fstab_is_mounted_when_its_server_is_back"],
+    "an announced restart": ["update"],
     "owners of images": ["ownership"],
     "a damaged corosync.conf": ["damaged_file a_reload_of_a_damaged_file_fences_no_node"],
     "late migration": ["late_calls a_migration_arrives_on_a_node_that_was_fenced_and_has_booted"],
@@ -77,12 +82,56 @@ STORIES = {
     "upgrade": ["upgrade an_old_node_dies_in_the_middle_of_an_upgrade"],
     "the lab's witness": ["hypervisor the_witness_catches_a_vm_that_runs_twice"],
 }
-IN_GATE = {
-    (f"test_{file}.py", f"test_{name}" if name else "")
-    for entries in STORIES.values()
-    for file, *names in map(str.split, entries)
-    for name in names or [""]
+FIRST_STORIES = {
+    "corolistener": [
+        "bindings",
+        "takeover the_masters_node_dies a_planned_stop_hands_over",
+        "cli list",
+        "config push",
+        "pull with_pull_it_joins",
+        "vmmanager we_relocate_and_tell_the_manager",
+    ],
+    "cman": ["votes a_converted_cluster_starts_and_is_administered", "client barriers"],
+    "cxm": [
+        "vms a_node_is_killed_and_its_agent_proves_it",
+        "disk a_node_that_is_cut_off_gives_its_vm_up_through_the_disk",
+        "vms_requests a_node_is_drained_and_its_vms_do_not_notice",
+    ],
+    "xapi": ["xapi the_master_is_cut_off_and_a_slave_takes_over"],
 }
+"""The stories of the gate that `scripts/test` plays, for each system whose work corolistener does."""
+FIRST_SCENARIOS = ("test_aimed.py", "test_random.py", "test_checkers_bite.py")
+"""It also plays these files of tests/scenarios, and the first story of each folder."""
+COSTLY = (
+    "bench/test_scripts.py",
+    "bench/test_swarm.py",
+    "cli/history/test_incident.py",
+    "cli/vms/test_vm.py",
+    "core/placement/test_losses.py",
+    "core/status/test_failover.py",
+    "effects/config/test_distribution_faults.py",
+    "effects/store/test_store.py",
+    "effects/vm",
+    "history/test_alerts.py",
+    "monitor",
+    "released/test_control.py",
+    "sim/runs",
+    "test_release.py",
+)
+"""The other tests that it leaves to `scripts/test rest`. Each entry takes over 5 s of processor."""
+
+
+def _named(stories: dict[str, list[str]]) -> set[tuple[str, str]]:
+    return {
+        (f"test_{file}.py", f"test_{name}" if name else "")
+        for entries in stories.values()
+        for file, *names in map(str.split, entries)
+        for name in names or [""]
+    }
+
+
+IN_GATE = _named(STORIES)
+IN_FIRST = _named(FIRST_STORIES)
 GUESTS = {
     f"test_{each}.py" for each in ("network_guest", "shutdown_systemd", "watchdog_guest", "watchdog_systemd", "xen_hosts")
 }
@@ -107,5 +156,14 @@ def mark(item: pytest.Function) -> None:
         item.add_marker("long")
 
 
-def is_first(item):
-    return True
+def is_first(item: pytest.Function) -> bool:
+    """Return whether a test of the gate belongs to its first ten minutes."""
+    path = item.path.relative_to(TESTS)
+    if path.is_relative_to("lab"):
+        return bool({(path.name, ""), (path.name, item.originalname)} & IN_FIRST)
+    if path.is_relative_to("scenarios") and item.originalname == "test_story":
+        story = TESTS / f"scenarios/{item.callspec.id}.txt"
+        return story == min(story.parent.glob("*.txt"))
+    if path.is_relative_to("scenarios"):
+        return path.name in FIRST_SCENARIOS
+    return not f"{path}/".startswith(tuple(f"{each}/" for each in COSTLY))
