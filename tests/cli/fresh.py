@@ -29,6 +29,7 @@ def prepare(root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Put the distribution's corosync.conf into `root`. Keep the commands away from this machine's own files and systemd."""
     monkeypatch.setattr(keys, "AUTHKEY", root / "authkey")
     monkeypatch.setattr(certificates, "PKI", root / "pki")
+    (root / "libvirt").mkdir(exist_ok=True)
     monkeypatch.setattr(hooks, "DIRECTORY", str(root / "libvirt/hooks"))
     monkeypatch.setattr(systemd, "SYSTEMD", root / "no-systemd")
     (root / "corosync.conf").write_bytes(DISTRIBUTIONS)

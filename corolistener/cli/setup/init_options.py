@@ -82,16 +82,21 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
     cloud = {} if ip == "none" else _cloud(ip, answer("device", "Bridge for the cloud IP", BRIDGE))
     if args.device and not cloud and args.device not in devices_with(addresses[0]):
         complain(f"--device {args.device} is not used, because there is no --cloud-ip")
-    if args.hook is not None and not clears(args.hook):
-        service = {("service", "hook"): str(Path(args.hook).absolute())}
-    elif args.unit is None and (found.service.unit or "service.hook" in found.lines):
-        service = {}
-    else:
-        service = _unit(answer("unit", "systemd unit that runs only on the master", MANAGER if manager else NO_SERVICE))
+    service = _service(args, found, answer, MANAGER if manager else NO_SERVICE)
     timers = answer("timers", "Timers: normal, or tuned to notice a lost node faster", "normal")
     if timers not in TIMERS:
         raise RequestRefused("bad-request", f"timers: expected one of {', '.join(TIMERS)}, found {timers!r}")
     return Wanted(cluster, addresses, timers, {**cloud, **service, **vms, **softdog})
+
+
+def _service(
+    args: argparse.Namespace, found: Settings, answer: Callable[[str, str, str], str], usual: str
+) -> dict[tuple[str, str], Any]:
+    if args.hook is not None and not clears(args.hook):
+        return {("service", "hook"): str(Path(args.hook).absolute())}
+    if args.unit is None and (found.service.unit or "service.hook" in found.lines):
+        return {}
+    return _unit(answer("unit", "systemd unit that runs only on the master", usual))
 
 
 def _unit(text: str) -> dict[tuple[str, str], Any]:

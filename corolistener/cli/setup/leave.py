@@ -78,12 +78,17 @@ def run(args: argparse.Namespace) -> int:
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
         return failed
-    if args.remove and systemd.systemd():
-        for unit in systemd.UNITS:
-            systemd.disable(unit)
+    if args.remove:
+        _disable_units()
     if args.forget:
         _forget(args, found, last=False)
     return 0
+
+
+def _disable_units() -> None:
+    if systemd.systemd():
+        for unit in systemd.UNITS:
+            systemd.disable(unit)
 
 
 def _is_last(args: argparse.Namespace) -> bool:
@@ -108,8 +113,7 @@ def _dissolve(args: argparse.Namespace) -> int:
         systemd.leave()
     if status := waiting.until(args.timeout, lambda: _stopped(args), "stop both, and repeat the command"):
         return status
-    for unit in systemd.UNITS if systemd.systemd() else ():
-        systemd.disable(unit)
+    _disable_units()
     _forget(args, found, last=True)
     if found.disk.device:
         print(f"the heartbeat disk {found.disk.device} is no longer used")

@@ -43,7 +43,7 @@ def _address(text: str, facts: Facts) -> None:
     why = f"--address is not applied, because this node is in the ring with {', '.join(present)}"
     if len(facts.nodes) == 1:
         raise RequestRefused("exists", f"{why}: run `corolistener leave --forget`, and then `init` again")
-    complain(f"{why}: `corolistener node edit NODE --address` changes that")
+    complain(f"{why}: `corolistener node edit NODE --address ADDRESS` changes that")
 
 
 def _different(args: argparse.Namespace, found: Settings) -> Iterator[tuple[str, tuple[str, str], str]]:

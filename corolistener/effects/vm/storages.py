@@ -44,14 +44,16 @@ class Disk(NamedTuple):
 def storage_of(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) -> str | None:
     """Return the most specific shared storage that contains a disk, or None for a local disk. `pools` maps pools to paths."""
     found = [each for each in declared if _holds(each, disk, pools)]
-    if not found and disk.kind in ("file", "dir"):
-        place = followed(disk.place)
+    if not found:
         paths = ((each, pools.get(each, each)) for each in declared)
-        found = [each for each, path in paths if path.startswith("/") and _within(place, followed(path))]
-    if not found and disk.kind == "block":
-        paths = ((each, pools.get(each, each)) for each in declared)
-        found = [each for each, path in paths if path.startswith("/") and _on_device(disk.place, path)]
+        found = [each for each, path in paths if path.startswith("/") and _by_another_name(disk, path)]
     return max(found, key=lambda each: (len(pools.get(each, each)), each)) if found else None
+
+
+def _by_another_name(disk: Disk, path: str) -> bool:
+    if disk.kind == "block":
+        return _on_device(disk.place, path)
+    return disk.kind in ("file", "dir") and _within(followed(disk.place), followed(path))
 
 
 def _holds(storage: str, disk: Disk, pools: Mapping[str, str]) -> bool:

@@ -83,7 +83,7 @@ FAULTS = {
         ("cut all-power-off all-stopped majority-lost named-returns", "NODE"),
         ("deaf", "ring NODE"),
         ("hangs vm-hangs", HANGS),
-        ("daemon-crashes hand-edit narrow long-push operator-fills operator-balances daemon-restarted", "NUMBER"),
+        ("daemon-crashes hand-edit narrow long-push operator-fills operator-balances", "NUMBER"),
         ("daemon-stopped-twice operator-confirms-early kills-fail votes-told late-leave", "NUMBER"),
         ("operator garbage other-settings cold-start store-goes-back", "ANY"),
         ("lease-changed service-stops-slowly service-not-killable service-keeps-dying database-keeps-dying", "_"),
@@ -104,6 +104,7 @@ FAULTS = {
         ("disk-cut disk-hangs disk-slow disk-tears disk-late", "NUMBER all"),
         ("storage-hangs storage-fails storage-unmounted", STORAGE),
         ("port-down", f"carrier late= storage {STORAGE}"),
+        ("daemon-restarted", "NUMBER announced"),
         ("host-shuts-down", "reboots"),
     )
     for name in names.split()

@@ -123,7 +123,8 @@ def test_a_vm_in_nobodys_care_is_not_touched(hook: Path, daemon: Told, name: str
 @pytest.mark.parametrize("operation", ["start", "started", "stopped", "release", "reconnect", "attach", "new in libvirt 99"])
 def test_nothing_else_is_ever_refused(hook: Path, operation: str) -> None:
     """libvirt would kill a running VM if the hook failed during `reconnect`."""
-    assert called(hook, WEB, operation, "begin", "-") == (0, "")
+    assert called(hook, WEB, operation, "begin", "-", domain=xml()) == (0, "")
+    assert called(hook, WEB, operation, "begin", "-")[0] == 0
 
 
 @pytest.mark.parametrize("start", STARTS, ids=lambda words: words[0])

@@ -170,9 +170,9 @@ def test_init_plans_a_heartbeat_file_on_the_first_share_unless_told_not_to(typed
 def test_an_init_that_fails_leaves_no_file_on_the_share(typed, share, monkeypatch):
     def refuse(*_):
         assert len(list(share.glob(".corolistener/heartbeat-*"))) == 1
-        raise RequestRefused("port-in-use", "taken")
+        raise RequestRefused("no-place", "no certificate")
 
-    monkeypatch.setattr(steps.ports, "refuse_taken", refuse)
+    monkeypatch.setattr(steps.tls, "provide", refuse)
     assert (init_on(typed, str(share), "--yes").status, list(share.iterdir())) == (1, [])
 
 

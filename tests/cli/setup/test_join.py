@@ -99,6 +99,7 @@ def test_a_dry_run_asks_for_no_token(typed: Type, root: Path, member: Member) ->
 @pytest.mark.parametrize("keeps", ["", "node 3 was in the nodelist before, and stays there"])
 def test_everything_is_undone_if_a_later_step_fails(typed: Type, root: Path, member: Member, keeps: str) -> None:
     """The join fails because the cluster's settings require the libvirt hook, but libvirt is not installed."""
+    (root / "libvirt").rmdir()
     member.keeps = keeps
     member.settings += b'[vms]\nuri = "qemu:///system"\n'
     before = contents(root)

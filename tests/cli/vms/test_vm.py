@@ -535,7 +535,10 @@ def test_hooks_ask_whether_a_start_here_is_lawful(scene: Scene, root: Path) -> N
     with connect(str(root / "run")) as daemon:
         assert daemon.request("may-start", {"vm": "web"}) == {"may": True, "why": ""}
         assert daemon.request("may-start", {"vm": "nobodys"}) == {"may": True, "why": ""}
-        assert daemon.request("may-start", {"vm": "db"}) == {"may": False, "why": "db belongs on n3"}
+        assert daemon.request("may-start", {"vm": "db"}) == {
+            "may": False,
+            "why": "db belongs on n3; `corolistener vm migrate --to NODE db` moves it",
+        }
         for verb in ("vm-stop", "fence", "maintenance"):
             with pytest.raises(RequestRefused) as refused:
                 daemon.request(verb, {"vm": "web", "node": 3})

@@ -36,7 +36,7 @@ def test_it_may_be_started_where_it_belongs_and_nowhere_else() -> None:
     assert refusal(teller, 1) == ""
     assert refusal(teller, 2) == "a belongs on n1; `corolistener vm migrate --to NODE a` moves it"
     teller.play(["vm stop a", "advance 5s"])
-    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on n1; `corolistener vm migrate --to NODE a` moves it"]
+    assert [refusal(teller, 1), refusal(teller, 3)] == ["", "a belongs on n1; `corolistener vm start --on NODE a` moves it"]
 
 
 def test_what_nobody_placed_is_not_ours_to_judge_even_without_a_quorum() -> None:

@@ -73,7 +73,7 @@ def test_a_restart_of_corosync_and_a_reboot_keep_the_guest(real):
     holder.sh("systemctl restart corosync")
     assert real.settle() is holder
     boots = holder.boots()
-    holder.sh("systemctl reboot", check=False)
+    holder.sh("systemd-run sh -c 'sleep 2; systemctl reboot'")
     real.wait_for(lambda: holder.boots() > boots, "the host boots")
     assert real.holder(holder) is other
     real.repair()

@@ -44,10 +44,8 @@ def _watch(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) ->
         s.instances.turn += 1
     if transfer is None:
         return []
-    if instance.sending and (why := (moves.cancelled(row) if row is not None else "") or instance.stuck):
-        _abort(s, instance, transfer, why, now)  # with `stuck`, the job has outlived our connection to the hypervisor
-    if instance.sending and departure.out_of_time(s, now):
-        _abort(s, instance, transfer, "its node leaves, and the guest needs the remaining time to shut down", now)
+    if instance.sending and (why := _unwanted(s, instance, row, now)):
+        _abort(s, instance, transfer, why, now)
     if instance.stuck and transfer.ending_at is None:
         transfer.ending_at = now
     _report(s, instance, transfer, now)
@@ -55,6 +53,17 @@ def _watch(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) ->
         _steer(s, instance, transfer)
     ending = [] if transfer.ending_at is None else [Instant(transfer.ending_at + HUNG_MS)]
     return [transfer.next_at, Instant(transfer.progress.moved_at + SLOW_MS), *ending]
+
+
+def _unwanted(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> str:
+    """Return why the migration must end whatever its progress, or ''."""
+    if row is not None and moves.cancelled(row):
+        return moves.cancelled(row)
+    if instance.stuck:
+        return instance.stuck  # the job has outlived our connection to the hypervisor
+    if departure.out_of_time(s, now):
+        return "its node leaves, and the guest needs the remaining time to shut down"
+    return ""
 
 
 def _current(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:

@@ -68,7 +68,7 @@ def test_each_step_of_the_throttle_gets_its_rounds():
 
 def test_the_target_of_a_large_vm_gets_time_to_prepare():
     second, why = verdict(((second, Counters()) for second in range(999)), 512 * GIB)
-    assert (second, moves.is_final(why)) == (572, False)
+    assert (second, moves.is_final(why)) == (812, False)
 
 
 def test_a_cancellation_belongs_to_one_move():
