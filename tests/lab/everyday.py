@@ -25,7 +25,7 @@ ACTIONS = {
     "UEFI and a TPM": """image $at-win.qcow2
         $new --name $vm-win --import --osinfo win11 --memory 128 --vcpus 1 --disk $at-win.qcow2,cache=none
         virsh dumpxml $vm-win | grep '<tpm'; virsh destroy $vm-win; virsh start $vm-win; remove $vm-win""",
-    "virtnbdbackup": "virtnbdbackup -n -d $vm -l copy -o /tmp/$vm -S /var/tmp -f /var/tmp/$vm.socket",
+    "virtnbdbackup": "virtnbdbackup -n -d $vm -l copy -o /tmp/$vm -f /var/tmp/$vm.socket",
     "backup-begin": """virsh backup-begin $vm
         for _ in $(seq 300); do virsh domjobinfo $vm | grep -q None && break; sleep 0.2; done
         virsh domjobinfo $vm --completed | grep Completed""",

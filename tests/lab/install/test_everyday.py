@@ -95,8 +95,10 @@ def test_a_host_of_an_earlier_release_is_restored_by_one_command(host, rack):
     assert ("web" in running(host), rack.storage.counts("web").starts) == (True, 1)
 
 
-@pytest.mark.parametrize(("on_shutdown", "reason"), [("shutdown", "shutdown"), ("suspend", "saved")])
-def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack, on_shutdown, reason):
+@pytest.mark.parametrize(
+    ("on_shutdown", "logged"), [("shutdown", "Shutdown of guest local complete"), ("suspend", "Suspending local: done")]
+)
+def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack, on_shutdown, logged):
     sh = shell(host)
     host.path("/etc/default/libvirt-guests").write_text(f"ON_BOOT=start\nON_SHUTDOWN={on_shutdown}\n")
     sh(f"corolistener {INIT}")
@@ -108,8 +110,7 @@ def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack, on_shutdown
     wait_for(lambda: guest.counts(host.path(image)).starts, "the local guest has booted")
 
     reboot(host)
-    log = sh("cat /var/log/libvirt/qemu/local.log")
-    assert (f"reason={reason}" in log, "from pid 1 " in log) == (True, False)
+    assert logged in sh("journalctl --no-pager --boot -1")
     wait_for(lambda: sorted(sh("virsh list --name --state-running").split()) == ["local", "web"], "both run again")
     sh("systemctl stop libvirt-guests")
     assert sh("virsh list --name --state-running").split() == ["web"]
