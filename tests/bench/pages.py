@@ -142,8 +142,7 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
         "Other figures": listed(runs, OTHERS, targets=False),
         "Measure it yourself": origins(runs),
     }
-    recipe = {part: run for part, run in runs.items() if part == "storage/readme"}
-    readme = {"Figures": storages(recipe), "In the lab": compared(runs)}
+    readme = {"In the lab": compared(runs)}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():
