@@ -47,7 +47,6 @@ COMPARED = (
 )
 """The part, the row, and the programs that have a figure in it."""
 GOALS = (
-    ("peers/rest", f"{MEMORY}: {OURS}"),
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
 )
