@@ -21,7 +21,7 @@ COROSYNC_PID = Path("/run/corosync.pid")
 ALONE = "--job-mode=ignore-dependencies"
 LIMIT_S = 200.0
 """Timeout of systemctl: longer than the start and stop timeouts of both units together."""
-LEAVE_S = 400.0
+LEAVE_S = 520.0
 """Timeout of `systemctl stop` if the daemon first moves VMs to other nodes. It exceeds the unit's TimeoutStopSec=."""
 
 
