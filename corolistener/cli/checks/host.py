@@ -8,7 +8,7 @@ import os
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from shlex import quote
 
@@ -95,7 +95,14 @@ def units(found: Found) -> Iterator[Finding]:
     words = [program, "show", "--property=Id,LoadState,UnitFileState,NeedDaemonReload,After,Before,Wants", UNIT, COROSYNC]
     said = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
     wanted = Path(shipped("conf/corolistener.service"))
-    yield from judged(said, wanted.read_text() if wanted.is_file() else "")
+    yield from judged(said, wanted.read_text() if wanted.is_file() else "", _main_name)
+
+
+def _main_name(unit: str) -> str:
+    """Return the name under which systemd lists a unit. On Debian, iscsi.service is an alias of open-iscsi.service."""
+    words = ["systemctl", "show", "--property=Id", unit]
+    said = subprocess.run(words, capture_output=True, text=True, timeout=local_s(), check=False).stdout
+    return said.strip().removeprefix("Id=")
 
 
 def enabled(unit: str) -> bool:
@@ -107,14 +114,14 @@ def enabled(unit: str) -> bool:
     return done.stdout.startswith("enabled")
 
 
-def judged(said: str, shipped_unit: str) -> Iterator[Finding]:
+def judged(said: str, shipped_unit: str, main_name: Callable[[str], str] = str) -> Iterator[Finding]:
     """Check the systemd units and yield the findings.
 
     `said` is the output of `systemctl show`. `shipped_unit` is the text of the shipped unit file.
     """
     loaded = [dict(line.split("=", 1) for line in unit.splitlines() if "=" in line) for unit in said.strip().split("\n\n")]
     ours = next((unit for unit in loaded if unit.get("Id") == UNIT and unit.get("LoadState") == "loaded"), {})
-    problems = [*_state_problems(loaded), *(_missing_relations(ours, shipped_unit) if ours else ())]
+    problems = [*_state_problems(loaded), *(_missing_relations(ours, shipped_unit, main_name) if ours else ())]
     yield from (Finding(WARNING, "systemd", text) for text in problems)
     if not problems:
         yield Finding(OK, "systemd", f"{UNIT} and {COROSYNC} start at boot, and in the right order")
@@ -133,10 +140,12 @@ def _state_problems(loaded: list[dict[str, str]]) -> Iterator[str]:
             yield f"{name} was changed on disk: systemctl daemon-reload"
 
 
-def _missing_relations(ours: dict[str, str], shipped_unit: str) -> Iterator[str]:
+def _missing_relations(ours: dict[str, str], shipped_unit: str, main_name: Callable[[str], str]) -> Iterator[str]:
     """Compare the loaded unit with the shipped unit file, and yield a warning for missing After=, Before= or Wants= entries."""
     for relation in ("After", "Before", "Wants"):
         lines = [line.partition("=")[2] for line in shipped_unit.splitlines() if line.startswith(f"{relation}=")]
-        if missing := sorted(set(" ".join(lines).split()) - set(ours.get(relation, "").split())):
+        loaded = set(ours.get(relation, "").split())
+        unlisted = set(" ".join(lines).split()) - loaded
+        if missing := sorted(unit for unit in unlisted if main_name(unit) not in loaded):
             text = f"{UNIT} lacks {relation}={' '.join(missing)}: at a shutdown, VMs may be killed before they are moved"
             yield f"{text}; install the unit of version {corolistener.__version__}"

@@ -110,3 +110,9 @@ def shown(ours: str = "", corosync: str = "", after: str = AFTER) -> str:
 def test_units(output: str, level: str, word: str) -> None:
     [finding] = host.judged(output, SHIPPED)
     assert (finding.level, word in finding.text) == (level, True), finding.text
+
+
+def test_a_unit_is_not_missed_under_its_alias():
+    output = shown(after=AFTER.replace(" iscsi.service", ""))
+    assert [each.level for each in host.judged(output, SHIPPED)] == ["warning"]
+    assert [each.level for each in host.judged(output, SHIPPED, {"iscsi.service": "open-iscsi.service"}.get)] == ["ok"]
