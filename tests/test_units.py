@@ -15,6 +15,10 @@ from pathlib import Path
 import pytest
 from lab.systemd_guest import AFTER_219
 
+from corolistener.core.vms.departure import EMPTYING_MS
+from corolistener.core.vms.instance import SHUT_DOWN_MS
+from corolistener.host.systemd import LEAVE_S
+
 ROOT = Path(__file__).parents[1]
 UNIT = ROOT / "conf/corolistener.service"
 DROP_IN = ROOT / "conf/corosync.service.d/corolistener.conf"
@@ -140,3 +144,8 @@ def test_a_daemon_that_ends_again_and_again_is_started_ever_more_seldom(tmp_path
     assert [pause() for _ in range(6)] == [0, 0, 0, 0, 0, 1]
     (tmp_path / "restarts").write_text("0\n")
     assert [pause() for _ in range(5)] == [0, 0, 0, 0, 0], "an operator has restarted it"
+
+
+def test_systemd_waits_for_the_last_guest():
+    (timeout_s,) = options(UNIT)["TimeoutStopSec"]
+    assert (EMPTYING_MS + 2 * SHUT_DOWN_MS) / 1000 < int(timeout_s) < LEAVE_S

@@ -89,7 +89,8 @@ def names_devices(path: str) -> bool:
 def followed(path: str) -> str:
     """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
     remote = {row[4] for row in _rows(MOUNTS) if REMOTE.fullmatch(row[row.index("-") + 1])}
-    found, parts = "/", path.split("/")
+    found = "/"
+    parts = path.split("/")
     for _ in range(STEPS_MOST):
         if not parts:
             break
@@ -98,7 +99,8 @@ def followed(path: str) -> str:
             break
         with contextlib.suppress(OSError):
             link = os.readlink(found)
-            found, parts = "/" if link.startswith("/") else os.path.dirname(found), [*link.split("/"), *parts]
+            found = "/" if link.startswith("/") else os.path.dirname(found)
+            parts = [*link.split("/"), *parts]
     return os.path.normpath(os.path.join(found, *parts))
 
 

@@ -15,7 +15,10 @@ from corolistener.host.programs import Programs, how, own_command
 from corolistener.host.threads import detached
 from corolistener.host.ticks import tick
 
-LOOK_S, ASK_AGAIN_S, TELL_AGAIN_S, SOON_S = 2.0, 15.0, 60.0, 2.0
+LOOK_S = 2.0
+ASK_AGAIN_S = 15.0
+TELL_AGAIN_S = 60.0
+SOON_S = 2.0
 FETCH_S = 60.0
 FETCHED = "the file was fetched; if corosync does not start by itself, run `systemctl start corosync`"
 WAY_OUT = "mend that, run `corolistener config pull`, then `systemctl start corosync`"

@@ -64,7 +64,10 @@ class Worker:
     """
 
     def __init__(self, lock: str, recovered: Callable[[], None] = lambda: None) -> None:
-        self._lock, self.mounted_at, self._mounts, self._recovered = lock, "", b"", recovered
+        self._lock = lock
+        self.mounted_at = ""
+        self._mounts = b""
+        self._recovered = recovered
         self._process: tuple[socket.socket, subprocess.Popen[bytes]] | None = None
         self._left: list[subprocess.Popen[bytes]] = []
         self._hangs = False
