@@ -25,6 +25,7 @@ from corolistener.core.protocol.events import (
     AddressGone,
     AlarmAsked,
     BadMessage,
+    BelongingsChanged,
     ChangeAsked,
     Configured,
     ConfirmAsked,
@@ -203,7 +204,15 @@ class Core(Questions):
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed():
                 self._recalled(event)
-            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
+            case (
+                Listed()
+                | InstanceChanged()
+                | HypervisorLost()
+                | DefinitionSeen()
+                | AddressesSeen()
+                | StartAsked()
+                | BelongingsChanged()
+            ):
                 reconciler.seen(s, event, now)
             case Defined():
                 s.definitions.defined(event, s.out)

@@ -14,6 +14,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
 from corolistener.core.vms import activation, image_locks, reconciler, watchdog
+from corolistener.core.vms.belongings import custody, fetching
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
@@ -41,6 +42,8 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.SETTINGS: shared_settings.finished,
     Owner.INSTANCES: reconciler.finished,
     Owner.TRANSFERS: watch.finished,
+    Owner.BELONGINGS: custody.finished,
+    Owner.COPIES: fetching.finished,
     Owner.VOLUMES: activation.finished,
     Owner.LOCKS: image_locks.finished,
     Owner.WATCHDOG: watchdog.fed,

@@ -141,7 +141,7 @@ def looked_at(s: State) -> tuple[int, ...]:
     """
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     awaited = s.arbiter.unerased or holders or s.requests.uncommitted or s.shared.unsure or s.arming.notice
-    awaited = awaited or s.mode is Mode.LEAVING
+    awaited = awaited or s.mode is Mode.LEAVING or bool(s.belongings.departed)
     mattering = upto if _reads_every_change(s) or awaited or _awaits_start_order(s) else min(upto, s.instances.upto)
     return mattering, s.instances.turn, s.replica.concerned, s.disk.turn
 

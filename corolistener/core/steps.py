@@ -41,6 +41,7 @@ from corolistener.core.vms import (
     self_fencing,
     watchdog,
 )
+from corolistener.core.vms.belongings import custody, fetching, leftovers, standing
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
@@ -155,6 +156,17 @@ def _ledger(s: State, now: Instant) -> Deadlines:
     return *replication.deadline(s), *abstention.deadline(s), *s.definitions.deadline()
 
 
+def _belongings(s: State, now: Instant) -> Deadlines:
+    """Copy and restore the belongings of VMs. This step runs before the VM step, because starts and moves wait for it."""
+    if not s.config.vms.hypervisor:
+        return ()
+    fetching.proceed(s, now)
+    custody.proceed(s, now)
+    leftovers.proceed(s, now)
+    standing.conclude(s)
+    return custody.deadline(s)
+
+
 def _vms(s: State, now: Instant) -> Deadlines:
     """Reconcile the VMs, then feed the watchdog and send the inventory.
 
@@ -232,6 +244,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _requests,
     _announcements,
     _ledger,
+    _belongings,
     _vms,
     _reminders,
     _fencing,

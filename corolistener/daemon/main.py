@@ -295,6 +295,8 @@ def _pull_server(settings: Settings, node: Node) -> PullServer | None:
     server.keep_tokens(Path(settings.paths.run, join_tokens.FILE), boot_id())
     server.restart = partial(restart, node)
     server.shared, server.combined = node.shared.store.find, lambda: node.shared.store.combined(own())
+    if node.vms.belongings is not None:
+        server.copy = node.vms.belongings.store.read
     return server
 
 

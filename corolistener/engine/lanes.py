@@ -45,6 +45,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
     "settings": 15_000,
     "store": 30_000,
     "vm": 60_000,
+    "belongings": 30_000,
     "volumes": 120_000,
     "fence": 120_000,
     "watchdog": 5_000,

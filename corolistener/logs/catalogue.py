@@ -75,6 +75,22 @@ HISTORY: dict[str, Entry] = {
         "The master has chosen a node for a VM, using the rule shown. `why vm` uses this entry.",
         fields=("vm", "node", "cause", "rule", "joined", "memory_mib", "left_mib", "excluded"),
     ),
+    "vm-copy-missing": Entry(
+        WARNING,
+        "This node cannot fetch the copy of a VM's firmware variables, TPM state and snapshot records. It tries again.",
+        "Open the port of `config pull` between the nodes, and make room in the state directory.",
+        fields=("vm", "why"),
+    ),
+    "vm-leftover-cleared": Entry(INFO, "A VM that has moved to another node was undefined on this node.", fields=("vm",)),
+    "vm-not-copied": Entry(
+        WARNING,
+        "A VM's firmware variables, TPM state and snapshot records are not copied now. The VM may be tied to this node.",
+        "Remove the cause shown. `corolistener plan` says whether the VM would fail over.",
+        fields=("vm", "why"),
+    ),
+    "vm-rules-restored": Entry(
+        INFO, "A revert or an older definition had dropped a VM's rules. They were written again.", fields=("vm",)
+    ),
     "vm-state": Entry(DEBUG, "The state of a VM has changed. `why --at` uses this entry.", fields=("vm", "answer")),
 }
 """The entries of the event history. Those with the severity DEBUG go only to the event store."""
@@ -891,8 +907,8 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "vm-bound": Entry(
         WARNING,
-        "A VM can be migrated, but no other node can start it: its firmware variables or its TPM state are only on this node.",
-        "Keep these files on `[vms] shared_storage`. `<nvram>` in the VM definition sets the path of the firmware variables.",
+        "A VM can be migrated, but no other node can start it: its firmware variables or its TPM state cannot be copied.",
+        "Add their place to `[vms] shared_storage`, or keep them in local files, which the cluster copies for QEMU.",
         fields=("vm", "why"),
     ),
     "vm-console-moved": Entry(
@@ -1031,6 +1047,9 @@ CATALOGUE: dict[str, Entry] = {
         fields=("vm", "belongs"),
     ),
     "vm-started": Entry(INFO, "A VM has started on this node.", fields=("vm", "generation")),
+    "vm-state-kept": Entry(
+        INFO, "Outdated state files of a VM were replaced or removed. This archive has them.", fields=("vm", "path")
+    ),
     "vm-stopped": Entry(INFO, "A VM has stopped on this node.", fields=("vm", "generation")),
     "vm-suspended": Entry(INFO, "A VM is suspended.", fields=("vm", "generation")),
     "vms-uri-kept": Entry(

@@ -4,10 +4,14 @@ A name that a release has written never changes and is never used for something 
 """
 
 from corolistener.core.model import config, disk, edits, health, later, reports, rows, view, vm, xapi
+from corolistener.core.model.migration import belongings
 from corolistener.core.placement import layout
 from corolistener.core.protocol import messages, requests
 
 NAMES: dict[type, str] = {
+    belongings.Copy: "sha256 node moving",
+    belongings.CopyOffer: "uuid generation to copy",
+    belongings.Copies: "offers? stored? lacking? unsaved? failed?",
     config.ConfigId: "version sha256",
     config.SharedUse: "id overrides restart",
     config.NodeEntry: "id name address priority replication votes",
@@ -30,7 +34,8 @@ NAMES: dict[type, str] = {
     later.Extra: "kind key text",
     layout.Layout: "hosts takers vms frozen absent leaving",
     reports.Inventory: (
-        "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number?"
+        "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
+        "belongings?"
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",
@@ -100,7 +105,7 @@ NAMES: dict[type, str] = {
     messages.DiskReport: "works slow file",
     messages.DutiesReleased: "pid",
     messages.Able: "why unfenced health",
-    requests.StartRequest: "name node force overcommit?",
+    requests.StartRequest: "name node force overcommit? blank_state?",
     requests.StopRequest: "name force",
     requests.MoveRequest: "name to live overcommit?",
     requests.PolicyRequest: "name policy|wishes",

@@ -64,7 +64,9 @@ SETTINGS_MOST = 64 * 1024
 """Maximum size in bytes of a settings file in a reply."""
 EVENTS_MOST = 64 * 1024
 """Maximum total size in bytes of the events in an answer."""
-ANSWER_MOST = FILE_MOST + KEYS_BYTES_MOST + 2 * SETTINGS_MOST + 5 * NODES_MOST + 256
+COPY_MOST = 1024 * 1024
+"""Maximum size in bytes of the copy of a VM's belongings."""
+ANSWER_MOST = FILE_MOST + COPY_MOST + KEYS_BYTES_MOST + 2 * SETTINGS_MOST + 5 * NODES_MOST + 256
 OWN_MOST = 40
 TOKEN_BYTES = 20
 TOKEN_ID_BYTES = 8
@@ -192,6 +194,13 @@ class GetShared(Request, frozen=True, tag="shared"):
     sha256: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
 
 
+class GetCopy(Request, frozen=True, tag="copy"):
+    """Asks for a copy of a VM's belongings. The reply has it in `shared`."""
+
+    uuid: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f-]{36}\Z")]
+    sha256: Annotated[str, msgspec.Meta(pattern=r"\A[0-9a-f]{64}\Z")]
+
+
 class GetEvents(Request, frozen=True, tag="events"):
     """Asks for stored events. effects/store/sharing encodes `wanted`."""
 
@@ -240,7 +249,7 @@ T = TypeVar("T")
 
 _greeting = msgspec.msgpack.Decoder(Greeting)
 _request: msgspec.msgpack.Decoder[Request] = msgspec.msgpack.Decoder(
-    GetFile | GetSettings | GetShared | GetEvents | Join | Remove | Rotate | Restart
+    GetFile | GetSettings | GetShared | GetCopy | GetEvents | Join | Remove | Rotate | Restart
 )
 _sealed: msgspec.msgpack.Decoder[SealedReply | Refusal] = msgspec.msgpack.Decoder(SealedReply | Refusal)
 _reply: msgspec.msgpack.Decoder[Reply | Refusal] = msgspec.msgpack.Decoder(Reply | Refusal)

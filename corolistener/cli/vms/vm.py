@@ -36,6 +36,7 @@ def arguments(parser: Parser) -> None:
     start = _named(verbs, "start", "start a VM and keep it running")
     start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
     start.add_argument("--force", action="store_true", help="start the VM even from older disks, or without its saved memory")
+    start.add_argument("--blank-state", action="store_true", help="like --force, and give up its UEFI variables and TPM state")
     waiting.overcommit(start)
     waiting.arguments(start)
     stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
@@ -161,7 +162,8 @@ def _order(args: argparse.Namespace, verb: str, operation: waiting.Operation, **
 def _start(args: argparse.Namespace) -> int:
     starting = progress.Starting(*_found(args))
     node = {"node": session.node_id(args.config, args.on)} if args.on is not None else {}
-    return _order(args, "vm-start", starting, overcommit=args.overcommit, **node, **({"force": True} if args.force else {}))
+    overruled = {key: True for key in ("force", "blank_state") if getattr(args, key)}
+    return _order(args, "vm-start", starting, overcommit=args.overcommit, **node, **overruled)
 
 
 def _stop(args: argparse.Namespace) -> int:

@@ -57,7 +57,7 @@ def released(s: LedgerScope, row: Placed, node: NodeId) -> bool:
     peer, name = s.group.peers.get(node), row.vm.name
     if peer is None or node not in s.group.present or peer.disallowed or not peer.inventory.complete:
         return False
-    if not knows(s, name, node) or report_of(s, name, node) is not None:
+    if not knows(s, name, node) or report_of(s, name, node) is not None or name in peer.inventory.belongings.unsaved:
         return False
     given_up = any(each.name == name and each.given_up == row.generation for each in peer.inventory.troubles)
     return bool(row.to or row.frozen) or not row.on or (given_up and node == row.node)

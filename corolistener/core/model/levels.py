@@ -6,7 +6,7 @@ constant `..._SINCE` here, and writes the new data only if the level of the view
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
-PROTOCOL = 5
+PROTOCOL = 6
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/transport)."""
@@ -60,3 +60,6 @@ CONSOLES_SINCE = 5
 """The first level that gives a console the address of the VM's new node (effects/vm/starting)."""
 CEPH_SINCE = 5
 """The first level that tests whether it reaches Ceph (core/placement/storage)."""
+
+COPIES_SINCE = 6
+"""The first level that copies the belongings of VMs (core/vms/belongings)."""

@@ -14,6 +14,7 @@ from functools import lru_cache
 
 from corolistener.core.model import preferences
 from corolistener.core.model.later import Later
+from corolistener.core.model.migration import belongings
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NeedsId, VmName
 
@@ -32,6 +33,12 @@ copies this data to the destination.
 LOCAL_DISK, SAVED, NEWEST, LAST_DISKS = "its local disk", "its saved memory", "its newest definition", "its last disks"
 """How some needs of kind OWN begin. LAST_DISKS: the VM's instance had other disks than its definition, so not even the VM's own
 node starts the VM (safety rule 15)."""
+VARIABLES = "its firmware variables"
+TPM_STATE = "its TPM state"
+STATE = (VARIABLES, TPM_STATE)
+COPY = "corolistener 0.4.0 or later"
+"""The VM's node adds this need while its copies are current. The needs in STATE then do not count. They stay in the row,
+so that an earlier release never starts the VM elsewhere. A report of an earlier release drops COPY, and ties the VM again."""
 VOLUME = "volume "
 """How the need for a volume begins. Only with `[vms] activation` does a VM have such needs (core/vms/activation)."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
@@ -55,7 +62,8 @@ def updated(old: Later, reported: Later) -> Later:
     if not reported or reported == old:
         return old
     unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY, LOSES_KEY, preferences.KEY)}
-    return tuple(sorted((unknown | dict(reported)).items()))
+    told = {key: text for key, text in reported if key != belongings.KEY}
+    return tuple(sorted((unknown | told).items()))
 
 
 @lru_cache(maxsize=1 << 14)
@@ -74,7 +82,33 @@ def free_name(name: VmName) -> str:
 
 def needs_of(vm: Vm) -> frozenset[str]:
     """Return what a VM requires from a node. The set is empty if nothing was reported, or if the format is unknown."""
-    return _read(dict(vm.later).get(KEY, "[]")) if vm.later else frozenset()
+    return _counting(_listed(vm)) if vm.later else frozenset()
+
+
+def _listed(vm: Vm) -> frozenset[str]:
+    return _read(dict(vm.later).get(KEY, "[]"))
+
+
+@lru_cache(maxsize=1 << 14)
+def _counting(needs: frozenset[str]) -> frozenset[str]:
+    return needs.difference(STATE) if COPY in needs else needs
+
+
+def with_state(vm: Vm, copied: bool, why: str) -> Vm:
+    """Return the VM with COPY if its state is `copied`. Otherwise its needs in STATE get the reason, if there is one."""
+    listed = _listed(vm)
+    state = listed.intersection(STATE)
+    if not state:
+        return vm
+    if copied:
+        return _needing(vm, listed | {COPY})
+    explained = {f"{each} (not copied: {why})" for each in state} if why else state
+    return _needing(vm, (listed - state - {COPY}) | explained)
+
+
+def state_of(vm: Vm) -> list[str]:
+    """Return the needs in STATE that the VM has, whether they count or not."""
+    return [each for each in STATE if _beginning(_listed(vm), each)]
 
 
 def loses(vm: Vm) -> list[str]:
@@ -114,7 +148,7 @@ def _volumes(needs: frozenset[str]) -> frozenset[str]:
 
 def extended(vm: Vm, more: Collection[str]) -> Vm:
     """Return the VM with additional needs."""
-    return _needing(vm, needs_of(vm).union(more)) if more else vm
+    return _needing(vm, _listed(vm).union(more)) if more else vm
 
 
 def _needing(vm: Vm, needs: Iterable[str]) -> Vm:
@@ -162,7 +196,7 @@ def bounded(lacks: Iterable[str]) -> frozenset[str]:
 def migrating(vm: Vm, more: frozenset[str] = frozenset()) -> Vm:
     """Return a copy of the VM for planning a live migration. Requirements of kind OWN are removed, and `more` is added."""
     needs = needs_of(vm)
-    kept = {each for each in needs if _kind(each) != OWN} | more
+    kept = {each for each in needs if _kind(each) != OWN and each != COPY} | more
     return vm if kept == needs else _needing(replace(vm, later=tuple(each for each in vm.later if each[0] != CPU_KEY)), kept)
 
 

@@ -5,6 +5,7 @@ from enum import Enum
 from functools import cached_property
 
 from corolistener.core.model.later import OpenEnum
+from corolistener.core.model.migration.belongings import Copies
 from corolistener.core.model.rows import Version
 from corolistener.core.model.vm import Vm
 from corolistener.ids import VmName
@@ -122,6 +123,7 @@ class Inventory:
     edited: tuple[Report, ...] = ()
     unmanaged_kib: int = 0
     number: int = field(default=0, compare=False)
+    belongings: Copies = Copies()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from corolistener.core.model import preferences
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.later import Extra, Later
+from corolistener.core.model.migration.belongings import copy_of
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
 
@@ -224,6 +225,7 @@ class Ledger:
     - `at`: for each node, the VMs that the node may hold in memory.
     - `frozen`, `moving`: the names of the frozen VMs and of the moving VMs.
     - `returning`: the names of the VMs that have failback or a home (core/model/preferences).
+    - `copied`: the names of the VMs that have a copy of their belongings.
     - `names`: the VM names by UUID.
     - `orders`: the number of VMs with each start order.
     """
@@ -240,6 +242,7 @@ class Ledger:
     frozen: set[VmName] = field(default_factory=set, compare=False)
     moving: set[VmName] = field(default_factory=set, compare=False)
     returning: set[VmName] = field(default_factory=set, compare=False)
+    copied: set[VmName] = field(default_factory=set, compare=False)
     orders: dict[int, int] = field(default_factory=dict, compare=False)
     names: dict[str, VmName] = field(default_factory=dict, compare=False)
 
@@ -300,6 +303,8 @@ class Ledger:
             self.moving.add(name)
         if preferences.of(row.vm).failback or preferences.marks(row.later).home:
             self.returning.add(name)
+        if copy_of(row.vm) is not None:
+            self.copied.add(name)
 
     def _forget(self, name: VmName) -> None:
         """Remove the placement of this VM and its index entries."""
@@ -309,6 +314,7 @@ class Ledger:
         self.frozen.discard(name)
         self.moving.discard(name)
         self.returning.discard(name)
+        self.copied.discard(name)
         if self.names.get(gone.vm.uuid) == name:
             del self.names[gone.vm.uuid]
         self._ordered(gone, -1)

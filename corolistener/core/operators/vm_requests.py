@@ -187,8 +187,8 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
 
 def next_rows(s: OperatorsScope, judge: Judge) -> Rows:
     """Answer queued requests in order until a request changes the ledger, and return that change."""
-    while s.requests.queue:
-        sender, message = s.requests.queue.pop(0)
+    for sender, message in [each for each in s.requests.queue if not _awaits_copy(s, each[1].body)]:
+        s.requests.queue.remove((sender, message))
         admission = Admission(s, message, judge)
         try:
             rows, where = _decided(s, message, admission)
@@ -201,6 +201,14 @@ def next_rows(s: OperatorsScope, judge: Judge) -> Rows:
         if rows:
             return rows
     return EMPTY
+
+
+def _awaits_copy(s: OperatorsScope, request: OperatorRequest) -> bool:
+    """Return whether a VM that has just stopped must start elsewhere, and its node is still copying its last state."""
+    if not isinstance(request, StartRequest) or (row := s.replica.ledger.placements.get(request.name)) is None:
+        return False
+    elsewhere = request.node not in (NodeId(0), row.node) and row.node in s.group.present
+    return elsewhere and request.name in s.group.peers[row.node].inventory.belongings.unsaved
 
 
 def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission) -> tuple[Rows, NodeId]:
@@ -230,9 +238,10 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
 def _about_vm(s: OperatorsScope, request: VmRequest, by: str, admission: Admission) -> tuple[Rows, NodeId]:
     row, others = _changeable(s, request), list[Placed]()
     match request:
-        case StartRequest(node=node, force=force):
-            before, row = row, _started(s, _cleared(s, row, node, force), node)
+        case StartRequest(node=node):
+            before, row = row, _started(s, _cleared(s, row, request), node)
             admission.start(before, row)
+            admission.warning = _blank(s, before, request) or admission.warning
             _note_start(s, before, row)
             row = homes.ordered(s, row) if row.node != before.node else row
         case MoveRequest(to=to, live=live):
@@ -269,16 +278,23 @@ def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
     return row
 
 
-def _cleared(s: OperatorsScope, row: Placed, node: NodeId, force: bool) -> Placed:
-    """Return the row from which the VM starts on `node`. Raises Refusal if the start would drop data and is not forced."""
+def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
+    """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
+    away = request.node not in (NodeId(0), row.node) or not presence.here(s, row.node)
+    blank = holds.blank_state(row.vm) if away and request.force and not request.blank_state else ""
+    return blank and f"{row.vm.name} starts {blank}"
+
+
+def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
+    """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
     name, where, here = row.vm.name, presence.called(s, row.node), presence.here(s, row.node)
     if here and member_reports.report_of(s, name, row.node) is not None:
         return row
-    away = node not in (NodeId(0), row.node)
+    away = request.node not in (NodeId(0), row.node)
     if here and away and adoption.edit_pending(s, row):
         raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
-    if force:
-        return replace(row, vm=holds.overruled(row.vm))
+    if request.force:
+        return replace(row, vm=holds.overruled(row.vm, request.blank_state))
     if here and name in s.group.peers[row.node].inventory.saved:
         use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"

@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.model import needs, origin
+from corolistener.core.model.migration.belongings import copy_of, with_copy
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
@@ -20,12 +21,30 @@ def advice(vm: Vm, node: str) -> str:
         use = commands.virsh("start", vm.name)
         return f"only {node} has {needs.SAVED}: there, `{use}` continues with it; {force} discards it and boots the VM"
     if data := needs.own(vm):
-        instead = "from its last stored definition, whose disks may be outdated"
-        return f"only {node} has {', '.join(data)}: bring {node} back, or {force} starts it {instead}"
+        return f"only {node} has {', '.join(data)}: bring {node} back, or {_way_out(vm, force)}"
     return ""
 
 
-def overruled(vm: Vm) -> Vm:
+def _way_out(vm: Vm, force: str) -> str:
+    if blank := blank_state(vm):
+        return f"`{commands.about_vm('start --blank-state', vm.name)}` starts it {blank}"
+    if all(each.startswith(needs.STATE) for each in needs.own(vm)):
+        return f"{force} starts it from the last copy, which may be outdated"
+    return f"{force} starts it from its last stored definition, whose disks may be outdated"
+
+
+def blank_state(vm: Vm) -> str:
+    """Return what a start on another node means for a VM whose state has no copy, or ''."""
+    state = needs.state_of(vm) if copy_of(vm) is None else []
+    return f"with blank state in place of {' and '.join(state)}; an encrypted disk may stay locked" if state else ""
+
+
+def overruled(vm: Vm, blank: bool = False) -> Vm:
     """Return the VM without the needs that only its node meets. The next node that reports the VM sets all needs anew."""
     nodes = None if needs.own(vm, needs.LOCAL_DISK) else vm.nodes
-    return replace(origin.with_any_disks(needs.migrating(vm)), nodes=nodes)
+    if blank:
+        vm = with_copy(vm, None)
+    freed = needs.migrating(vm)
+    if copy_of(vm) is not None and needs.COPY in needs.needs_of(vm):
+        freed = needs.extended(freed, [needs.COPY, *needs.state_of(vm)])
+    return replace(origin.with_any_disks(freed), nodes=nodes)

@@ -10,6 +10,7 @@ from corolistener.core.ledger import member_reports, state_disk
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
+from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
@@ -33,6 +34,7 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
         able = able and not paths.lost_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
             taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
+            taken |= _too_old(peer.protocol)
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
                 capacity = replace(
@@ -40,6 +42,11 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
                 )
             found.append(capacity)
     return found
+
+
+def _too_old(protocol: int) -> frozenset[str]:
+    """Return the needs that a member of this level does not meet, and does not know."""
+    return frozenset({needs.COPY}) if protocol < COPIES_SINCE else NONE
 
 
 def _unwritable(s: LedgerScope) -> Collection[NodeId]:

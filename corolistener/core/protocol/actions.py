@@ -293,6 +293,7 @@ class MigrateVm:
     - `throttle`: the first step and each further step, in percent, by which the hypervisor slows a guest that changes its
       memory too fast. The throttle ends with the migration. Empty for no throttle.
     - `bandwidth_mib`: the limit in MiB/s, or 0. `via`: the target's address for the memory, if that is not `address`.
+    - `copy`: a copy of the VM's belongings. The records that it has may be removed, because libvirt does not migrate them.
     """
 
     ticket: Ticket
@@ -307,6 +308,7 @@ class MigrateVm:
     throttle: tuple[int, ...] = ()
     bandwidth_mib: int = 0
     via: str = ""
+    copy: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -342,6 +344,61 @@ class EditVm:
     policy: Policy
     uuid: str = ""
 
+
+@dataclass(frozen=True, slots=True)
+class SaveCopy:
+    """Store a copy of the VM's belongings. The outcome has the fact `sha256`. Lane `belongings:UUID`.
+
+    Files that are missing or torn are taken from the copy `base`, if it is set. So are the records, if `handed_over`.
+    """
+
+    ticket: Ticket
+    vm: Vm
+    base: str
+    moving: bool
+    handed_over: bool
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreFiles:
+    """Put the files of a copy in place. Intact files stay, unless they are `outdated`. Lane `belongings:UUID`."""
+
+    ticket: Ticket
+    vm: Vm
+    sha256: str
+    outdated: bool
+
+
+@dataclass(frozen=True, slots=True)
+class RestoreRecords:
+    """Define the records of a copy. If those here are `outdated`, drop the ones deleted elsewhere. Lane `belongings:UUID`."""
+
+    ticket: Ticket
+    vm: Vm
+    sha256: str
+    outdated: bool
+
+
+@dataclass(frozen=True, slots=True)
+class ClearLeftovers:
+    """Remove a VM and its local belongings, unless its definition is none of `definitions`. Lane `belongings:UUID`."""
+
+    ticket: Ticket
+    vm: Vm
+    definitions: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class FetchCopy:
+    """Make sure that this node has stored a copy, from the first of `sources` that has it. Lane `fetch:UUID`."""
+
+    ticket: Ticket
+    uuid: str
+    sha256: str
+    sources: tuple[NodeId, ...]
+
+
+BelongingsAction = SaveCopy | RestoreFiles | RestoreRecords | ClearLeftovers | FetchCopy
 
 ACTIVE = "active"
 
@@ -652,6 +709,7 @@ TicketedAction = (
     | SteerMigration
     | ShutDownVm
     | EditVm
+    | BelongingsAction
     | KeepDefinitions
     | ReadDefinition
     | Fence

@@ -337,6 +337,7 @@ class ObservedInstance:
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
     - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
     - `migrating`: True if the hypervisor has a job that migrates the instance away.
+    - `snapshots`: like `immovable`, if the instance has records of snapshots. It applies only while they are not copied.
     """
 
     vm: Vm
@@ -348,6 +349,14 @@ class ObservedInstance:
     ending: bool = False
     immovable: str = ""
     migrating: bool = False
+    snapshots: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class BelongingsChanged:
+    """A VM has belongings on this node, and they are new to this process or have changed."""
+
+    uuid: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -573,6 +582,7 @@ Event = (
     | InstanceChanged
     | Defined
     | DefinitionSeen
+    | BelongingsChanged
     | AddressesSeen
     | StartAsked
     | DefinitionsListed

@@ -10,11 +10,13 @@ from corolistener.core.protocol.actions import (
     CancelWaitForAll,
     CastVote,
     CheckXapi,
+    ClearLeftovers,
     DisarmWatchdog,
     DropAddress,
     EditVm,
     FeedWatchdog,
     Fence,
+    FetchCopy,
     FollowDatabase,
     FreeDisks,
     HoldAddress,
@@ -35,7 +37,10 @@ from corolistener.core.protocol.actions import (
     ReleaseLock,
     ReloadConfig,
     RelocateVms,
+    RestoreFiles,
+    RestoreRecords,
     ResumeVm,
+    SaveCopy,
     SetVolumes,
     ShortenWatchdog,
     ShutDownVm,
@@ -65,6 +70,7 @@ LaneKind = Literal[
     "config",
     "store",
     "vm",
+    "belongings",
     "volumes",
     "fence",
     "watchdog",
@@ -83,9 +89,15 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "address"
         case TakeLock() | ReleaseLock():
             return "lock"
-        case TakeDatabase() | FollowDatabase() | RelocateVms() | StartService() | StopService() | KillService():
-            return "service"
-        case TellPlacements():
+        case (
+            TakeDatabase()
+            | FollowDatabase()
+            | RelocateVms()
+            | StartService()
+            | StopService()
+            | KillService()
+            | TellPlacements()
+        ):
             return "service"
         case PrepareConfig() | ReadConfig() | InstallConfig() | WithdrawConfig() | ReloadConfig() | MendConfig():
             return "config"
@@ -105,6 +117,8 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             | SteerMigration()
         ):
             return "vm"
+        case SaveCopy() | RestoreFiles() | RestoreRecords() | ClearLeftovers() | FetchCopy():
+            return "belongings"
         case SetVolumes() | FreeDisks():
             return "volumes"
         case Fence() | CancelFence() | PingVms():
@@ -130,6 +144,10 @@ def lane_of(action: TicketedAction) -> str:
             return f"vm:{action.name}"
         case SteerMigration():
             return f"migration:{action.name}"
+        case SaveCopy() | RestoreFiles() | RestoreRecords() | ClearLeftovers():
+            return f"belongings:{action.vm.uuid}"
+        case FetchCopy():
+            return f"fetch:{action.uuid}"
         case Fence() | CancelFence():
             return f"fence:{action.node}"
         case PingVms():

@@ -158,6 +158,8 @@ class NoteCode(Enum):
     PROOF_REFUTED = "proof-refuted"
     AWAITED = "node-awaited"
     VOLUME_AWAITED = "volume-awaited"
+    COPY_MISSING = "vm-copy-missing"
+    NOT_COPIED = "vm-not-copied"
     VOLUME_FAILED = "volume-failed"
     DISKS_FREED = "disks-freed"
     DISKS_NOT_FREED = "disks-not-freed"

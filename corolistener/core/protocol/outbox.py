@@ -24,6 +24,8 @@ class Owner(Enum):
     SETTINGS = "settings"
     INSTANCES = "instances"
     TRANSFERS = "transfers"
+    BELONGINGS = "belongings"
+    COPIES = "copies"
     VOLUMES = "volumes"
     LOCKS = "locks"
     WATCHDOG = "watchdog"

@@ -34,6 +34,8 @@ class StartRequest:
     node: NodeId = NodeId(0)
     force: bool = False
     overcommit: bool = False
+    blank_state: bool = False
+    """True to start it without its firmware variables and its TPM state, and to drop their copy."""
 
 
 @dataclass(frozen=True, slots=True)

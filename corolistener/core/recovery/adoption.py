@@ -15,6 +15,7 @@ from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs, origin, preferences
 from corolistener.core.model.config import NodeEntry, called
 from corolistener.core.model.levels import VOLUNTARY_SINCE
+from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -333,6 +334,8 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
 
 def _may_follow(s: RecoveryScope, row: Placed, node: NodeId, free: bool) -> bool:
     """Return whether a VM may be placed where its user started it. `free`: no other node has an instance."""
+    if needs.state_of(row.vm) and are_elsewhere(row.vm, node):
+        return False  # the instance has blank or outdated state, which would replace the copy
     vm = needs.migrating(row.vm)  # ignore local-data requirements, because the user chose this node
     return row.on and free and not inputs.fits(s, vm, node, there=True)
 

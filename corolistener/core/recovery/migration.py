@@ -11,6 +11,7 @@ from dataclasses import replace
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
+from corolistener.core.model import needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
@@ -56,7 +57,7 @@ def ended(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Pla
 def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
     here = member_reports.report_of(s, row.vm.name, row.node)
     if member_reports.free(s, row, row.node, lost):
-        return _left(s, row, lost, now)
+        return _tied(s, row, lost, now) or _left(s, row, lost, now)
     if row.asked and here is not None and here.state is VmState.RUNNING and not here.stuck:
         # The source is retrying the migration. Discard the target's earlier reports and restart the wait for new reports.
         s.planning.in_transit_since.pop(row.vm.name, None)
@@ -69,6 +70,14 @@ def _ended(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pl
     if (again := asked(s, row, lost, now)) is not row:
         return again
     return _not_moved(s, row, here, lost, now)
+
+
+def _tied(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
+    """Return the row that restarts a VM on its node, if it was shut down for a move and its last state cannot be copied."""
+    if row.live or row.node in lost or not needs.state_of(row.vm) or not member_reports.free(s, row, row.to, lost):
+        return None
+    why = dict(s.group.peers[row.node].inventory.belongings.failed).get(row.vm.name)
+    return _not_moved(s, row, Report(row.vm, None, stuck=why), lost, now) if why else None
 
 
 def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], now: Instant) -> Placed:

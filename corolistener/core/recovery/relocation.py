@@ -8,7 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from corolistener.core.fencing import proofs
-from corolistener.core.ledger import replication, sync
+from corolistener.core.ledger import copies, replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import arming
@@ -30,7 +30,7 @@ def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: vol
     if not replication.may_propose(s):
         return
     rows = _alarm(s) or asked() or (EMPTY if halted else _changes(s, now) or voluntary.next_rows(s, keeps, now))
-    rows = rows or _dismissed(s)
+    rows = rows or _dismissed(s) or copies.next_rows(s)
     if rows:
         replication.propose(s, rows)
 

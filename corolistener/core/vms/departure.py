@@ -14,6 +14,7 @@ from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MaintenanceRequest
 from corolistener.core.vms import rogues, unlisted
+from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
@@ -66,7 +67,7 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
     if s.departure.halting:
         return any(map(s.departure.halts, s.instances.vms.values()))
     ours = _ours(s)
-    moving = member_reports.incoming(s, s.me) or _handing_over(s, now)
+    moving = member_reports.incoming(s, s.me) or _handing_over(s, now) or standing.unfinished(s)
     some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
     return some and s.config.vms.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
 
@@ -173,7 +174,7 @@ def needed(s: VmsScope, now: Instant) -> bool:
     if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:
         return False
     leaving, peers = _others_leaving(s), s.group.peers
-    busy = [node for node in leaving if peers[node].inventory.instances]
+    busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
     rest = [node for node in s.group.present if node != s.me and node not in leaving]
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.holds(rest)
     s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None

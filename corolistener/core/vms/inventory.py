@@ -4,8 +4,9 @@ A long inventory is sent whole after each Hello, and then as changes. A member t
 every Hello has a whole inventory (safety rule 40).
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
+from functools import partial
 
 from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.membership.facts import ViewFormed
@@ -16,6 +17,7 @@ from corolistener.core.model.reports import MISSED, NO_INVENTORY, Inventory, Inv
 from corolistener.core.model.rows import Ledger, Placed, Version, same_term
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.vms import unlisted, written
+from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope
@@ -38,7 +40,7 @@ def say(s: VmsScope, now: Instant) -> None:
     told = instances.told
     for name in instances.vms if s.definitions.refused else instances.unsettled():
         instances.reports.pop(name, None)
-    said = replace(inventory(instances, s.replica.ledger, s.me, s.definitions, named, instances.reports), at=at)
+    said = replace(current(s, instances.reports), at=at)
     instances.reports = {} if s.definitions.refused else dict(said.by_name)
     if said != told or _overtaken(s, told):
         send(s, said)
@@ -111,6 +113,8 @@ def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
     If VMs have different start orders, any inventory triggers a pass, because a waiting VM can depend on other VMs.
     """
     peer, waiting = s.group.peers.get(sender), s.instances.waiting
+    if peer is not None and said.belongings != peer.inventory.belongings:
+        s.instances.nudge()
     if not waiting or peer is None:
         return
     had, has = peer.inventory.by_name, said.by_name
@@ -125,6 +129,13 @@ def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     s.out.hello = s.out.hello or any(peer.inventory.number == MISSED for peer in fact.formed.peers.values())
 
 
+def current(s: VmsScope, unchanged: Mapping[VmName, Report] = NO_INVENTORY.by_name) -> Inventory:
+    """Return this node's inventory, with the state of its copies."""
+    completed = partial(standing.described, s)
+    said = inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.named(s), unchanged, completed)
+    return replace(said, belongings=s.belongings.report)
+
+
 def inventory(
     instances: Instances,
     ledger: Ledger,
@@ -132,13 +143,14 @@ def inventory(
     store: DefinitionStore | None = None,
     all_named: bool = True,
     unchanged: Mapping[VmName, Report] = NO_INVENTORY.by_name,
+    completed: Callable[[Report], Report] = lambda report: report,
 ) -> Inventory:
     """Return this node's inventory.
 
     A foreign instance is included only if its user made it unmanaged, or if its name is in the ledger.
 
     If `all_named` is False, VMs that have never been in a ledger are omitted (unlisted.named). `unchanged` has the
-    reports that are still valid.
+    reports that are still valid. `completed` is applied to each new report.
     """
     rows, store = ledger.placements, store or DefinitionStore()
     said, all_said = _included(instances, rows, all_named)
@@ -146,7 +158,7 @@ def inventory(
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
 
     def report(each: Instance) -> Report:
-        return written.described(_addressed(_report(each, store.refused), instances), ledger.row_of(each.vm), me)
+        return written.described(completed(_addressed(_report(each, store.refused), instances)), ledger.row_of(each.vm), me)
 
     return Inventory(
         instances=tuple(unchanged.get(each.vm.name) or report(each) for each in said),
@@ -158,7 +170,7 @@ def inventory(
         blocked=tuple(sorted([*blocked, *namesakes])),
         saved=tuple(sorted(name for name in instances.saved if name in rows and written.saved(instances, rows[name], me))),
         migrated=_migrated(instances, ledger),
-        edited=tuple(written.edited(instances, ledger, me, store)),
+        edited=tuple(written.edited(instances, ledger, me, store, completed)),
         unmanaged_kib=_unmanaged_kib(instances, ledger),
     )
 

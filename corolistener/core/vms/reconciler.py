@@ -25,6 +25,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import (
     AddressesSeen,
+    BelongingsChanged,
     DefinitionSeen,
     HypervisorLost,
     InstanceChanged,
@@ -52,6 +53,7 @@ from corolistener.core.vms import (
     watchdog,
 )
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
+from corolistener.core.vms.belongings import custody, standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
@@ -85,7 +87,9 @@ def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
 
 
 def seen(
-    s: VmsScope, event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked, now: Instant
+    s: VmsScope,
+    event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked | BelongingsChanged,
+    now: Instant,
 ) -> None:
     """Process a report of the hypervisor."""
     rows = s.replica.ledger.placements
@@ -95,11 +99,14 @@ def seen(
     match event:
         case Listed(observed):
             rogues.listed(s, event)
+            for each in observed:
+                standing.seen(s, each)
             s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
         case InstanceChanged(name, observed, by_user):
             if observed is None:
                 s.instances.gone(name, by_user, now, s.config.timing)
             else:
+                standing.seen(s, observed)
                 s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
         case HypervisorLost():
             s.instances.lost()
@@ -107,6 +114,8 @@ def seen(
             rogues.seen(s, event)
         case AddressesSeen(addresses):
             s.instances.addressed(addresses)
+        case BelongingsChanged():
+            custody.changed(s, event)
         case StartAsked():
             activation.start_asked(s, event, now)
     if isinstance(event, InstanceChanged | DefinitionSeen):
@@ -236,11 +245,15 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
     if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NO_NODE):
         s.instances.waiting.add(name)
     operation = instance.next(target, row.generation if row is not None else 0, now)
-    if operation is not None and s.instances.known and not activation.permits(s, instance, operation, row, now):
+    if operation is not None and s.instances.known and not _is_prepared(s, instance, operation, row, now):
         return
     # While the hypervisor does not respond, attempt only the safety-critical operations: suspend and destroy.
     if operation is not None and (s.instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)):
         _carry_out(s, name, instance, operation, row, now)
+
+
+def _is_prepared(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
+    return activation.permits(s, instance, operation, row, now) and standing.permits(s, instance, operation, row, now)
 
 
 def _left_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Target, given: Conditions) -> bool:

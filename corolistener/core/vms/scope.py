@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
+from corolistener.core.vms.belongings.state import Belongings
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.local_state import Leaving, LostLocks, Storages, Volumes, Watchdog
 
@@ -17,3 +18,4 @@ class VmsScope(ConfigurationScope):
     departure: Leaving = field(default_factory=Leaving)
     volumes: Volumes = field(default_factory=Volumes)
     locks: LostLocks = field(default_factory=LostLocks)
+    belongings: Belongings = field(default_factory=Belongings)

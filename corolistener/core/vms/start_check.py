@@ -7,6 +7,7 @@ from corolistener.core.membership import admission, presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol import commands
 from corolistener.core.vms import activation, watchdog
+from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
@@ -28,7 +29,7 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
     row = rows.get(s.replica.ledger.names.get(uuid, name))
     if row is not None and not row.vm.is_same(uuid):
         if not member_reports.vacant(s, row):
-            return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}"
+            return f"another VM of this name is managed by the cluster, with UUID {row.vm.uuid}: {_freeing(s, row)}"
         row = None
     if row is not None:
         if not admission.may_run_vms(s, now):
@@ -38,10 +39,19 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
             # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
             # the start was requested.
             return ""
-        if why := _displaced(s, row, instance) or activation.obstacle(s, row):
+        if why := _displaced(s, row, instance) or activation.obstacle(s, row) or standing.obstacle(s, row):
             return why
     others = [other for other in map(rows.get, sharing) if other is not None and other is not row]
     return next(filter(None, (_writes(s, other) for other in others)), "")
+
+
+def _freeing(s: VmsScope, row: Placed) -> str:
+    """Return how to free the name of a managed VM."""
+    if row.on:
+        return f"it belongs on {presence.called(s, row.node)}; delete it there, or choose another name"
+    forget = f"`{commands.about_vm('forget', row.vm.name)}` frees the name"
+    nodes = [node for node in s.group.present if row.vm.name in s.group.peers[node].inventory.dormant]
+    return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget
 
 
 def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:

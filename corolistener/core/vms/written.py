@@ -1,10 +1,11 @@
 """What this node reports about the definitions in its hypervisor, whether their VMs run or not (safety rule 15)."""
 
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Callable, Container, Iterator, Mapping
 from dataclasses import replace
 
 from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.model import needs, origin
+from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Key, Vm
@@ -39,9 +40,12 @@ def saved(instances: Instances, row: Placed, me: NodeId) -> bool:
     return row.node == me and instances.saved.get(row.vm.name) == row.generation and not origin.is_elsewhere(row.vm, me)
 
 
-def edited(instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore) -> Iterator[Report]:
+def edited(
+    instances: Instances, ledger: Ledger, me: NodeId, store: DefinitionStore, completed: Callable[[Report], Report]
+) -> Iterator[Report]:
     """Yield a report for each VM of this node that has no instance, and whose definition here is newer than its ledger row."""
-    for name, found in sorted(instances.written.items()) if instances.known else ():
+    for name, defined in sorted(instances.written.items()) if instances.known else ():
+        found = completed(defined)
         row = ledger.row_of(found.vm)
         if row is None or row.node != me or row.to:
             continue
@@ -64,6 +68,8 @@ def _claims(here: Vm, row: Placed, stored: Container[Key]) -> bool:
     That is harmless if the definitions are equal. If an older daemon has recorded the VM's stop, the row has no origin. A
     definition that the cluster has never stored is then the user's edit.
     """
+    if are_elsewhere(row.vm, row.node):
+        return False  # the origin's files count as the newest
     unseen = not row.on and not origin.recorded(row.vm) and (here.name, here.definition) not in stored
     return here.definition == row.vm.definition or unseen
 

@@ -106,6 +106,7 @@ class Node:
         self.config_file.asking = self.asking
         self.memory = Memory(settings.paths.state, settings.paths.run, self._put_aside)
         self.vms = VmEffects(settings, me, cluster, log, notifier, self.observe, self._measured, device, kept)
+        self.vms.asking = self.asking
         self.keeper = Keeper(settings.paths.run, self.observe)
         heartbeat = partial(Heartbeat, run=settings.paths.run, cluster=lambda: self.core.files().own, master=self._acting)
         self.disk, self.xapi = heartbeat(settings.disk.device or ""), XapiEffects(settings, me, log, heartbeat)

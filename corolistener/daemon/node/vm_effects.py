@@ -6,6 +6,7 @@ agents are always set up, because a master without VMs must fence nodes that hav
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -19,6 +20,7 @@ from corolistener.core.protocol.actions import (
     EditVm,
     FeedWatchdog,
     Fence,
+    FetchCopy,
     FreeDisks,
     KeepDefinitions,
     PingVms,
@@ -41,17 +43,21 @@ from corolistener.effects.fencing.agents import FenceAgents
 from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
+from corolistener.effects.peer import copies
 from corolistener.effects.peer.hearing import Hearing
+from corolistener.effects.peer.pull import Pull
 from corolistener.effects.vm.settings import kind_of
 from corolistener.effects.vm.storages import Disk, lasting, storage_of, unlocked, written_disks
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import storage_probe
+from corolistener.host.threads import detached
 from corolistener.host.weak_watchdog import weakness
 from corolistener.ids import NeedsId, NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
+    from corolistener.effects.vm.belongings.effect import BelongingsEffect
     from corolistener.effects.vm.guest_addresses import GuestAddresses
     from corolistener.effects.vm.hypervisor import Hypervisor
 
@@ -106,6 +112,9 @@ class VmEffects:
         self._hook = StorageHook(settings.vms.storage_hook, groups, lambda: self._measured(self._found))
         self.volumes = self._hook if groups else None
         self._addresses: GuestAddresses | None = None
+        self.asking: Callable[[], Pull] | None = None
+        """Returns how this node asks the others. It is set before the daemon connects to corosync."""
+        self.belongings: BelongingsEffect | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
         self.guarded = Guarded(self._state, self.definitions.text, log, hooked)
@@ -113,6 +122,7 @@ class VmEffects:
 
     def _hypervisor(self) -> "Hypervisor":
         try:
+            from corolistener.effects.vm.belongings.effect import BelongingsEffect
             from corolistener.effects.vm.guest_addresses import GuestAddresses
             from corolistener.effects.vm.hypervisor import Hypervisor
             from corolistener.effects.vm.settings import Manage, VmSettings
@@ -136,7 +146,13 @@ class VmEffects:
         self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
         hypervisor.on_capacity = self._measured
+        directory = self._state / "belongings"
+        self.belongings = BelongingsEffect(directory, hypervisor, self._observe, self._say, self.definitions.text, self._fetch)
         return hypervisor
+
+    async def _fetch(self, action: FetchCopy) -> bytes:
+        assert self.asking is not None
+        return await detached(partial(copies.fetch, self.asking(), action))
 
     def _say(self, code: str, fields: Mapping[str, object]) -> None:
         self._log.say(code, **dict(fields))
@@ -153,8 +169,9 @@ class VmEffects:
     def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
         found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch, "volumes": self._call_hook}
-        if self.hypervisor is not None:
-            found["vm"] = self.starts.watching(self.guarded.watching(self.hypervisor.perform))
+        if self.belongings is not None:
+            found["vm"] = self.starts.watching(self.guarded.watching(self.belongings.on_vm))
+            found["belongings"] = self.belongings.perform
         return found
 
     async def _call_hook(self, action: SetVolumes | FreeDisks) -> Outcome:
@@ -237,8 +254,9 @@ class VmEffects:
                 self._log.say("watchdog-weak", why=self.weak)
         except EffectError as error:
             self._bar(error)
-        if self.hypervisor is not None:
+        if self.hypervisor is not None and self.belongings is not None:
             await self.hypervisor.open()
+            self.hypervisor.spawn(self.belongings.watch())
         return [listed, WatchdogArmed(timeout_ms, fresh=("adopted", "no") in self.watchdog.found)]
 
     async def close(self) -> None:

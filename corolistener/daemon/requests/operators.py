@@ -204,10 +204,13 @@ class Operators:
     @verb("vm-start")
     async def _start(self, request: Request) -> Accepted:
         """Start `vm`. Optional: `wait_ms`, `node`, and `force`: true to start it without the data that only its node has.
-        With `overcommit`: true, `[vms] tolerate` does not refuse the start."""
+        With `overcommit`: true, `[vms] tolerate` does not refuse the start. `blank_state`: true is like `force`, and also
+        drops the copy of its firmware variables and TPM state."""
         args = request.args
         node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
-        return await self._order(request, StartRequest(requests.name_in(args), node, force, yes_in(args, "overcommit", False)))
+        blank = yes_in(args, "blank_state", False)
+        overcommit = yes_in(args, "overcommit", False)
+        return await self._order(request, StartRequest(requests.name_in(args), node, force or blank, overcommit, blank))
 
     @verb("vm-stop")
     async def _stop(self, request: Request) -> Accepted:

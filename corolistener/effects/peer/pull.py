@@ -87,6 +87,7 @@ class Pull:
     - `me`: this node's id. Needed only if the id cannot be derived from the machine's addresses.
     - `settings`: if set, the settings of `source` are also fetched, and written to this path and beside it (settings_files).
     - `shared`: the checksum of a version of the shared settings to ask for.
+    - `copy`: the UUID of a VM, and the checksum of a copy of its belongings to ask for.
     - `newcomer`: asks the member to add this machine to the nodelist. Requires a token. If `newcomer.ring` is empty, the source
       address of the request becomes the ring address.
     - `events`: an encoded query for events from each node's store (effects/store/sharing).
@@ -116,6 +117,7 @@ class Pull:
     old_protocol: bool = False
     restart: bool | None = None
     connect_s: float = TIMEOUT_S
+    copy: tuple[str, str] | None = None
 
     def request(self, cluster: bytes, asks_from: str) -> wire.Request:
         """Return the message for the purpose of this pull. `asks_from` is the source address of the connection."""
@@ -129,6 +131,8 @@ class Pull:
             return wire.Join(cluster, self.newcomer.named(asks_from) if self.newcomer is not None else None)
         if self.events:
             return wire.GetEvents(cluster, self.events)
+        if self.copy is not None:
+            return wire.GetCopy(cluster, *self.copy)
         if self.shared:
             return wire.GetShared(cluster, self.shared)
         return wire.GetSettings(cluster) if self.settings else wire.GetFile(cluster)
@@ -370,7 +374,7 @@ def _spoken(
     if greeting.version >= wire.VERSION:
         channel = wire.client_channel(secret, greeting, token_id)
         return wire.frame(channel.seal_request(request)), channel.open_reply
-    if not asker.old:
+    if not asker.old or isinstance(request, wire.GetCopy):
         raise PeerError(0, TOO_OLD)
     question = pull_old.ask(secret, greeting, token_id, request)
     return wire.frame(question), lambda body: pull_old.reply_in(body, secret, greeting, question)

@@ -91,6 +91,8 @@ class PullServer:
         """The listed nodes that may run an earlier release. The old protocol is spoken only while there is such a node."""
         self.shared: Callable[[str], bytes] = lambda sha256: b""
         """Returns the shared settings with this checksum, or for "" those in use. Runs in a thread, like `settings`."""
+        self.copy: Callable[[str, str], bytes] = lambda uuid, sha256: b""
+        """Returns a copy of a VM's belongings. Runs in a thread."""
         self.combined: Callable[[], bytes] = lambda: self._settings()
         """Returns the own and the shared settings as one file, for a machine with an earlier release. Runs in a thread."""
         self.counts = Counts()
@@ -246,6 +248,8 @@ class PullServer:
                 return wire.Reply(file, self._keys if joins else (), own, shared, old_nodes=tuple(self.old_nodes))
             case wire.GetShared():
                 return wire.Reply(file, shared=await _read(partial(self.shared, request.sha256), wire.SETTINGS_MOST))
+            case wire.GetCopy():
+                return wire.Reply(file, shared=await _read(partial(self.copy, request.uuid, request.sha256), wire.COPY_MOST))
             case wire.GetEvents():
                 return wire.Reply(file, events=await _read(partial(self._events, request.wanted), wire.EVENTS_MOST))
             case _:

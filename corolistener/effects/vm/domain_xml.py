@@ -13,7 +13,8 @@ from xml.etree.ElementTree import Element, SubElement
 
 from corolistener.core.model.preferences import NODES_MOST, SCORE_MOST
 from corolistener.core.protocol.requests import Policy
-from corolistener.effects.vm.needs import consoles_of, cpu_of, needs_of, state_of
+from corolistener.effects.vm.belongings.kinds import Kind, Place, places_of
+from corolistener.effects.vm.needs import consoles_of, cpu_of, needs_of
 from corolistener.effects.vm.storages import Disk
 from corolistener.ids import NodeId
 
@@ -61,7 +62,7 @@ class Content:
     - `bound`: a device or file system (not a disk) that ties the VM to its node, or "".
     - `needs`: the other things that the VM requires from its node (effects/vm/needs).
     - `media`: the images in CD and floppy drives. `consoles`: the node's addresses on which consoles listen.
-    - `state`: the VM's state files other than disks (effects/vm/needs).
+    - `belongings`: where libvirt keeps the VM's other files.
     - `cpu`: the required CPU model and features (see `cpu_of`).
     - `suspended`: who suspended the instance, according to the instance's label.
     - `ending`: True if the label shows that we requested a shutdown.
@@ -80,7 +81,7 @@ class Content:
     needs: tuple[str, ...] = ()
     media: tuple[Disk, ...] = ()
     consoles: tuple[str, ...] = ()
-    state: tuple[tuple[str, str], ...] = ()
+    belongings: tuple[tuple[Kind, Place], ...] = ()
     cpu: str = ""
     generation: int = 0
     labelled_id: str = ""
@@ -113,7 +114,7 @@ def content(xml: str) -> Content:
         media=tuple(_media(top)),
         consoles=consoles_of(top),
         cpu=cpu_of(top),
-        state=tuple(state_of(top)),
+        belongings=tuple(places_of(top)),
         generation=int(mark.get("generation", "")) if NUMBER.fullmatch(mark.get("generation", "")) else 0,
         labelled_id=mark.get("id", ""),
         definition=mark.get("definition", ""),

@@ -89,8 +89,8 @@ class Hypervisor:
     ) -> None:
         self.on_capacity: Callable[[Capacity | None], None] = lambda _: None
         self._settings, self._me, self._told, self._definition = settings, me, told, definition
-        self._devices = DeviceWatch(self._host, observe, told, self._look_at)
-        self._writes = LateWrites(settings.locks, observe, self._paths_of, self._spawn, self._devices.hangs)
+        self._devices = DeviceWatch(self.host, observe, told, self._look_at)
+        self._writes = LateWrites(settings.locks, observe, self._paths_of, self.spawn, self._devices.hangs)
         self._observe = self._writes.observe
         self._keep_text = keep
         self._driver = driver_of(settings.uri)
@@ -98,7 +98,7 @@ class Hypervisor:
         self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
         self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded)
         self._opened: Lines | None = None
-        self._lines: Lines | None = None
+        self.lines: Lines | None = None
         self._life = 0
         self._listed = False
         self._lost = asyncio.Event()
@@ -108,8 +108,8 @@ class Hypervisor:
         self.pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
         self._announced = Announced(self._observe)
-        self._upkeep = Upkeep(me, told, self._spawn)
-        self._managed: Mapping[str, Placed] = {}
+        self._upkeep = Upkeep(me, told, self.spawn)
+        self.managed: Mapping[str, Placed] = {}
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
@@ -122,9 +122,9 @@ class Hypervisor:
 
     async def open(self) -> None:
         """Start to connect. Returns at once, even if libvirtd does not answer."""
-        self._spawn(self._storages.run())
-        self._spawn(self._devices.run())
-        self._spawn(self._keep())
+        self.spawn(self._storages.run())
+        self.spawn(self._devices.run())
+        self.spawn(self._keep())
 
     async def close(self) -> None:
         """Disconnect from libvirt. The VMs are not affected."""
@@ -134,13 +134,14 @@ class Hypervisor:
         await asyncio.gather(*tasks, return_exceptions=True)
         await asyncio.sleep(0)  # lets the cancelled watcher remove its reader
         self._files.close()
-        self._lines, self._listed = None, False
+        self.lines, self._listed = None, False
         self._life += 1
         if self._opened is not None:
             with contextlib.suppress(TimeoutError):
                 await within(CLOSE_S, self._opened.close)
 
-    def _spawn(self, work: Coroutine[Any, Any, None]) -> None:
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run `work` in the background, until `close`."""
         task = asyncio.get_running_loop().create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._ended)
@@ -185,7 +186,7 @@ class Hypervisor:
     async def _serve(self, lines: Lines) -> None:
         """Connect and report all VMs. Then check regularly for changes that libvirt sends no events for."""
         await detached(plainly(lines.connect))
-        self._lines = lines
+        self.lines = lines
         self._ends.forget()
         self._stale.clear()
         await self._list(lines)
@@ -234,8 +235,8 @@ class Hypervisor:
                 self.on_capacity(capacity)
 
     def _measure_soon(self) -> None:
-        if self._lines is not None:
-            self._spawn(self._remeasure(self._lines))
+        if self.lines is not None:
+            self.spawn(self._remeasure(self.lines))
 
     def _away(self, why: str) -> None:
         if why != self._why:
@@ -244,7 +245,7 @@ class Hypervisor:
 
     def _drop(self, lines: Lines) -> None:
         """Discard a connection to libvirt. The connection is closed in a thread, because closing can hang."""
-        known, self._listed, self._lines = self._listed, False, None
+        known, self._listed, self.lines = self._listed, False, None
         self._life += 1
         if known:
             self._observe(HypervisorLost())
@@ -303,9 +304,9 @@ class Hypervisor:
         The rows identify orphaned instances, which libvirt no longer tracks. They also show which definitions of stopped
         VMs the core needs, and which saved memory is outdated.
         """
-        if any(uuid in rows and uuid not in self._managed for uuid in self._orphans):
+        if any(uuid in rows and uuid not in self.managed for uuid in self._orphans):
             self._lost.set()  # force a reconnect: orphaned processes are terminated on connect
-        self._managed = self._storages.rows = rows
+        self.managed = self._storages.rows = rows
         for inspected in self._sights.values() if self._listed else ():
             if inspected.written is not None:
                 self._compare(inspected)
@@ -352,7 +353,7 @@ class Hypervisor:
         self._orphans = processes.keys() - {inspected.uuid for inspected in sights.values() if inspected.observed is not None}
         ended = []
         for uuid, pid in processes.items():
-            row = self._managed.get(uuid)
+            row = self.managed.get(uuid)
             name, inspected = known.get(uuid, (row.vm.name if row is not None else VmName(""), None))
             ours = bool(name) if inspected is None else not inspected.why
             if ours and uuid in self._orphans and await detached(partial(self._driver.end, pid, uuid)):
@@ -372,9 +373,9 @@ class Hypervisor:
     def _look_at(self, name: VmName) -> None:
         """Read a VM again, because it may have changed."""
         self._stale.add(name)
-        if self._listed and self._lines is not None and name not in self._looking:
+        if self._listed and self.lines is not None and name not in self._looking:
             self._looking.add(name)
-            self._spawn(self._look(name, self._lines, self._life))
+            self.spawn(self._look(name, self.lines, self._life))
 
     async def _look(self, name: VmName, lines: Lines, life: int) -> None:
         try:
@@ -405,7 +406,7 @@ class Hypervisor:
                 self._look_at(name)
 
     def _stranded(self, name: VmName) -> bool:
-        failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self._managed.values())
+        failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self.managed.values())
         return failed or self._devices.hangs(name)
 
     def _paths_of(self, name: VmName) -> list[str]:
@@ -418,7 +419,7 @@ class Hypervisor:
             self._sights.pop(name, None)
         else:
             self._sights[name] = inspected
-            self._upkeep.notice(self._lines, inspected, was)
+            self._upkeep.notice(self.lines, inspected, was)
             self._compare(inspected)
         self._announced.definition(name, inspected)
         had = was.observed if was is not None else None
@@ -437,9 +438,9 @@ class Hypervisor:
 
     def _compare(self, inspected: Inspection) -> None:
         """Act on how a VM in libvirt differs from its row in the ledger."""
-        row = self._managed.get(inspected.uuid)
+        row = self.managed.get(inspected.uuid)
         self._announced.text(inspected, own=row is not None and origin.is_at(row.vm, self._me))
-        self._upkeep.compare(self._lines, inspected, row)
+        self._upkeep.compare(self.lines, inspected, row)
 
     def unmanaged(self) -> tuple[tuple[VmName, str], ...]:
         """Return (name, reason) for each VM in libvirt that the cluster does not manage."""
@@ -453,15 +454,16 @@ class Hypervisor:
     def _rules(self) -> Rules:
         return Rules(self._settings, self._me, self.pools, self._driver)
 
-    def _host(self) -> Host:
-        return Host(self._lines, self._rules, {name: it for name, it in self._sights.items() if it.uuid in self._managed})
+    def host(self) -> Host:
+        """Return the connection, and the last known state of the managed VMs."""
+        return Host(self.lines, self._rules, {name: it for name, it in self._sights.items() if it.uuid in self.managed})
 
     # -- actions
 
     async def perform(self, action: VmAction) -> Outcome:
         """Carry out one action of a lane `vm:NAME`. Raises EffectError with libvirt's message. After a cancellation no further
         step is taken, but a call that hangs in libvirt may still take effect."""
-        lines, kind = self._lines, type(action).__name__
+        lines, kind = self.lines, type(action).__name__
         if lines is None:
             raise EffectError(kind, f"the hypervisor does not answer: {self._why}")
         if isinstance(action, StartVm) and (was := self._sights.get(action.vm.name)) is not None:

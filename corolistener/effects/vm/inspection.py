@@ -8,18 +8,21 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import origin, preferences
-from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, OWN, VOLUME, extended, stored
+from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm import jobs
+from corolistener.effects.vm.belongings.kinds import Kind, Place
+from corolistener.effects.vm.belongings.local_files import is_local
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
 from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.settings import Manage, VmSettings
+from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
+from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
 
 LOOKS_MOST = 5
@@ -86,7 +89,8 @@ class Inspection:
     - `defined`: True if libvirt keeps the definition when the instance ends.
     - `written`: the VM as its definition describes it, if the VM has no instance.
     - `off`: libvirt's reason for the shut-off state.
-    - `own`: a description of the VM's state files that exist only on this node.
+    - `own`: a description of the VM's state files that are neither on shared storage nor copied.
+    - `belongings`: the places of the files that the cluster copies.
     - `saved`: the generation in the label of the VM's saved memory image, or 0 if there is no image or no label.
     - `job`: the long job that libvirt runs for the instance, or "".
     """
@@ -105,6 +109,7 @@ class Inspection:
     defined: bool = False
     written: Report | None = None
     job: str = ""
+    belongings: Mapping[Kind, Place] = field(default_factory=dict)
     parsed: Parsed | None = field(default=None, compare=False, repr=False)
 
 
@@ -171,8 +176,12 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         live = replace(live, generation=0, suspended="", ending=False)
     runs, released = VmState.SUSPENDED if state in STILL else VmState.RUNNING, written.policy.managed is False
     pause = paused(domain, state, reason, live)
-    obstacle = immovable(domain, live, rules.driver, job) if active else ""
+    obstacle = immovable(domain, live, job) if active else ""
     observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, obstacle, job == jobs.MIGRATION)
+    if active:
+        observed = replace(observed, snapshots=_snapshots(domain, rules.driver))
+    belongings = copied_places(live, rules)
+    uncopied = set(_own_state(written, live, rules)) - {kind.need for kind in (*belongings, *copied_places(written, rules))}
     return Inspection(
         name=name,
         uuid=written.uuid,
@@ -182,12 +191,13 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         text=text,
         autostart=_autostart(domain),
         mistakes=written.mistakes,
-        own="" if why else " and ".join(_own_state(_state_storages(written, live, rules))),
+        own="" if why else " and ".join(sorted(uncopied)),
         off=reason if state == libvirt.VIR_DOMAIN_SHUTOFF else 0,
         saved=0 if active else saved(domain),
         defined=defined,
         written=None if active else Report(vm, None, unmanaged=why, let_go=released),
         job=job,
+        belongings=belongings,
         parsed=parsed,
     )
 
@@ -212,12 +222,17 @@ def saved(domain: Domain) -> int:
     return 0
 
 
-def immovable(domain: Domain, live: Content, driver: Qemu, job: str) -> str:
+def _snapshots(domain: Domain, driver: Qemu) -> str:
+    """Like `immovable`, for the records of snapshots."""
+    if not (count := driver.snapshots(domain)):
+        return ""
+    some = "a snapshot" if count == 1 else f"{count} snapshots"
+    mend = commands.virsh("snapshot-delete", domain.name(), "SNAPSHOT")
+    return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
+
+
+def immovable(domain: Domain, live: Content, job: str) -> str:
     """Return why libvirt would refuse to migrate the VM, and the command that fixes this. Returns '' if the VM can migrate."""
-    if count := driver.snapshots(domain):
-        some = "a snapshot" if count == 1 else f"{count} snapshots"
-        mend = commands.virsh("snapshot-delete", domain.name(), "SNAPSHOT")
-        return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
     if live.copying:
         mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"
@@ -259,15 +274,15 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}
     unshared = [str(disk) for disk, storage in lies.items() if storage is None]
     local = next(iter(unshared), "") or written.bound or live.bound
-    state = _state_storages(written, live, rules)
-    needs = (*written.needs, *_own_state(state), *_own_disks(unshared, astray(written, live)))
+    state = [_storage_of_state(place, rules) for place in _state(written, live).values()]
+    needs = (*written.needs, *_own_state(written, live, rules), *_own_disks(unshared, astray(written, live)))
     vm = Vm(
         name=name,
         memory_kib=max(live.memory_kib, written.memory_kib),  # the next start uses the definition
         cpus=max(live.cpus, written.cpus),
         priority=policy.priority or 0,
         start_order=policy.start_order or 0,
-        storages=frozenset(storage for storage in (*lies.values(), *state.values()) if storage is not None),
+        storages=frozenset(storage for storage in (*lies.values(), *state) if storage is not None),
         together=policy.together or frozenset(),
         apart=policy.apart or frozenset(),
         nodes=_allowed_nodes(policy, local, rules.me),
@@ -286,20 +301,35 @@ def _loses(written: Content, rules: Rules) -> list[str]:
     return [MEDIUM + each.place for each in local if each.place] + [CONSOLE + each for each in written.consoles]
 
 
-def _own_state(state: Mapping[str, str | None]) -> list[str]:
-    """Return the needs for the state files that exist only on this node."""
-    return sorted(f"{OWN} {what}" for what, storage in state.items() if storage is None)
-
-
 def _own_disks(unshared: list[str], changed: list[str]) -> list[str]:
     """Return the needs for local disks, and for disks that were changed only in the instance."""
     return [f"{LOCAL_DISK} {each}" for each in unshared] + [f"{LAST_DISKS} (it ran {', '.join(changed)})"] * bool(changed)
 
 
-def _state_storages(written: Content, live: Content, rules: Rules) -> dict[str, str | None]:
-    """Return the shared storage of each of the VM's state files, or None for a file that exists only on this node."""
-    places = [(what, Disk(what, "file", path)) for what, path in (*written.state, *live.state)]
-    return {what: storage_of(disk, rules.settings.shared_storage, rules.pools) for what, disk in places}
+def _state(written: Content, live: Content) -> dict[Kind, Place]:
+    """Return the places of the files that a start needs. libvirt silently makes a missing one anew."""
+    return {kind: place for kind, place in (*written.belongings, *live.belongings) if kind.need}
+
+
+def _storage_of_state(place: Place, rules: Rules) -> str | None:
+    disk = Disk("", "block" if names_devices(place.path) else "file", place.path)
+    return storage_of(disk, rules.settings.shared_storage, rules.pools)
+
+
+def _own_state(written: Content, live: Content, rules: Rules) -> list[str]:
+    """Return the needs for the state outside the shared storage. A need with a path is never met by a copy."""
+    own = {kind: place for kind, place in _state(written, live).items() if _storage_of_state(place, rules) is None}
+    return [kind.need if is_local(place) else f"{kind.need} in {place.path}" for kind, place in own.items()]
+
+
+def copied_places(found: Content, rules: Rules) -> dict[Kind, Place]:
+    """Return the places of the belongings that the cluster copies."""
+    places = found.belongings if rules.driver.kind is QEMU else ()
+    return {kind: place for kind, place in places if not kind.need or _is_private(place, rules)}
+
+
+def _is_private(place: Place, rules: Rules) -> bool:
+    return _storage_of_state(place, rules) is None and is_local(place)
 
 
 def _allowed_nodes(policy: Policy, local: str, me: NodeId) -> frozenset[NodeId] | None:

@@ -169,18 +169,6 @@ def _end(end: Element) -> Iterator[str]:
         yield f"file {path}"
 
 
-def state_of(top: Element) -> Iterator[tuple[str, str]]:
-    """Yield (description, path) for the state files of a VM other than disks. libvirt recreates missing state files."""
-    nvram = top.find("os/nvram")
-    if nvram is not None:
-        source = nvram.find("source")
-        path = (nvram.text or "").strip() or (source.get("file", "") if source is not None else "")
-        if path:
-            yield "firmware variables", path
-    if top.find("devices/tpm/backend[@type='emulator']") is not None:
-        yield "TPM state", f"/var/lib/libvirt/swtpm/{top.findtext('uuid', '')}"
-
-
 def on_disk(need: str) -> bool:
     """Whether the needed file, directory, huge pages, address or network device exists on this node. Blocks if a disk hangs."""
     kind, _, name = need.partition(" ")

@@ -179,7 +179,7 @@ def _defined(
             keep(VmName(old.name()), replaced := text_of(old))
             facts["replaced"] = f"the definition that was here is kept as {domain_xml.digest(replaced)}.xml"
     if other is not None:
-        _undefine(other)  # a failure is ignored here, because `defineXML` then raises an error
+        undefine(other)  # a failure is ignored here, because `defineXML` then raises an error
     return connection.defineXML(domain_xml.optional_media(found.decode()))
 
 
@@ -356,11 +356,11 @@ def _forget(connection: Connection, action: StopVm, outcome: Outcome) -> Outcome
     domain = find(connection, action.name)
     if domain is None or is_other(domain, action.uuid) or not domain.isPersistent():
         return outcome
-    why = _undefine(domain)
+    why = undefine(domain)
     return Outcome(Result.DONE, facts=(*outcome.facts, ("defined", why))) if why else outcome
 
 
-def _undefine(domain: Domain) -> str:
+def undefine(domain: Domain) -> str:
     """Undefine a domain, but keep data that cannot be restored. Returns why that failed, or ''."""
     for flags in dict.fromkeys((KEEP, libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM, 0)):
         try:

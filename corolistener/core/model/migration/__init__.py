@@ -1,1 +1,1 @@
-"""Live migrations that do not simply succeed: their progress, their cancellation, and the kinds of their failures."""
+"""Moves of VMs: what moves with a VM, and the progress, the cancellation and the failures of live migrations."""

@@ -5,6 +5,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import MigrateVm, Until
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import arrivals
+from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Ticket
@@ -22,6 +23,7 @@ def migration(s: VmsScope, ticket: Ticket, instance: Instance, row: Placed, unti
         throttle=THROTTLE if config.watched and config.throttles else (),
         bandwidth_mib=config.bandwidth_mib,
         via=address(s, row) or "",
+        copy=standing.migrating_copy(row),
     )
 
 

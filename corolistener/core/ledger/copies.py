@@ -1,0 +1,38 @@
+"""The master records a copy of a VM's belongings once enough members have stored it (safety rule 45)."""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from corolistener.core.ledger import replication
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.migration.belongings import CopyOffer, copy_of, with_copy
+from corolistener.core.model.rows import Placed, Rows
+from corolistener.ids import NodeId
+
+
+def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
+    """Return whether a copy on these members is safe. A member without a hypervisor stores no copies."""
+    hosts = (node for node in s.group.present if s.group.peers[node].hypervisor)
+    return replication.enough(s, nodes) or all(node in nodes for node in hosts)
+
+
+def next_rows(s: LedgerScope) -> Rows:
+    """Return the change that records the offered copies which are safe."""
+    ledger = s.replica.ledger
+    placed = []
+    for node in s.group.present:
+        for offer in s.group.peers[node].inventory.belongings.offers:
+            name = ledger.names.get(offer.uuid)
+            if name is not None and _is_due(s, row := ledger.placements[name], node, offer):
+                placed.append(replace(row, vm=with_copy(row.vm, offer.copy)))
+    return Rows(placed=tuple(placed))
+
+
+def _is_due(s: LedgerScope, row: Placed, sender: NodeId, offer: CopyOffer) -> bool:
+    if (row.node, row.generation, row.to) != (sender, offer.generation, offer.to):
+        return False
+    known = copy_of(row.vm)
+    if known is not None and known.sha256 == offer.copy.sha256:
+        return known != offer.copy
+    storing = {node for node in s.group.present if offer.copy.sha256 in s.group.peers[node].inventory.belongings.stored}
+    return enough(s, storing | {sender})

@@ -1,0 +1,196 @@
+"""Puts the belongings of this node's VMs in place, and copies them after each change (safety rule 45).
+
+The order is fixed: restore the files, restore the records, have the ledger name this node, and only then make copies. So a
+leftover never becomes a copy, and a restore never undoes what a copy has recorded.
+"""
+
+from corolistener.core.ledger import copies, replication
+from corolistener.core.membership import admission, presence
+from corolistener.core.model.health import WHY_MOST
+from corolistener.core.model.migration.belongings import Copy, are_elsewhere, copy_of
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, SaveCopy
+from corolistener.core.protocol.events import BelongingsChanged, Outcome, Result
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms.belongings import standing
+from corolistener.core.vms.belongings.state import Custody, Pace
+from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant, Ticket
+
+RETRY_MS = 1000
+OVERDUE_MS = 10_000
+"""If a change is not on enough members after this time, the VM is tied to its node, and no move waits any longer."""
+
+
+def changed(s: VmsScope, event: BelongingsChanged) -> None:
+    """Take note of a change in the hypervisor's files."""
+    s.belongings.found.add(event.uuid)
+    name = s.replica.ledger.names.get(event.uuid)
+    if name is not None and name in s.belongings.custodies:
+        s.belongings.custodies[name].changed = True
+
+
+def proceed(s: VmsScope, now: Instant) -> None:
+    """Begin the next action for each VM of this node that has belongings."""
+    _track(s)
+    upto = replication.committed(s)
+    leased = admission.may_run_vms(s, now) and admission.admitted(s, upto)
+    for name, custody in s.belongings.custodies.items():
+        row = s.replica.ledger.placements[name]
+        instance = s.instances.vms.get(name) or Instance(row.vm)
+        _follow(s, custody, row, instance)
+        if not leased:
+            custody.behind_since = None
+            continue
+        _judge(s, custody, row, now)
+        if custody.asked is None and now >= custody.retry_at and replication.is_committed(s, name, upto):
+            custody.asked = _next(s, custody, row, instance, now)
+            if custody.asked is not None:
+                s.out.do(custody.asked)
+
+
+def _track(s: VmsScope) -> None:
+    ledger = s.replica.ledger
+    found = {ledger.names[uuid] for uuid in s.belongings.found if uuid in ledger.names}
+    before = s.belongings.custodies
+    s.belongings.custodies = {}
+    for name in sorted(ledger.at.get(s.me, set()) & (ledger.copied | found)):
+        row = ledger.placements[name]
+        if row.node != s.me:
+            continue
+        placement = row.vm.uuid, row.generation, row.to
+        custody = before.get(name)
+        if custody is None or custody.placement != placement:
+            copy = copy_of(row.vm)
+            custody = Custody(placement, records=copy is None or copy == Copy(copy.sha256, s.me))
+        s.belongings.custodies[name] = custody
+
+
+def _follow(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> None:
+    """Notice the begin and the end of the VM's instance. While it exists, its files are the newest."""
+    if custody.active and instance.state is None:
+        custody.active = False
+        custody.files = False  # libvirt deletes the TPM state of a transient VM
+        custody.changed = True
+        custody.pace = Pace()
+    elif instance.state is not None and instance.vm.is_same(row.vm.uuid):
+        current = instance.generation == row.generation
+        if current or not standing.outdated(s, custody, row):
+            custody.active = custody.used = custody.files = True
+
+
+def _judge(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> None:
+    """Find out whether the copies keep up."""
+    why = custody.error or _lag(s, custody, row)
+    if not why:
+        custody.behind_since = None
+        custody.failure = ""
+        custody.saved = custody.newest is not None
+    elif custody.behind_since is None:
+        custody.behind_since = now
+    elif now >= custody.behind_since + OVERDUE_MS:
+        custody.failure = why
+    if now >= custody.pace.next_at and not custody.changed:
+        custody.pace.restless = False
+
+
+def _lag(s: VmsScope, custody: Custody, row: Placed) -> str:
+    """Return why the newest copy is not safe yet, or ''."""
+    copy = standing.wanted(s, custody, row)
+    if copy is None:
+        return ""
+    lacking = [node for node in s.group.present if copy.sha256 in s.group.peers[node].inventory.belongings.lacking]
+    hosts = {node for node in s.group.present if s.group.peers[node].hypervisor}
+    if lacking and not copies.enough(s, hosts.difference(lacking)):
+        return f"{presence.listed(s, lacking)} cannot fetch the copy"
+    return "" if copy == copy_of(row.vm) else "too few nodes have stored the copy"
+
+
+def _next(
+    s: VmsScope, custody: Custody, row: Placed, instance: Instance, now: Instant
+) -> SaveCopy | RestoreFiles | RestoreRecords | None:
+    copy = copy_of(row.vm)
+    if copy is not None and _lacks_files(s, custody, row, instance):
+        if instance.there or not s.instances.known or not _is_at_hand(s, row, copy):
+            return None
+        if s.instances.defined.get(row.vm.name) != row.vm.uuid:
+            custody.records = False  # libvirt has no records without the VM
+        return RestoreFiles(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, standing.outdated(s, custody, row))
+    if not standing.is_known_here(s, custody, row) or _is_starting(row, instance):
+        return None
+    if copy is not None and not custody.records:
+        if instance.sending or not _is_at_hand(s, row, copy):
+            return None
+        return RestoreRecords(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, copy.node != s.me)
+    if not _is_copy_due(s, custody, row, now):
+        return None
+    custody.changed = False
+    custody.pace.count(now)
+    moving = bool(row.to) and row.live
+    handed_over = moving and bool(standing.migrating_copy(row))
+    return SaveCopy(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256 if copy else "", moving, handed_over)
+
+
+def _lacks_files(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> bool:
+    """Return whether the files must be restored. Missing files are restored only for a start: a user may delete the VM."""
+    starts = row.on and not row.to and not instance.ended
+    return not custody.files and (starts or standing.outdated(s, custody, row))
+
+
+def _is_at_hand(s: VmsScope, row: Placed, copy: Copy) -> bool:
+    """Return whether this node has tried to get the copy. Without it, a restore fails if it needs the copy."""
+    key = row.vm.uuid, copy.sha256
+    return key in s.belongings.shelf.stored or key in s.belongings.shelf.failed
+
+
+def _is_starting(row: Placed, instance: Instance) -> bool:
+    """Return whether the VM is being started. libvirt may be creating its files, and other work would delay the start."""
+    if instance.state is VmState.SUSPENDED:
+        return instance.pause is Pause.STARTING or (instance.operation is Operation.START and not row.to)
+    return instance.state is None and instance.risky
+
+
+def _is_copy_due(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> bool:
+    if not custody.changed or now < custody.pace.next_at or standing.earlier_release(s) or are_elsewhere(row.vm, s.me):
+        return False
+    if standing.has_only_leftovers(s, custody, row):
+        return False
+    return bool(custody.failure) or custody.newest in (None, copy_of(row.vm))  # else a busy guest would outrun every commit
+
+
+def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record the outcome of an action, unless its custody has ended."""
+    for custody in s.belongings.custodies.values():
+        if custody.asked is not None and custody.asked.ticket == ticket:
+            _record(s, custody, outcome, now)
+            custody.asked = None
+    return True
+
+
+def _record(s: VmsScope, custody: Custody, outcome: Outcome, now: Instant) -> None:
+    if outcome.result is not Result.DONE:
+        custody.error = (outcome.why or outcome.result.value)[:WHY_MOST]
+        custody.retry_at = Instant(now + (OVERDUE_MS if custody.failure else RETRY_MS))
+        custody.changed = True
+        return
+    custody.error = ""
+    match custody.asked:
+        case RestoreFiles():
+            custody.files = True
+        case SaveCopy(moving=moving):
+            custody.newest = Copy(dict(outcome.facts)["sha256"], s.me, moving)
+            custody.saved = False
+        case _:
+            custody.records = True
+
+
+def deadline(s: VmsScope) -> list[Instant]:
+    """Return when an action or a fetch may begin, and when a copy is overdue."""
+    at = list(s.belongings.shelf.failed.values())
+    for custody in s.belongings.custodies.values():
+        at += [custody.retry_at, custody.pace.next_at]
+        if custody.behind_since is not None:
+            at.append(Instant(custody.behind_since + OVERDUE_MS))
+    return at

@@ -1,0 +1,50 @@
+"""Clears the definition and the belongings that a VM has left on this node, once another node has taken them over.
+
+Only VMs that the ledger had on this node are concerned. A definition that a user has made or edited stays.
+"""
+
+from corolistener.core.ledger import replication
+from corolistener.core.membership import admission
+from corolistener.core.model import origin
+from corolistener.core.model.migration.belongings import are_elsewhere, copy_of
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import ClearLeftovers
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant
+
+
+def proceed(s: VmsScope, now: Instant) -> None:
+    """Notice which VMs have left, and clear what is due."""
+    ledger = s.replica.ledger
+    mine = s.belongings
+    if mine.listed.changed(s.replica.version):
+        placed = {row.vm.uuid: row.vm for row in ledger.on(s.me) if row.node == s.me and origin.recorded(row.vm)}
+        mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
+        mine.placed = placed
+    if not mine.departed or not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:
+        return
+    for uuid, vm in sorted(mine.departed.items()):
+        row = ledger.row_of(vm) or ledger.placements.get(vm.name)
+        if row is None:
+            del mine.departed[uuid]  # it is the user's again
+        elif _is_taken_over(s, vm, row):
+            del mine.departed[uuid]
+            _clear(s, vm, row)
+
+
+def _is_taken_over(s: VmsScope, vm: Vm, row: Placed) -> bool:
+    """`row` is that of the VM, or of a new VM with its name."""
+    instance = s.instances.vms.get(vm.name)
+    if s.me in row.holders or row.frozen or (instance is not None and instance.there):
+        return False
+    moved = origin.is_elsewhere(row.vm, s.me) and (copy_of(row.vm) is None or are_elsewhere(row.vm, s.me))
+    return moved and replication.is_committed(s, row.vm.name, replication.committed(s))
+
+
+def _clear(s: VmsScope, vm: Vm, row: Placed) -> None:
+    copied = copy_of(vm) is not None
+    if vm.uuid in s.belongings.found and not copied:
+        return  # no other node has these belongings
+    if copied or vm.name in s.instances.written:
+        s.out.do(ClearLeftovers(s.out.ticket(), vm, (vm.definition, row.vm.definition)))

@@ -1,0 +1,213 @@
+"""The effect of lanes `belongings:UUID` and `fetch:UUID`. It also reports each change of a managed VM's belongings."""
+
+import asyncio
+import contextlib
+import itertools
+import threading
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+from xml.etree import ElementTree
+
+from corolistener.core.model import origin
+from corolistener.core.model.migration.belongings import copy_of
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import (
+    BelongingsAction,
+    ClearLeftovers,
+    FetchCopy,
+    MigrateVm,
+    RestoreFiles,
+    RestoreRecords,
+    SaveCopy,
+)
+from corolistener.core.protocol.events import BelongingsChanged, Event, Outcome, Result
+from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm.belongings import local_files
+from corolistener.effects.vm.belongings.kinds import Kind, Place
+from corolistener.effects.vm.belongings.operations import VmFiles
+from corolistener.effects.vm.belongings.store import CopyStore
+from corolistener.effects.vm.connections import Domain, Fault, plainly
+from corolistener.effects.vm.hypervisor import Hypervisor
+from corolistener.effects.vm.inflight import VmAction
+from corolistener.effects.vm.inspection import Inspection, copied_places, find
+from corolistener.effects.vm.operations import DONE, undefine
+from corolistener.effects.vm.starting import Text, text_of
+from corolistener.effects.vm.upkeep import Tell
+from corolistener.errors import EffectError
+from corolistener.host import files
+from corolistener.host.threads import detached
+from corolistener.ids import VmName
+
+T = TypeVar("T")
+LOOK_S = 0.5
+TURN_S = 10.0
+TIDY_EVERY = 7200
+"""After this number of looks, the copies of forgotten VMs are examined."""
+
+
+class BelongingsEffect:
+    """`definition` returns a stored definition, and blocks. `fetch` gets a copy from a member. Both raise EffectError."""
+
+    def __init__(
+        self,
+        directory: Path,
+        hypervisor: Hypervisor,
+        observe: Callable[[Event], None],
+        told: Tell,
+        definition: Text,
+        fetch: Callable[[FetchCopy], Awaitable[bytes]],
+    ) -> None:
+        self.store = CopyStore(directory, self._current)
+        self._directory = directory
+        self._hypervisor = hypervisor
+        self._observe = observe
+        self._told = told
+        self._definition = definition
+        self._fetch = fetch
+        self._stamps: dict[str, list[local_files.Stamp]] = {}
+        self._locks = defaultdict[str, threading.Lock](threading.Lock)
+        """One for each VM, because the thread of an action that has timed out goes on."""
+
+    def _current(self, uuid: str) -> str:
+        row = self._hypervisor.managed.get(uuid)
+        copy = None if row is None else copy_of(row.vm)
+        return "" if copy is None else copy.sha256
+
+    async def watch(self) -> None:
+        """Report changes until cancelled. This needs no connection to libvirt."""
+        for looks in itertools.count(1):
+            await asyncio.sleep(LOOK_S)
+            await self._look()
+            if looks % TIDY_EVERY == 0:
+                with contextlib.suppress(OSError):
+                    await detached(partial(self.store.retain, self._hypervisor.managed))
+
+    async def _look(self) -> None:
+        places = {each.uuid: each.belongings for each in self._hypervisor.host().managed.values() if each.belongings}
+        found = await detached(partial(_stamps, places)) if places else {}
+        for uuid, stamps in found.items():
+            if stamps != self._stamps.get(uuid, []):
+                self._observe(BelongingsChanged(uuid))
+        self._stamps = found
+
+    async def on_vm(self, action: VmAction) -> Outcome:
+        """Have the hypervisor carry out an action. A live migration first hands the records over."""
+        if isinstance(action, MigrateVm) and action.copy:
+            local = self._files(action.name, action.uuid, self._seen(action.name, action.uuid).belongings)
+            await self._with_domain(action.name, action.uuid, partial(local.hand_over_records, action.copy))
+        elif isinstance(action, MigrateVm) and not self._stamps.get(action.uuid):
+            await self._look()
+            if self._stamps.get(action.uuid):
+                return Outcome(Result.SUPERSEDED)  # the core did not know of them
+        return await self._hypervisor.perform(action)
+
+    async def perform(self, action: BelongingsAction) -> Outcome:
+        """Carry out one action. Raises EffectError."""
+        if isinstance(action, FetchCopy):
+            if not await detached(partial(self.store.has, action.uuid, action.sha256)):
+                await self._run(action.uuid, partial(self.store.keep, action.uuid, await self._fetch(action)))
+            return DONE
+        vm = action.vm
+        match action:
+            case SaveCopy():
+                seen = self._seen(vm.name, vm.uuid)
+                local = self._files(vm.name, vm.uuid, seen.belongings)
+                sha256 = await self._run(vm.uuid, partial(local.save, action, active=seen.observed is not None))
+                return Outcome(Result.DONE, facts=(("sha256", sha256),))
+            case RestoreFiles():
+                await self._run(vm.uuid, partial((await self._for_a_start(vm)).restore_files, action))
+            case RestoreRecords():
+                local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
+                await self._with_domain(vm.name, vm.uuid, partial(local.restore_records, action))
+            case ClearLeftovers():
+                if await self._run(vm.uuid, partial(self._clear, action, await self._as_stored(vm))):
+                    self._told("vm-leftover-cleared", {"vm": vm.name})
+        return DONE
+
+    def _seen(self, name: VmName, uuid: str) -> Inspection:
+        seen = self._hypervisor.host().managed.get(name)
+        if seen is None or seen.uuid != uuid:
+            raise EffectError("copy", "it is not defined here")
+        return seen
+
+    async def _for_a_start(self, vm: Vm) -> VmFiles:
+        """Return the belongings by the definition from which the VM starts here (effects/vm/starting)."""
+        host = self._hypervisor.host()
+        seen = host.managed.get(vm.name)
+        if seen is not None and seen.observed is not None:
+            raise EffectError("copy", "it was started before its state was in place")
+        if seen is not None and origin.is_at(vm, host.rules.me):
+            return self._files(vm.name, vm.uuid, seen.belongings)
+        return await self._as_stored(vm)
+
+    async def _as_stored(self, vm: Vm) -> VmFiles:
+        rules = self._hypervisor.host().rules
+
+        def places() -> Mapping[Kind, Place]:
+            return copied_places(domain_xml.content(self._definition(vm.name, vm.definition).decode()), rules)
+
+        return self._files(vm.name, vm.uuid, await detached(places))
+
+    def _files(self, name: VmName, uuid: str, places: Mapping[Kind, Place]) -> VmFiles:
+        loop = asyncio.get_running_loop()
+
+        def aside(path: Path) -> None:
+            loop.call_soon_threadsafe(self._told, "vm-state-kept", {"vm": name, "path": path})
+
+        return VmFiles(self.store, uuid, dict(places), aside)
+
+    def _clear(self, action: ClearLeftovers, local: VmFiles) -> bool:
+        """Return whether a definition was removed."""
+        with self._domain(action.vm.name) as domain:
+            if domain is not None and not _is_leftover(domain, action):
+                return False
+            if copy_of(action.vm) is not None:
+                local.clear(domain)
+            return domain is not None and not undefine(domain)
+
+    @contextlib.contextmanager
+    def _domain(self, name: VmName) -> Iterator[Domain | None]:
+        if (lines := self._hypervisor.lines) is None:
+            raise EffectError("copy", "the hypervisor does not answer")
+        with lines.line() as connection:
+            yield find(connection, name)
+
+    async def _with_domain(self, name: VmName, uuid: str, work: Callable[[Domain], None]) -> None:
+        def with_domain() -> None:
+            with self._domain(name) as domain:
+                if domain is None or domain.UUIDString() != uuid:
+                    raise EffectError("copy", "it is not defined here")
+                work(domain)
+
+        await self._run(uuid, with_domain)
+
+    async def _run(self, uuid: str, work: Callable[[], T]) -> T:
+        lock = self._locks[uuid]
+
+        def alone() -> T:
+            if not lock.acquire(timeout=TURN_S):
+                raise EffectError("copy", "an earlier operation on its files hangs")
+            try:
+                return work()
+            finally:
+                lock.release()
+
+        try:
+            return await detached(plainly(alone))
+        except OSError as error:
+            raise EffectError("copy", files.words(error, self._directory)) from None
+        except (Fault, ElementTree.ParseError) as error:
+            raise EffectError("copy", str(error)) from None
+
+
+def _is_leftover(domain: Domain, action: ClearLeftovers) -> bool:
+    if domain.UUIDString() != action.vm.uuid or domain.isActive() or domain.hasManagedSaveImage():
+        return False
+    return domain_xml.digest(text_of(domain)) in action.definitions
+
+
+def _stamps(places: Mapping[str, Mapping[Kind, Place]]) -> dict[str, list[local_files.Stamp]]:
+    return {uuid: [each for place in some.values() for each in local_files.stamps(place)] for uuid, some in places.items()}

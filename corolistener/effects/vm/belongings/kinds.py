@@ -1,0 +1,103 @@
+"""The kinds of a VM's belongings, and where libvirt keeps each. A further kind is one more entry in KINDS."""
+
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from xml.etree.ElementTree import Element
+
+from corolistener.core.model import needs
+
+LIBVIRT = "/var/lib/libvirt"
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A directory. With `file`, only that file in it belongs to the VM."""
+
+    directory: str
+    file: str = ""
+
+    @property
+    def path(self) -> str:
+        return os.path.join(self.directory, self.file) if self.file else self.directory
+
+    def includes(self, name: str) -> bool:
+        """Return whether a file of this name counts. Locks and the temporary files of swtpm and libvirt do not."""
+        if self.file:
+            return name == self.file
+        return not name.startswith((".lock", "TMP2-", "TMP-")) and not name.endswith(".new")
+
+
+@dataclass(frozen=True, slots=True)
+class Kind:
+    """One kind of belongings.
+
+    - `name`: its directory in a copy. For records, libvirt's calls begin with this word.
+    - `place`: where the VM with this XML has it, or None.
+    - `need`: set for files that must be in place before a start (core/model/needs). A live migration carries these.
+      Without it, the files are records: libvirt must be told about them, and does not migrate them.
+    - `intact`: whether a file with this name and content is whole.
+    """
+
+    name: str
+    place: Callable[[Element], Place | None]
+    need: str = ""
+    intact: Callable[[str, bytes], bool] = lambda name, data: bool(data)
+
+
+def _variables(top: Element) -> Place | None:
+    path = top.findtext("os/nvram", "").strip()
+    source = top.find("os/nvram/source")
+    if source is not None:
+        path = source.get("file") or source.get("dev", "")
+    elif not path and top.find("os[@firmware='efi']") is not None and _is_writable(top.find("os/loader")):
+        path = f"{LIBVIRT}/qemu/nvram/{top.findtext('name')}_VARS.fd"  # before 9.2, libvirt shows it only while the VM runs
+    return Place(*os.path.split(path)) if path else None
+
+
+def _is_writable(loader: Element | None) -> bool:
+    return loader is None or (loader.get("stateless") != "yes" and loader.get("type") != "rom")
+
+
+def _whole_volume(name: str, data: bytes) -> bool:
+    """A firmware volume has its length before its signature (UEFI PI, EFI_FIRMWARE_VOLUME_HEADER)."""
+    if data[40:44] == b"_FVH":
+        return int.from_bytes(data[32:40], "little") <= len(data)
+    return bool(data)
+
+
+def _tpm(top: Element) -> Place | None:
+    backend = top.find("devices/tpm/backend[@type='emulator']")
+    if backend is None:
+        return None
+    if (source := backend.find("source")) is not None:
+        path = source.get("path", "")
+        return Place(path) if source.get("type") == "dir" else Place(*os.path.split(path))
+    version = "tpm1.2" if backend.get("version") == "1.2" else "tpm2"
+    return Place(f"{LIBVIRT}/swtpm/{top.findtext('uuid')}/{version}")
+
+
+def _whole_blob(name: str, data: bytes) -> bool:
+    """swtpm begins a state file with a header of ten bytes, which ends with the file's length."""
+    if name.endswith(".permall"):
+        return 0 < int.from_bytes(data[6:10], "big") <= len(data)
+    return bool(data)
+
+
+def _records(name: str) -> Kind:
+    return Kind(name, lambda top: Place(f"{LIBVIRT}/qemu/{name}/{top.findtext('name')}"))
+
+
+KINDS = (
+    Kind("nvram", _variables, needs.VARIABLES, _whole_volume),
+    Kind("tpm", _tpm, needs.TPM_STATE, _whole_blob),
+    _records("snapshot"),
+    _records("checkpoint"),
+)
+
+
+def places_of(top: Element) -> Iterator[tuple[Kind, Place]]:
+    """Yield where the VM with this XML has each kind."""
+    for kind in KINDS:
+        if (place := kind.place(top)) is not None:
+            yield kind, place

@@ -1,0 +1,95 @@
+"""The operations on one VM's belongings. All methods block, and raise EffectError, OSError or libvirt's errors."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, SaveCopy
+from corolistener.effects.vm.belongings import archive, local_files, records
+from corolistener.effects.vm.belongings.archive import Contents, Files
+from corolistener.effects.vm.belongings.kinds import Kind, Place
+from corolistener.effects.vm.belongings.store import CopyStore
+from corolistener.effects.vm.connections import Domain
+from corolistener.errors import EffectError
+
+
+@dataclass(frozen=True, slots=True)
+class VmFiles:
+    """The local belongings of the VM `uuid`. `aside` learns where files were stored that no copy had."""
+
+    store: CopyStore
+    uuid: str
+    places: dict[Kind, Place]
+    aside: Callable[[Path], None]
+
+    def save(self, action: SaveCopy, active: bool) -> str:
+        """Store a copy, and return its checksum."""
+        contents: Contents = {}
+        for kind, place in self.places.items():
+            found = local_files.read(kind, place)
+            if kind.need:
+                found = found or self._copied(action.base, kind)
+                local_files.sync(place)
+            elif action.handed_over:
+                found |= self._copied(action.base, kind)
+            if kind.need and active and not found:
+                raise EffectError("copy", f"{place.path} is missing or incomplete")
+            contents[kind.name] = found
+        return self.store.keep_own(self.uuid, archive.packed(contents))
+
+    def restore_files(self, action: RestoreFiles) -> None:
+        """Put the files in place that a start needs."""
+        present = {kind: local_files.read(kind, place) for kind, place in self.places.items() if kind.need}
+        wanted = {kind: self._copied(action.sha256, kind) for kind in present if action.outdated or not present[kind]}
+        differing = [kind for kind in wanted if wanted[kind] and wanted[kind] != present[kind]]
+        self._put_aside({kind: present[kind] for kind in differing})
+        for kind in differing:
+            local_files.write(self.places[kind], wanted[kind])
+            local_files.remove(self.places[kind], keep=wanted[kind])
+
+    def restore_records(self, action: RestoreRecords, domain: Domain) -> None:
+        """Define the copy's records. A record that this node has copied, and that the copy lacks, was deleted elsewhere."""
+        for kind, present in self._records().items():
+            wanted = self._copied(action.sha256, kind)
+            if action.outdated:
+                records.delete(domain, kind, present, present.keys() & self._own(kind).keys())
+            records.define(domain, kind, wanted, local_files.read(kind, self.places[kind]))
+
+    def hand_over_records(self, sha256: str, domain: Domain) -> None:
+        """Delete the records before a live migration, provided that the copy has them all."""
+        found = self._records()
+        for kind, present in found.items():
+            if present.keys() - self._copied(sha256, kind).keys():
+                raise EffectError("MigrateVm", f"a new {kind.name} is not copied to the other nodes yet; try again")
+        for kind, present in found.items():
+            records.delete(domain, kind, present, present)
+
+    def clear(self, domain: Domain | None) -> None:
+        """Remove the belongings of a VM that has left."""
+        self._put_aside({kind: local_files.read(kind, place) for kind, place in self.places.items()})
+        if domain is not None:
+            for kind, present in self._records().items():
+                records.delete(domain, kind, present, present)
+        for place in self.places.values():
+            local_files.discard(place)
+
+    def _records(self) -> dict[Kind, Files]:
+        return {kind: local_files.read(kind, place) for kind, place in self.places.items() if not kind.need}
+
+    def _copied(self, sha256: str, kind: Kind) -> Files:
+        """Return the files of this kind in a copy."""
+        try:
+            contents = archive.unpacked(self.store.read(self.uuid, sha256)) if sha256 else {}
+        except FileNotFoundError:
+            mend = "bring back a node that has it; `corolistener vm start NAME --blank-state` gives it up"
+            raise EffectError("copy", f"the copy of its state cannot be fetched: {mend}") from None
+        return {name: data for name, data in contents.get(kind.name, {}).items() if self.places[kind].includes(name)}
+
+    def _own(self, kind: Kind) -> Files:
+        copy = self.store.own(self.uuid)
+        return archive.unpacked(copy).get(kind.name, {}) if copy else {}
+
+    def _put_aside(self, found: dict[Kind, Files]) -> None:
+        unknown = {kind.name: files for kind, files in found.items() if files and files != self._own(kind)}
+        if unknown:
+            self.aside(self.store.put_aside(self.uuid, archive.packed(unknown)))

@@ -1,0 +1,112 @@
+"""Stores the copies of belongings as DIRECTORY/UUID/SHA256.tar.gz, for root alone. All methods block, and raise OSError."""
+
+import contextlib
+import errno
+import hashlib
+import os
+import shutil
+import threading
+import time
+from collections.abc import Callable, Container
+from pathlib import Path
+from urllib.parse import quote
+
+from corolistener.host import files
+from corolistener.wire.pull import COPY_MOST
+
+SUFFIX = ".tar.gz"
+KEPT = 5
+"""How many copies of a VM are kept beside the ledger's, and as many that were put aside."""
+OWN = "own"
+"""The name of the last copy that this node has made itself."""
+ASIDE = "aside"
+"""The directory for belongings that were replaced or removed, and that no copy had."""
+FORGOTTEN = "forgotten"
+FORGET_S = 7 * 86_400
+"""The copies of a VM that has left the ledger are removed after this time."""
+
+
+def checksum(copy: bytes) -> str:
+    """Return the checksum that identifies a copy."""
+    return hashlib.sha256(copy).hexdigest()
+
+
+class CopyStore:
+    """`current` returns the checksum that the ledger names for a UUID, or ''."""
+
+    def __init__(self, directory: Path, current: Callable[[str], str]) -> None:
+        self._directory = directory
+        self._current = current
+        self._writing = threading.Lock()
+
+    def read(self, uuid: str, sha256: str) -> bytes:
+        """Return a copy."""
+        path = self._path(uuid, sha256)
+        copy, _ = files.read(path, COPY_MOST, follow=False)
+        if checksum(copy) != sha256:
+            raise OSError(errno.EIO, "the copy is damaged", str(path))
+        return copy
+
+    def has(self, uuid: str, sha256: str) -> bool:
+        """Return whether this copy is stored and intact. It then counts as the newest."""
+        try:
+            self.read(uuid, sha256)
+        except OSError:
+            return False
+        with contextlib.suppress(OSError):
+            os.utime(self._path(uuid, sha256))
+        return True
+
+    def keep(self, uuid: str, copy: bytes) -> str:
+        """Store a copy, and return its checksum."""
+        sha256 = checksum(copy)
+        if not self.has(uuid, sha256):
+            self._write(uuid, self._path(uuid, sha256), copy)
+        return sha256
+
+    def own(self, uuid: str) -> bytes:
+        """Return the last copy that this node has made, or nothing."""
+        try:
+            return (self._folder(uuid) / OWN).read_bytes()
+        except FileNotFoundError:
+            return b""
+
+    def keep_own(self, uuid: str, copy: bytes) -> str:
+        """Like `keep`, for a copy that this node has made."""
+        if self.own(uuid) != copy:
+            self._write(uuid, self._folder(uuid) / OWN, copy)
+        return self.keep(uuid, copy)
+
+    def put_aside(self, uuid: str, copy: bytes) -> Path:
+        """Store belongings that are about to be replaced, and return the path."""
+        path = self._folder(uuid) / ASIDE / (checksum(copy) + SUFFIX)
+        self._write(uuid, path, copy)
+        return path
+
+    def retain(self, uuids: Container[str]) -> None:
+        """Remove the copies of the VMs that have not been among `uuids` for FORGET_S."""
+        for folder in self._directory.glob("*"):
+            mark = folder / FORGOTTEN
+            if folder.name in uuids:
+                mark.unlink(missing_ok=True)
+            elif not mark.exists():
+                mark.touch(0o600)
+            elif time.time() > mark.stat().st_mtime + FORGET_S:
+                shutil.rmtree(folder)
+
+    def _write(self, uuid: str, path: Path, copy: bytes) -> None:
+        with self._writing:
+            for folder in (self._directory, self._folder(uuid), path.parent):
+                if not folder.exists():
+                    folder.mkdir(mode=0o700)
+                    files.sync_directory(folder.parent)
+            files.put(path, copy, files.Owner(0o600), path.with_name("new"))
+            others = set(path.parent.glob(f"*{SUFFIX}")) - {path, self._path(uuid, self._current(uuid))}
+            for old in sorted(others, key=os.path.getmtime, reverse=True)[KEPT - 1 :]:
+                old.unlink()
+
+    def _folder(self, uuid: str) -> Path:
+        return self._directory / quote(uuid, safe="").replace(".", "%2E")
+
+    def _path(self, uuid: str, sha256: str) -> Path:
+        return self._folder(uuid) / (quote(sha256, safe="") + SUFFIX)
