@@ -232,6 +232,7 @@ class Health(TypedDict):
     storages: Annotated[list[FailedStorage], "Shared storage that has failed on members."]
     state_disks: Annotated[list[StateDisk], "Members whose state directory is full or read-only."]
     slow: Annotated[list[SlowStorage], "Storage that works, but answers slowly."]
+    full: Annotated[list[str], "Shared storage that is nearly full."]
     devices: Annotated[list[FailedDevice], "Disks and network ports that have failed for one VM, at most 64 of each member."]
 
 

@@ -194,6 +194,7 @@ class VmCounts(TypedDict):
     states: Annotated[dict[str, int], "Number of VMs by state. A stopped VM counts as down if it should run, else as off."]
     owed: Annotated[dict[str, int], "Number of VMs by problem.", "text.render.OWED"]
     misplaced: Annotated[int, "Number of VMs that run against `nodes`, `together` or `apart`."]
+    unprotected: Annotated[int, "Number of VMs that run on the members and are not managed."]
     notable: Annotated[list[Notable], "The VMs that need attention, by kind."]
     nodes: Annotated[list[Carrier], "The nodes that can run VMs."]
 
@@ -333,7 +334,7 @@ class Accepted(TypedDict):
     node: Annotated[int | None, "Id of the VM's node, or of its target node."]
     done: NotRequired[Annotated[bool, "Only with `wait_ms`. True: the work is done. False: it continues after that time."]]
     warning: NotRequired[
-        Annotated[str, "How the request conflicts with `[vms] tolerate`. With `wait_ms`, the progress `accepted` has this key."]
+        Annotated[str, "What the request gives up, such as `[vms] tolerate`. With `wait_ms`, the progress `accepted` has it."]
     ]
 
 

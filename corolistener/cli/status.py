@@ -161,6 +161,8 @@ def _vms(status: Diagnosed) -> Iterator[tuple[str, str]]:
     """Yield the numbers of VMs by state, and the losses that they survive."""
     if "vms" in status and (states := status["vms"]["states"]):
         yield "VMs", ", ".join(f"{number} {state}" for state, number in sorted(states.items()))
+    if "vms" in status and (count := status["vms"]["unprotected"]):
+        yield "not protected", f"{vm_text.count(count)}, running but unmanaged; `corolistener vm list` on its node says why"
     if (found := status.get("tolerance")) is not None:
         yield "tolerates", tolerated(found)
         if found["load_percent"] is not None:

@@ -98,6 +98,12 @@ def _replication_broken(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(warning, "see `corolistener database status`", subject="replication")
 
 
+@rule("storage-full", WARNING)
+def _storage_full(answers: Answers, names: Names) -> Iterator[Fault]:
+    for storage in answers["health"]["full"]:
+        yield Fault(f"{storage} is nearly full: without room, guests are paused", "make room on it", subject=storage)
+
+
 @rule("storage-slow", WARNING)
 def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["slow"]:

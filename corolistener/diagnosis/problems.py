@@ -51,6 +51,7 @@ def counts(told: Vms) -> VmCounts:
     return {
         "states": told["states"],
         "owed": told["owed"],
+        "unprotected": told["unprotected"],
         "misplaced": told["misplaced"],
         "nodes": told["nodes"],
         "notable": told["notable"],

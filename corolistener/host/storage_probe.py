@@ -1,8 +1,9 @@
 """The program that tests one shared storage for effects/vm/storage_watch. It imports nothing of this package, and never writes.
 
 Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
-it, and the last known mount point. The answer is why the storage has failed (or ""), and the mount point. Before it, PROGRESS
-is sent after each answer of the storage. For Ceph, the request has the storage's name, and the monitors instead of disks.
+it, and the last known mount point. The answer is why the storage has failed (or ""), the mount point, and the free
+share of its space. Before it, PROGRESS is sent after each answer of the storage.
+For Ceph, the request has the storage's name, and the monitors instead of disks.
 
 With paths as arguments, the program flushes them instead (effects/vm/late_writes).
 """
@@ -26,6 +27,8 @@ from typing import NamedTuple, TypeVar
 T = TypeVar("T")
 BLOCK = 4096
 STEPS_MOST = 64
+PLENTY = 100 << 30
+"""With this number of free bytes, a storage of any size counts as empty."""
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
 UNITS = "/etc/systemd/system/*.*/*.mount"
 """The mount units that are enabled."""
@@ -240,6 +243,7 @@ class Probe:
 
     def __init__(self, mounted_at: str = "", answered: Callable[[], object] = lambda: None) -> None:
         self.mounted_at, self._answered = mounted_at, answered
+        self.free = 1.0
 
     def _ask(self, request: Callable[[str], T], path: str) -> T:
         answer = request(path)
@@ -271,8 +275,10 @@ class Probe:
 
     def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
         point = self._mount_point(path)
-        read_only = self._ask(_room, path).f_flag & os.ST_RDONLY  # NFS and FUSE ask their server, unlike for stat
-        if read_only and any(written for _, written in disks):
+        room = self._ask(_room, path)  # NFS and FUSE ask their server, unlike for stat
+        plenty = room.f_bavail * room.f_frsize >= PLENTY or not room.f_blocks
+        self.free = 1.0 if plenty else room.f_bavail / room.f_blocks
+        if room.f_flag & os.ST_RDONLY and any(written for _, written in disks):
             raise Failed("it is mounted read-only")
         if mount_of(point).kind not in NFS:  # there, a file may be delegated to a lost node, and block for the server's lease
             self._files(path, disks)
@@ -299,7 +305,7 @@ def main() -> None:
     probe = Probe(answered=lambda: os.write(0, PROGRESS))
     while request := os.read(0, 1 << 18):
         path, disks, probe.mounted_at = json.loads(request)
-        os.write(0, json.dumps([probe.test(path, disks), probe.mounted_at]).encode())
+        os.write(0, json.dumps([probe.test(path, disks), probe.mounted_at, probe.free]).encode())
 
 
 if __name__ == "__main__":

@@ -876,6 +876,12 @@ CATALOGUE: dict[str, Entry] = {
         "Repair the storage path before the node gets VMs again.",
         fields=("vms",),
     ),
+    "storage-full": Entry(
+        WARNING,
+        "A shared storage has less than 5 % of its space free. Without room, QEMU pauses each guest whose disk must grow.",
+        "Make room on the storage. Paused guests go on by themselves.",
+        fields=("storage",),
+    ),
     "storage-slow": Entry(
         WARNING,
         "A shared storage needs more than 0.5 s for a request on this node. No VM is moved for that.",

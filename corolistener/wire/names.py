@@ -29,13 +29,13 @@ NAMES: dict[type, str] = {
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined?",
+    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined? full?",
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",
     layout.Layout: "hosts takers vms frozen absent leaving",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
-        "belongings?"
+        "belongings? unprotected?"
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",

@@ -74,6 +74,7 @@ EXAMPLES = {
     "replication-broken": {
         "database": {"system": "1", "primary": 1, "synchronous": 0, "replicas": [], "warnings": ["commits hang"]},
     },
+    "storage-full": {"health.full": ["/srv/vms"]},
     "storage-slow": {"health.slow": [{"node": 3, "storage": "/srv/vms"}]},
     "uplink-down": {"health.uplinks": [AFFECTED | {"device": "vmbr1", "count": 0, "vms": []}]},
     "ring-link-down": {"health.links": [{"node": 1, "other": 3, "link": 1}]},

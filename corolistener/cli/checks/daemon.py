@@ -13,7 +13,7 @@ from corolistener.host.local_node import devices_with
 TOPICS = {
     "quorum": ("no-quorum",),
     "failover": ("cannot-go-on-alone", "failover-blocked", "no-room-for-failover", "reserve-too-small"),
-    "storage": ("storage-failed", "storage-slow"),
+    "storage": ("storage-failed", "storage-slow", "storage-full"),
     "device": ("device-failed",),
     "state disk": ("state-disk-failed",),
     "uplink": ("vms-cut-off", "uplink-down"),

@@ -140,6 +140,7 @@ def health(s: MastershipScope) -> Health:
         state_disk=state_disk.problem(s),
         database=bool(database_hosts.recorded(s)),
         server=s.config.serving.promotes,
+        full=s.storages.full,
         slow=(*s.storages.slow, SLOW_DISK) if s.disk.slow else s.storages.slow,
         examined=s.config.vms.examined,
     )

@@ -62,6 +62,7 @@ class Health:
     - `failed`: the duties that this master is repairing, each with the reason.
     - `storages`: the shared storages that have failed on the member.
     - `slow`: the shared storages that answer slowly, and the heartbeat disk if its beats are overdue.
+    - `full`: the shared storages that are nearly full.
     - `fencing`: True if the member is about to have itself fenced (core/vms/self_fencing).
     - `state_disk`: why the member cannot write to its state directory (core/ledger/state_disk), or ''.
     - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).
@@ -80,6 +81,7 @@ class Health:
     server: bool = False
     slow: tuple[str, ...] = ()
     examined: NeedsId = NeedsId("")
+    full: tuple[str, ...] = ()
 
     @property
     def cut_off(self) -> dict[str, str]:

@@ -27,6 +27,8 @@ class Pause(Enum):
     STARTING = "starting"
     """The instance is paused while the hypervisor starts it up. The hypervisor may then resume it automatically."""
     IO_ERROR = "io-error"
+    NO_SPACE = "no-space"
+    """An I/O error because the storage is full. A report has IO_ERROR instead, which programs know."""
     PANICKED = "panicked"
     WATCHDOG = "watchdog"
     """The guest's virtual watchdog has stopped the instance."""
@@ -106,7 +108,7 @@ class Inventory:
     - `migrated`: VMs whose current move has ended here with a successful live migration.
     - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
 
-    `unmanaged_kib` is the memory of the node's instances that the cluster does not manage.
+    `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
     `number` counts the inventories of one process. It is 0 if no `InventoryChange` may follow, and MISSED after a gap.
     """
 
@@ -124,6 +126,7 @@ class Inventory:
     unmanaged_kib: int = 0
     number: int = field(default=0, compare=False)
     belongings: Copies = Copies()
+    unprotected: int = 0
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

@@ -234,10 +234,11 @@ class UplinksChanged:
 
 @dataclass(frozen=True, slots=True)
 class StoragesChanged:
-    """The shared storages that have failed on this node, and those that are slow, sorted. Sent after each change."""
+    """The shared storages that have failed, are slow, or are nearly full on this node, sorted. Sent after each change."""
 
     failed: tuple[StorageFailure, ...] = ()
     slow: tuple[str, ...] = ()
+    full: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,6 +64,7 @@ class NoteCode(Enum):
     WATCHING_PAUSED = "watching-paused"
     WATCHING_RESUMED = "watching-resumed"
     STORAGE_FAILED = "storage-failed"
+    STORAGE_FULL = "storage-full"
     STORAGE_SLOW = "storage-slow"
     STORAGE_BACK = "storage-back"
     STORAGE_STUCK = "storage-stuck"

@@ -37,6 +37,7 @@ def health_of(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
         "storages": failed_of(s, most),
         "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable(s).items()],
         "slow": [{"node": node, "storage": name} for node, each in members.items() for name in each.slow],
+        "full": sorted({name for each in members.values() for name in each.full}),
         "devices": devices_of(s),
     }
 

@@ -425,9 +425,9 @@ class Instance:
                 return None
             case Pause.USER:
                 return None if self.labelled else Operation.MARK
-            case Pause.PANICKED:
-                return Operation.DESTROY  # a guest whose kernel has panicked cannot be resumed, only restarted
-            case Pause.OTHER | Pause.CALL | Pause.NODE | Pause.IO_ERROR | Pause.WATCHDOG:
+            case Pause.PANICKED | Pause.WATCHDOG:
+                return Operation.DESTROY  # a guest that has panicked or hangs cannot be resumed, only restarted
+            case Pause.OTHER | Pause.CALL | Pause.NODE | Pause.IO_ERROR | Pause.NO_SPACE:
                 return Operation.RESUME
             case _:
                 assert_never(self.pause)

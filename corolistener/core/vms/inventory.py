@@ -25,6 +25,7 @@ from corolistener.ids import Instant, NodeId, VmName
 
 WHOLE_MOST = 8
 """An inventory with at most this number of instances is always sent whole. Compressed, it has one or two parts."""
+REPORTED = {Pause.CALL: Pause.OTHER, Pause.NO_SPACE: Pause.IO_ERROR}
 STARTS_MS = 250
 """The longest delay of a long inventory while VMs start."""
 
@@ -155,6 +156,7 @@ def inventory(
     rows, store = ledger.placements, store or DefinitionStore()
     said, all_said = _included(instances, rows, all_named)
     dormant, blocked = _definitions(instances, ledger)
+    unmanaged = _unmanaged(instances, ledger)
     namesakes = [(each.vm.name, each.vm.uuid) for each in said if each.foreign and each.vm.name in rows]
 
     def report(each: Instance) -> Report:
@@ -171,7 +173,8 @@ def inventory(
         saved=tuple(sorted(name for name in instances.saved if name in rows and written.saved(instances, rows[name], me))),
         migrated=_migrated(instances, ledger),
         edited=tuple(written.edited(instances, ledger, me, store, completed)),
-        unmanaged_kib=_unmanaged_kib(instances, ledger),
+        unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
+        unprotected=len(unmanaged),
     )
 
 
@@ -184,10 +187,10 @@ def _addressed(report: Report, instances: Instances) -> Report:
     return report if found is None else replace(report, vm=addresses.stamped(report.vm, found))
 
 
-def _unmanaged_kib(instances: Instances, ledger: Ledger) -> int:
-    """Return the memory of the instances that are not in the ledger and will not be adopted."""
+def _unmanaged(instances: Instances, ledger: Ledger) -> list[Instance]:
+    """Return the instances that are not in the ledger and will not be adopted."""
     others = (each for each in instances.vms.values() if each.state is not None)
-    return sum(each.vm.memory_kib for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None)
+    return [each for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None]
 
 
 def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
@@ -226,10 +229,15 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         stuck=instance.stuck,
         unmanaged=instance.unmanaged,
         let_go=instance.let_go,
-        pause="" if instance.doubt or instance.pause is Pause.CALL else instance.pause.value,
+        pause="" if instance.doubt else REPORTED.get(instance.pause, instance.pause).value,
         unkept="" if instance.unmanaged else unkept.get(instance.vm.name, ""),
-        immovable="" if instance.unmanaged or instance.transfer is not None else instance.immovable,
+        immovable="" if instance.unmanaged or instance.transfer is not None else _immovable(instance),
     )
+
+
+def _immovable(instance: Instance) -> str:
+    """A move would restart a suspended VM, and it would find the storage as full as here."""
+    return "it is suspended until its storage has room" if instance.pause is Pause.NO_SPACE else instance.immovable
 
 
 def _definitions(instances: Instances, ledger: Ledger) -> tuple[tuple[VmName, ...], tuple[tuple[VmName, str], ...]]:

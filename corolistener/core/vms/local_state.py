@@ -58,7 +58,7 @@ class Storages:
     """Failures of shared storage (core/vms/outages), and the steps toward a fence of this node (core/vms/self_fencing).
 
     - `tested`: the storages that have failed their test on this node. `failed` adds the storage of a lost heartbeat disk.
-    - `slow`: the storages that answer slowly. No decision depends on them.
+    - `slow`, `full`: the storages that answer slowly, and those that are nearly full. No decision depends on them.
     - `alone`: the failed storages that other members reached, when this node last had a lease.
     - `back_at`: when a storage last returned on this node.
     - `reached`: for each member and storage that has failed there, since when each other member has reached that storage.
@@ -71,6 +71,7 @@ class Storages:
     tested: tuple[StorageFailure, ...] = ()
     failed: tuple[StorageFailure, ...] = ()
     slow: tuple[str, ...] = ()
+    full: tuple[str, ...] = ()
     alone: frozenset[str] = frozenset()
     back_at: Instant = Instant(0)
     reached: dict[tuple[NodeId, str], dict[NodeId, Instant]] = field(default_factory=dict)

@@ -23,10 +23,13 @@ SAVING_MS = 30_000
 
 
 def changed(s: VmsScope, event: StoragesChanged) -> None:
-    """Record which storages have failed their test on this node, and which are slow."""
+    """Record which storages have failed their test on this node, and which are slow or nearly full."""
     for name in sorted(set(event.slow).difference(s.storages.slow)):
         s.out.note(NoteCode.STORAGE_SLOW, storage=name)
     s.storages.tested, s.storages.slow = event.failed, event.slow
+    for name in sorted(set(event.full).difference(s.storages.full)):
+        s.out.note(NoteCode.STORAGE_FULL, storage=name)
+    s.storages.full = event.full
 
 
 def _failed(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:

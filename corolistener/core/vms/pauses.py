@@ -12,11 +12,16 @@ from corolistener.ids import Instant
 
 TROUBLES = {
     Pause.IO_ERROR: "I/O error",
+    Pause.NO_SPACE: "its storage is full; it goes on when there is room",
     Pause.PANICKED: "its system has crashed",
     Pause.WATCHDOG: "its own watchdog has stopped it",
     Pause.OTHER: "it pauses again after each resume",
 }
 """The causes of a pause that count as failures. `Pause.OTHER` counts only if this node has just resumed the VM."""
+DEAD = (Pause.PANICKED, Pause.WATCHDOG)
+"""The causes after which only a restart helps. They count as crashes."""
+SPACE_MS = 5000
+"""The time between two attempts to resume a VM whose storage is full."""
 HOLD_MS = 60_000
 """How long (ms) a VM must run after a pause before it counts as recovered."""
 YOUNG_MS = 5000
@@ -71,9 +76,13 @@ def _trouble(instance: Instance, now: Instant, timing: Timing) -> None:
     if now >= instance.paused_at + HOLD_MS:
         instance.pauses = 0
     instance.pauses, instance.paused_at = instance.pauses + 1, now
-    instance.pause_unreported = instance.pause is not Pause.PANICKED  # a guest kernel panic is logged as a crash
-    if instance.pause is Pause.PANICKED:
+    instance.pause_unreported = instance.pause not in DEAD  # these are logged as crashes
+    if instance.pause in DEAD:
         instance.crashed(now, timing)
+    elif instance.pause is Pause.NO_SPACE:
+        instance.pause_unreported = instance.pauses == 1
+        instance.pauses = 1  # every node has the same storage, so these pauses must not add up to a restart elsewhere
+        instance.again_at = Instant(now + SPACE_MS)
     else:
         instance.again_at = Instant(now + timing.pause_ms(instance.pauses))
     instance.why = TROUBLES[instance.pause]

@@ -33,6 +33,8 @@ VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
 """Namespace of `<corovm:vm manage="yes" priority="5" start-order="2" failback="yes">`. It may contain any number of
 `<corovm:together>GROUP`, `<corovm:apart>GROUP`, `<corovm:node>ID` and `<corovm:prefer score="100">ID`. Everything is
 optional."""
+NO_RULES = "<vm/>"
+"""This element says that a VM has no rules. A definition without the element says nothing about them."""
 POLICY_NAMES = ("manage", "priority", "start-order", "failback", "together", "apart", "node", "prefer")
 NUMBER = re.compile("[0-9]{1,18}")
 FINGERPRINTS = re.compile("[0-9a-f ]*")
@@ -48,6 +50,9 @@ PASSED = {
     "nvdimm": "devices/memory[@model='nvdimm']",
 }
 """XML paths of passed-through devices that do not appear as `hostdev` in a definition."""
+VIRTIOFS = "devices/filesystem/driver[@type='virtiofs']/../source[@dir]"
+AGENT = "devices/channel/target[@name='org.qemu.guest_agent.0'][@state='connected']"
+HOST_TIME = ("utc", "localtime", "timezone")
 KIB = {"b": 1 / 1024, "bytes": 1 / 1024, "k": 1, "kib": 1, "kb": 1000 / 1024, "m": 1024, "mib": 1024, "mb": 1e6 / 1024}
 KIB |= {"g": 1024**2, "gib": 1024**2, "gb": 1e9 / 1024, "t": 1024**3, "tib": 1024**3, "tb": 1e12 / 1024}
 
@@ -67,6 +72,9 @@ class Content:
     - `suspended`: who suspended the instance, according to the instance's label.
     - `ending`: True if the label shows that we requested a shutdown.
     - `copying`: the disk that a block job is copying or committing, or "".
+    - `directories`: the host's directories that the VM mounts with virtiofs.
+    - `agent`: True if the guest's agent is connected, and the guest's clock follows the host's.
+    - `dumps`: True if the guest's watchdog has libvirt dump the guest and resume it.
     - `mistakes`: the errors found in our own metadata.
     """
 
@@ -89,6 +97,9 @@ class Content:
     suspended: str = ""
     ending: bool = False
     copying: str = ""
+    directories: tuple[Disk, ...] = ()
+    agent: bool = False
+    dumps: bool = False
     policy: Policy = field(default_factory=Policy)
     mistakes: tuple[str, ...] = ()
 
@@ -121,6 +132,9 @@ def content(xml: str) -> Content:
         suspended=mark.get("suspended", ""),
         ending=mark.get("ending") == "asked",
         copying=next((each.get("dev", "") for each in top.iterfind("devices/disk[mirror]/target")), ""),
+        directories=tuple(Disk("filesystem", "dir", each.attrib["dir"]) for each in top.iterfind(VIRTIOFS)),
+        agent=top.find(AGENT) is not None and all(each.get("offset") in HOST_TIME for each in top.iterfind("clock")),
+        dumps=top.find("devices/watchdog[@action='dump']") is not None,
         policy=policy,
         mistakes=mistakes,
     )
@@ -212,7 +226,8 @@ def writable(xml: bytes) -> tuple[str, ...]:
 
 def _bound(top: Element) -> str:
     for filesystem in top.iterfind("devices/filesystem/source"):
-        return f"filesystem {' '.join(filesystem.attrib.values())}"
+        if filesystem not in top.findall(VIRTIOFS):
+            return f"filesystem {' '.join(filesystem.attrib.values())}"
     for device in top.iterfind("devices/hostdev"):
         if device.get("type") not in ("scsi_host", "net"):
             return f"a device of the node ({device.get('type')})"
@@ -293,6 +308,14 @@ def vm_element(policy: Policy, xml: str = "<domain/>") -> str | None:
     for node, score in policy.prefer or ():
         SubElement(top, "prefer", score=str(score)).text = str(node)
     return ElementTree.tostring(top, "unicode") if top.attrib or len(top) else None
+
+
+def rules_of(text: bytes) -> str:
+    """Return the metadata element with the rules of a definition, or ''."""
+    found = ElementTree.fromstring(text).find(f"metadata/{{{VM}}}vm") if VM.encode() in text else None
+    if found is None:
+        return ""
+    return vm_element(policy_of(found)[0], text.decode()) or NO_RULES
 
 
 def copy_element(

@@ -19,7 +19,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import StartVm
+from corolistener.core.protocol.actions import EditVm, StartVm
 from corolistener.core.protocol.events import (
     Event,
     HypervisorLost,
@@ -108,7 +108,7 @@ class Hypervisor:
         self.pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
         self._announced = Announced(self._observe)
-        self._upkeep = Upkeep(me, told, self.spawn)
+        self._upkeep = Upkeep(me, told, self.spawn, definition)
         self.managed: Mapping[str, Placed] = {}
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
@@ -220,7 +220,8 @@ class Hypervisor:
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
-        paths, active = await within(LOOK_S, lambda: find_pools(lines, self._settings.shared_storage))
+        used = [each.replace(" ", ":", 1) for each in self.room.needs if each.startswith("pool ")]
+        paths, active = await within(LOOK_S, lambda: find_pools(lines, (*self._settings.shared_storage, *used)))
         known, self.pools = self.pools, {**self.pools, **paths}
         self._storages.pools = self.pools
         if known != self.pools:
@@ -267,6 +268,7 @@ class Hypervisor:
         if life != self._life:
             return
         name = VmName(news.name)
+        self._upkeep.hear(news)
         match news.kind:
             case "closed":
                 silent = news.detail == libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE
@@ -417,6 +419,7 @@ class Hypervisor:
         by_user = self._cause(name, inspected, same_instance(inspected, was))
         if inspected is None:
             self._sights.pop(name, None)
+            self._upkeep.rules.forget(name)
         else:
             self._sights[name] = inspected
             self._upkeep.notice(self.lines, inspected, was)
@@ -470,6 +473,8 @@ class Hypervisor:
             # Forget the VM's previous instance; the core has already done so. Otherwise a delayed read could report the end of
             # the old instance, and the core would conclude that the new instance has stopped.
             self._sights[action.vm.name] = replace(was, id=-1, observed=None)
+        if isinstance(action, EditVm):
+            self._upkeep.rules.set_by_operator(action.name)
         flight = self._flights.perform(
             action, lines, self._guard(lines), self._definition, self._keep_text, self._settings, self._ends
         )

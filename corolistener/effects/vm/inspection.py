@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import origin, preferences
-from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, VOLUME, extended, stored
+from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, TPM_STATE, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
@@ -22,10 +22,11 @@ from corolistener.effects.vm.domain_xml import Content, astray, canonical, conte
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
-from corolistener.host.storage_probe import names_devices
+from corolistener.host.storage_probe import mount_of, names_devices
 from corolistener.ids import NodeId, VmName
 
 LOOKS_MOST = 5
+VIRTIOFS_MIGRATES = 10_005_000
 DEFINITION = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
 STILL = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_CRASHED)
 """States in which a VM instance executes no code. pmsuspended is excluded, because the guest may wake up by itself."""
@@ -51,7 +52,7 @@ LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
 @dataclass(frozen=True, slots=True)
 class Rules:
-    """The inputs that determine which VMs the cluster manages. `pools` maps each declared storage pool to its path."""
+    """The inputs that determine which VMs the cluster manages. `pools` maps each storage pool to its path."""
 
     settings: VmSettings
     me: NodeId
@@ -163,6 +164,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         live, written = parsed.live, parsed.written
         if defined or (state, reason) not in UNSETTLED:
             text = parsed.text
+        rules = _with_pools(domain, rules, (*written.disks, *live.disks))
         vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
         vm = extended(vm, _volumes((secure, now), rules.settings.volume_groups))
         if text:
@@ -202,6 +204,19 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     )
 
 
+def _with_pools(domain: Domain, rules: Rules, disks: tuple[Disk, ...]) -> Rules:
+    """Return the rules with the paths of the pools that these disks use. Those of managed VMs are known already."""
+    pools = dict(rules.pools)
+    for name in {each.place for each in disks if each.kind == "volume" and POOL + each.place not in pools}:
+        with contextlib.suppress(libvirt.libvirtError):
+            pools[POOL + name] = _path_of(domain.connect().storagePoolLookupByName(name).XMLDesc(0))
+    return replace(rules, pools=pools)
+
+
+def _path_of(pool_xml: str) -> str:
+    return ElementTree.fromstring(pool_xml).findtext("target/path", "")
+
+
 def _volumes(texts: tuple[str, ...], groups: tuple[str, ...]) -> list[str]:
     """Return the needs for the logical volumes to which only this VM writes."""
     places = (place for text in texts if groups for place in writable(text.encode()))
@@ -236,7 +251,16 @@ def immovable(domain: Domain, live: Content, job: str) -> str:
     if live.copying:
         mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"
+    if live.directories and domain.connect().getLibVersion() < VIRTIOFS_MIGRATES:
+        return "libvirt before 10.5 cannot migrate a VM with virtiofs"
+    if has_shared_tpm(live) and not jobs.hands_tpm_over(domain.name()):
+        return "its TPM state is on a share, which needs swtpm 0.8; on a local disk, the cluster copies it"
     return jobs.obstacle(domain.name(), job)
+
+
+def has_shared_tpm(found: Content) -> bool:
+    """Return whether the VM's TPM state is on a file system of the network."""
+    return any(kind.need == TPM_STATE and mount_of(place.path).remote for kind, place in found.belongings)
 
 
 def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
@@ -252,7 +276,17 @@ def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
     pause = PAUSES.get(reason)
     if pause is None:
         return Pause.BUSY if working(domain) else Pause.OTHER
+    if pause is Pause.WATCHDOG and live.dumps:
+        return Pause.BUSY
+    if pause is Pause.IO_ERROR and _lacks_space(domain):
+        return Pause.NO_SPACE
     return LABELS.get(live.suspended, pause) if pause is Pause.CALL else pause
+
+
+def _lacks_space(domain: Domain) -> bool:
+    with contextlib.suppress(libvirt.libvirtError):
+        return libvirt.VIR_DOMAIN_DISK_ERROR_NO_SPACE in domain.diskErrors().values()
+    return False
 
 
 def working(domain: Domain) -> bool:
@@ -270,7 +304,7 @@ def working(domain: Domain) -> bool:
 def judge(name: VmName, written: Content, live: Content, rules: Rules, definition: str) -> tuple[Vm, str]:
     """Return the VM's description for the placement planner, and the reason why the VM is unmanaged ("" for a managed VM)."""
     policy = written.policy
-    disks = tuple(dict.fromkeys((*written.disks, *live.disks)))
+    disks = tuple(dict.fromkeys((*written.disks, *live.disks, *written.directories, *live.directories)))
     lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}
     unshared = [str(disk) for disk, storage in lies.items() if storage is None]
     local = next(iter(unshared), "") or written.bound or live.bound
@@ -353,7 +387,7 @@ def _unmanaged(policy: Policy, local: str, manage: Manage) -> str:
 
 
 def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str], frozenset[str]]:
-    """Look up the declared storage pools in libvirt. Returns their paths ("" if a pool has no path), and the active pools."""
+    """Look up the pools among these storages. Returns their paths ("" if a pool has no path), and the active pools."""
     paths: dict[str, str] = {}
     reached = set()
     pools = [storage for storage in declared if storage.startswith(POOL)]
@@ -363,7 +397,7 @@ def find_pools(lines: Lines, declared: tuple[str, ...]) -> tuple[dict[str, str],
         for storage in pools:
             try:
                 pool = connection.storagePoolLookupByName(storage.removeprefix(POOL))
-                paths[storage] = ElementTree.fromstring(pool.XMLDesc(0)).findtext("target/path", "")
+                paths[storage] = _path_of(pool.XMLDesc(0))
                 if pool.isActive():
                     reached.add(storage)
             except libvirt.libvirtError:

@@ -18,12 +18,21 @@ BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
 MIGRATION, DISK = "migration out", "disk "
 
 
-def job_of(name: str) -> str:
-    """Return libvirt's name for the VM's job, or DISK and the disk of a block job. Returns '' if no job is known."""
+def _status(name: str) -> str:
     try:
-        status = Path(STATUS, f"{name}.xml").read_text(errors="replace").partition("<domain ")[0]
+        return Path(STATUS, f"{name}.xml").read_text(errors="replace")
     except OSError:
         return ""
+
+
+def hands_tpm_over(name: str) -> bool:
+    """Return whether the instance's swtpm can pass shared state to the target of a migration."""
+    return "can_migrate_shared_storage='yes'" in _status(name)
+
+
+def job_of(name: str) -> str:
+    """Return libvirt's name for the VM's job, or DISK and the disk of a block job. Returns '' if no job is known."""
+    status = _status(name).partition("<domain ")[0]
     if found := JOB.search(status):
         return found[1]
     return DISK + found[1] if (found := BLOCK_JOB.search(status)) else ""

@@ -6,6 +6,7 @@ import os
 import re
 import socket
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from pathlib import Path
 from xml.etree.ElementTree import Element
 
@@ -32,6 +33,11 @@ CREATED = (
 """The attributes that name a file which QEMU creates, so that only its directory must exist."""
 PRIVATE = re.compile(r"/(?:var/lib|run|var/run)/libvirt/qemu/(?:channel/(?:target/)?(?:domain-)?|domain-)[0-9]+-")
 """Matches the paths in the directories that libvirt creates for each instance."""
+PATH = re.compile(r"(?:^|(?:^|,)(?:[a-z.-]*(?:file|filename|path)=|data=|unix:|file:))(/(?!dev/fd)(?:[^,]|,,)+)")
+"""Matches the paths of the host in an argument of QEMU."""
+READING = {"acpitable", "bios", "blockdev", "cdrom", "device", "drive", "dtb", "fw_cfg", "hda", "initrd", "kernel", "smbios"}
+READING |= {"option-rom", "pflash", "readconfig"}
+"""The options of QEMU whose files must exist."""
 DEVICES = {"devices/vsock": "/dev/vhost-vsock", "launchSecurity[@type='sev']": "/dev/sev"}
 SETS = {
     "/sys/devices/system/cpu/cpu": (("vcpu", "cpuset"), ("cputune/*", "cpuset")),
@@ -61,6 +67,7 @@ def needs_of(top: Element) -> Iterator[str]:
     yield from _pinned(top)
     yield from (f"address {each}" for each in _addresses(top, ADDRESSES))
     yield from _of_libvirt(top)
+    yield from _arguments(top)
     for path in _values(top, CREATED):
         yield from _directory(path)
     for tag in ENDS:
@@ -102,11 +109,22 @@ def _addresses(top: Element, attributes: Iterable[tuple[str, str]]) -> Iterator[
 
 
 def _of_libvirt(top: Element) -> Iterator[str]:
-    """Yield the secrets and the security drivers that libvirt must have."""
+    """Yield the pools, the secrets and the security drivers that libvirt must have."""
+    yield from (f"pool {each}" for each in _values(top, (("devices/disk[@device='disk']/source", "pool"),)))
     for uuid in _values(top, (("devices/disk//secret", "uuid"), ("devices/tpm/backend/encryption", "secret"))):
         yield f"secret {uuid}"
     yield from (f"secret-for {each.get('type')} {each.get('usage')}" for each in top.iterfind("devices/disk//secret[@usage]"))
     yield from (f"security-driver {each}" for each in _values(top, (("seclabel", "model"),)) if each != "none")
+
+
+def _arguments(top: Element) -> Iterator[str]:
+    """Yield the files that `<qemu:commandline>` names. If QEMU may create one, only its directory is needed."""
+    for option, value in pairwise(_values(top, (("{*}commandline/{*}arg", "value"),))):
+        for path in PATH.findall(value) if option != "-append" else ():
+            if option.lstrip("-") in READING:
+                yield f"file {path.replace(',,', ',')}"
+            else:
+                yield from _directory(path.replace(",,", ","))
 
 
 def _files(top: Element) -> Iterator[str]:

@@ -2,6 +2,8 @@
 
 import contextlib
 from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element, SubElement
 
@@ -13,6 +15,7 @@ PLAIN = ("486", "-vme", "-pse")
 """A minimal CPU model that every x86 node supports. To test one CPU feature, we add the feature to this model."""
 USAGES = {"ceph": libvirt.VIR_SECRET_USAGE_TYPE_CEPH, "iscsi": libvirt.VIR_SECRET_USAGE_TYPE_ISCSI}
 USAGES["passphrase"] = libvirt.VIR_SECRET_USAGE_TYPE_VOLUME
+SECRETS = Path("/etc/libvirt/secrets")
 MODELS = "host/secmodel/model"
 
 
@@ -21,7 +24,9 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
     missing, machines = set[str](), frozenset[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")
-        if kind in ("network", "filter", "secret", "secret-for", "security-driver") and not _has(connection, kind, name):
+        if kind in ("network", "pool", "filter", "secret", "secret-for", "security-driver") and not _has(
+            connection, kind, name
+        ):
             missing.add(need)
         if kind == "cpu" and not _compatible(connection, *name.split()):
             missing.add(need)
@@ -35,22 +40,35 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
 
 
 def _has(connection: Connection, kind: str, name: str) -> bool:
-    """Whether libvirt has this active network, filter, secret or security driver.
+    """Whether libvirt has this active network or pool, this filter, this secret with a value, or this security driver.
 
     Also returns False if the responsible driver or daemon (virtnetworkd) is missing, because a VM could not start then either.
     """
     try:
         if kind == "network":
             return bool(connection.networkLookupByName(name).isActive())
+        if kind == "pool":
+            return bool(connection.storagePoolLookupByName(name).isActive())
+        if kind == "secret":
+            return _has_value(connection.secretLookupByUUIDString(name))
         if kind == "security-driver":
             return name in [each.text for each in ElementTree.fromstring(connection.getCapabilities()).iterfind(MODELS)]
         if kind == "secret-for":
             usage, _, what = name.partition(" ")
-            return usage not in USAGES or connection.secretLookupByUsage(USAGES[usage], what) is not None
-        (connection.nwfilterLookupByName if kind == "filter" else connection.secretLookupByUUIDString)(name)
+            return usage not in USAGES or _has_value(connection.secretLookupByUsage(USAGES[usage], what))
+        connection.nwfilterLookupByName(name)
     except libvirt.libvirtError:
         return False
     return True
+
+
+def _has_value(secret: Any) -> bool:
+    """libvirt answers no question about the value of a private secret, but keeps it in a file unless it is ephemeral."""
+    flags = ElementTree.fromstring(secret.XMLDesc()).attrib
+    if flags.get("private") != "yes":
+        return bool(secret.value())
+    suffixes = [each.suffix for each in SECRETS.glob(f"{secret.UUIDString()}.*")]
+    return suffixes != [".xml"]
 
 
 def _compatible(connection: Connection, model: str = "", *features: str) -> bool:

@@ -30,6 +30,7 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import Connection, Domain, Lines, code, words
+from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
 from corolistener.effects.vm.settings import Target
@@ -202,6 +203,10 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
 def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
     """Create a suspended instance, and return it. Only the instance gets another address or port for a console."""
     moved = consoles_here(written := domain.XMLDesc(DEFINITION))
+    if volumes := preparing.volumes_of(written):
+        with call.lines.fresh() as fresh:
+            preparing.refresh_pools(fresh, volumes)
+        call.step("StartVm")
     adapted, ports = with_free_ports(with_consoles(written, moved))
     if whys := _said(moved) + [f"port {', '.join(ports)} is in use"] * bool(ports):
         facts["adapted"] = "; ".join(whys)
@@ -400,6 +405,7 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
         flags |= MIGRATE | (libvirt.VIR_MIGRATE_PAUSED if action.paused else 0)
         flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE if domain.isPersistent() else 0
         tuned, more = call.driver.tuning(action, to)
+        preparing.prepare_target(to.uri, live, unlabelled)
 
         def send(xml: str) -> None:
             call.step("MigrateVm")  # check for cancellation again, because the calls above can block
@@ -455,21 +461,17 @@ def edit(call: Call, action: EditVm) -> Outcome:
             raise EffectError("EditVm", "it is not defined here")
         xml = domain.XMLDesc(DEFINITION)
         element = domain_xml.vm_element(domain_xml.merged(domain_xml.content(xml).policy, action.policy), xml)
-        where = (CONFIG if domain.isPersistent() else 0) | (LIVE if domain.isActive() else 0)
-        with contextlib.suppress(libvirt.libvirtError) if element is None else contextlib.nullcontext():
-            domain.setMetadata(ELEMENT, element, domain_xml.VM_KEY if element else None, domain_xml.VM, where)
+        write_rules(domain, element or domain_xml.NO_RULES)
     return DONE
+
+
+def write_rules(domain: Domain, element: str) -> None:
+    """Write our metadata element to both the definition and the running instance."""
+    where = (CONFIG if domain.isPersistent() else 0) | (LIVE if domain.isActive() else 0)
+    domain.setMetadata(ELEMENT, element, domain_xml.VM_KEY, domain_xml.VM, where)
 
 
 def define(lines: Lines, text: bytes) -> None:
     """Define a VM in libvirt from this XML text."""
     with lines.line() as connection:
         connection.defineXML(text.decode())
-
-
-def stop_autostart(lines: Lines, name: VmName) -> None:
-    """Turn off autostart, because libvirt would start the VM even if the VM already runs on another node."""
-    with lines.line() as connection:
-        domain = find(connection, name)
-        if domain is not None and domain.autostart():
-            domain.setAutostart(0)

@@ -30,6 +30,9 @@ from corolistener.ids import NodeId, VmName
 EVERY_S, HANG_S = 3.0, 8.0
 """The interval of the tests, and how long one request may take. Their sum must be below NOTICE_MS (core/vms/outages)."""
 SLOW_S, SLOW_REQUESTS = 0.5, 3
+FULL = 0.05
+ROOMY = 0.06
+"""A storage is nearly full below the first share of free space, and until it exceeds the second."""
 FIRST_S = 3.0
 """How long the node's first report of its capacity waits for the first tests."""
 DISKS_MOST = 32
@@ -66,6 +69,7 @@ class Worker:
     def __init__(self, lock: str, recovered: Callable[[], None] = lambda: None) -> None:
         self._lock = lock
         self.mounted_at = ""
+        self.free = 1.0
         self._mounts = b""
         self._recovered = recovered
         self._process: tuple[socket.socket, subprocess.Popen[bytes]] | None = None
@@ -89,7 +93,7 @@ class Worker:
             if not self._hangs:
                 self._mounts = _mounts()
                 self._process[0].send(json.dumps([path, disks, self.mounted_at]).encode())
-            why, self.mounted_at = json.loads(await self._answer(self._process[0]))
+            why, self.mounted_at, self.free = json.loads(await self._answer(self._process[0]))
         except TimeoutError:
             self._hangs = True
             return HANGS
@@ -153,6 +157,7 @@ class StorageWatch:
         self._disks_of = lru_cache(maxsize=DISKS_MOST * len(settings.shared_storage))(self._parse)
         self._found: dict[str, str] = {}
         self._slow: set[str] = set()
+        self._full: set[str] = set()
         self._news = asyncio.Event()
         self.pools: Mapping[str, str] = {}
         self.rows: Mapping[str, Placed] = {}
@@ -192,6 +197,7 @@ class StorageWatch:
                     if why is not None and (why in ("", *WAITING) or last != ""):
                         self._record(storage, why)
                     self._note_speed(storage, worker.slow and not why)
+                    self._note_room(storage, worker.free)
                     if why is not None:
                         mount.tested(why, worker.mounted_at)
                     last = why
@@ -210,9 +216,15 @@ class StorageWatch:
             self._slow ^= {storage}
             self._report()
 
+    def _note_room(self, storage: str, free: float) -> None:
+        was_full = storage in self._full
+        if was_full != (free < (ROOMY if was_full else FULL)):
+            self._full ^= {storage}
+            self._report()
+
     def _report(self) -> None:
         failed = (StorageFailure(name, text, text in WAITING) for name, text in sorted(self._found.items()) if text)
-        self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow))))
+        self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow)), tuple(sorted(self._full))))
 
     def _disks(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
         """Return some disks on this storage, first those of this node's VMs. Also return `rows`, or None to be called again."""

@@ -44,6 +44,8 @@ class Disk(NamedTuple):
 def storage_of(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) -> str | None:
     """Return the most specific shared storage that contains a disk, or None for a local disk. `pools` maps pools to paths."""
     found = [each for each in declared if _holds(each, disk, pools)]
+    if not found and disk.kind == "volume" and (directory := pools.get(POOL + disk.place)):
+        return storage_of(Disk(disk.target, "dir", directory), declared, pools)
     if not found:
         paths = ((each, pools.get(each, each)) for each in declared)
         found = [each for each, path in paths if path.startswith("/") and _by_another_name(disk, path)]

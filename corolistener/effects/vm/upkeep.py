@@ -1,29 +1,54 @@
-"""Logs the problems of VMs, and removes what would let libvirt start a managed VM wrongly: autostart, and old saved memory."""
+"""Logs the problems of VMs, and corrects what libvirt leaves wrong: autostart, old saved memory, lost rules, the clock."""
 
+import asyncio
 import contextlib
+import time
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
 from typing import Any
+
+import libvirt
 
 from corolistener.core.model import origin
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.effects.vm import operations, starting
-from corolistener.effects.vm.connections import Fault, Lines, within
-from corolistener.effects.vm.inspection import Inspection, Rules, look
+from corolistener.effects.vm.belongings.rules import RuleMemory
+from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within
+from corolistener.effects.vm.domain_xml import digest, rules_of
+from corolistener.effects.vm.inspection import Inspection, Rules, find, look
+from corolistener.errors import EffectError
+from corolistener.host.threads import detached
 from corolistener.ids import NodeId, VmName
 
 CALL_S = 15.0
+BEHIND_S = 2.0
+"""After a pause of this length, the guest's clock is set."""
+REVERTS = {
+    (libvirt.VIR_DOMAIN_EVENT_DEFINED, libvirt.VIR_DOMAIN_EVENT_DEFINED_FROM_SNAPSHOT),
+    (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_STARTED_FROM_SNAPSHOT),
+}
 
 Tell = Callable[[str, Mapping[str, object]], None]
 
 
 class Upkeep:
-    """`told` receives log entries. `spawn` runs a coroutine in the background."""
+    """`told` receives log entries. `spawn` runs a coroutine in the background. `definition` returns a stored text."""
 
-    def __init__(self, me: NodeId, told: Tell, spawn: Callable[[Coroutine[Any, Any, None]], None]) -> None:
+    def __init__(
+        self, me: NodeId, told: Tell, spawn: Callable[[Coroutine[Any, Any, None]], None], definition: starting.Text
+    ) -> None:
         self._me, self._told, self._spawn = me, told, spawn
         self._discarding: set[VmName] = set()
+        self._definition = definition
+        self._paused_at: dict[VmName, float] = {}
+        self._agents = asyncio.Lock()
+        self.rules = RuleMemory()
+
+    def hear(self, news: Told) -> None:
+        """Take note of an event of libvirt."""
+        if news.kind == "lifecycle" and (news.event, news.detail) in REVERTS:
+            self.rules.reverted(VmName(news.name))
 
     def notice(self, lines: Lines | None, inspected: Inspection, was: Inspection | None) -> None:
         """Log each new problem of a VM once, and turn off the autostart of a managed VM."""
@@ -36,15 +61,55 @@ class Upkeep:
             self._told("vm-metadata-wrong", {"vm": name, "why": "; ".join(inspected.mistakes)})
         if inspected.autostart and not inspected.why and lines is not None:
             self._told("vm-autostart-off", {"vm": name})
-            self._spawn(_stop_autostart(lines, name))
+            self._spawn(_try(lines, inspected, lambda domain: domain.setAutostart(0)))
+        if self._has_woken(inspected) and lines is not None:
+            self._spawn(self._correct_clock(lines, inspected))
+
+    async def _correct_clock(self, lines: Lines, inspected: Inspection) -> None:
+        """Ask one agent at a time: agents that hang must not use up the connections that a suspension needs."""
+        async with self._agents:
+            await _try(lines, inspected, _set_clock, None)
+
+    def _has_woken(self, inspected: Inspection) -> bool:
+        """Return whether a managed guest with an agent runs again after a pause, in which its clock has stood still."""
+        now = time.monotonic()
+        state = None if inspected.observed is None else inspected.observed.state
+        if state is VmState.SUSPENDED:
+            self._paused_at.setdefault(inspected.name, now)
+            return False
+        behind = now >= self._paused_at.pop(inspected.name, now) + BEHIND_S
+        return behind and not inspected.why and inspected.parsed is not None and inspected.parsed.live.agent
 
     def compare(self, lines: Lines | None, inspected: Inspection, row: Placed | None) -> None:
-        """Remove saved memory as soon as the VM has had an instance elsewhere, because `virsh start` would restore it."""
+        """Restore lost rules. Remove saved memory once the VM has run elsewhere, because `virsh start` would restore it."""
+        if lines is not None and inspected.text:
+            self._keep_rules(lines, inspected, row)
         if row is None or lines is None or inspected.name in self._discarding:
             return
         if 0 < inspected.saved < row.generation and origin.is_elsewhere(row.vm, self._me):
             self._discarding.add(inspected.name)
             self._spawn(self._discard(lines, inspected.name, row.generation))
+
+    def _keep_rules(self, lines: Lines, inspected: Inspection, row: Placed | None) -> None:
+        name = inspected.name
+        if row is not None and (row.node != self._me or origin.is_elsewhere(row.vm, self._me)):
+            self.rules.forget(name)  # this definition will be replaced
+            return
+        element = rules_of(inspected.text)
+        if row is not None and not element and not self.rules.knows(name) and digest(inspected.text) != row.vm.definition:
+            self._spawn(self._recall_rules(lines, inspected, row))
+        if lost := self.rules.lost(name, inspected.uuid, element):
+            self._spawn(self._write_rules(lines, inspected, lost))
+
+    async def _recall_rules(self, lines: Lines, inspected: Inspection, row: Placed) -> None:
+        """Restore the rules of a definition that was replaced while no daemon ran."""
+        with contextlib.suppress(EffectError, LookupError, OSError):
+            if lost := rules_of(await within(CALL_S, partial(self._definition, row.vm.name, row.vm.definition))):
+                await self._write_rules(lines, inspected, lost)
+
+    async def _write_rules(self, lines: Lines, inspected: Inspection, element: str) -> None:
+        self._told("vm-rules-restored", {"vm": inspected.name})
+        await _try(lines, inspected, lambda domain: operations.write_rules(domain, element))
 
     async def define_again(
         self, lines: Lines, rules: Rules, before: Mapping[VmName, Inspection], sights: dict[VmName, Inspection]
@@ -69,6 +134,19 @@ class Upkeep:
             self._discarding.discard(name)
 
 
-async def _stop_autostart(lines: Lines, name: VmName) -> None:
-    with contextlib.suppress(Fault, TimeoutError):  # on failure, this is retried at the next read of the VM
-        await within(CALL_S, lambda: operations.stop_autostart(lines, name))
+async def _try(lines: Lines, inspected: Inspection, work: Callable[[Domain], None], limit_s: float | None = CALL_S) -> None:
+    """Call libvirt about a VM, and ignore a failure. Autostart and missing rules are noticed again at the next read."""
+
+    def call() -> None:
+        with lines.line() as connection:
+            domain = find(connection, inspected.name)
+            if domain is not None and not operations.is_other(domain, inspected.uuid):
+                work(domain)
+
+    with contextlib.suppress(Fault, TimeoutError):
+        await asyncio.wait_for(detached(plainly(call)), limit_s)
+
+
+def _set_clock(domain: Domain) -> None:
+    seconds, nanoseconds = divmod(time.time_ns(), 10**9)
+    domain.setTime({"seconds": seconds, "nseconds": nanoseconds})

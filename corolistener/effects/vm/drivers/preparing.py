@@ -1,0 +1,43 @@
+"""Makes a hypervisor ready for a VM that starts or arrives there. All functions block."""
+
+import contextlib
+from xml.etree import ElementTree
+
+import libvirt
+
+from corolistener.effects.vm.connections import Connection
+from corolistener.effects.vm.domain_xml import content
+from corolistener.effects.vm.inspection import has_shared_tpm
+
+
+def volumes_of(xml: str) -> list[tuple[str, str]]:
+    """Return the pool and the name of each volume that a VM uses."""
+    sources = ElementTree.fromstring(xml).iterfind("devices/disk//source[@pool]")
+    return [(each.attrib["pool"], each.get("volume", "")) for each in sources]
+
+
+def refresh_pools(connection: Connection, volumes: list[tuple[str, str]]) -> None:
+    """Refresh each pool that lacks one of these volumes, because another host has made it.
+
+    Other pools are left alone: a refresh opens every image, and libvirt stops a pool whose refresh fails.
+    """
+    for name, volume in volumes:
+        with contextlib.suppress(libvirt.libvirtError):  # the start then names what is missing
+            pool = connection.storagePoolLookupByName(name)
+            if volume not in pool.listVolumes():
+                pool.refresh()
+
+
+def prepare_target(uri: str, live: str, written: str) -> None:
+    """Prepare the target of a live migration. Raises libvirt's errors.
+
+    If an incoming migration fails, libvirt 9 deletes the TPM state of a VM that is not defined there, even on a share.
+    """
+    volumes = volumes_of(live)
+    shared_tpm = has_shared_tpm(content(live))
+    if not volumes and not shared_tpm:
+        return
+    with contextlib.closing(libvirt.open(uri)) as target:
+        refresh_pools(target, volumes)
+        if shared_tpm:
+            target.defineXML(written)
