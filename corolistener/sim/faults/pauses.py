@@ -12,18 +12,18 @@ from corolistener.sim.world.world import World
 
 
 def _full(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Make the storage full for this node, or for every node if the argument is `all`."""
+    """Make writes fail for this node, or for every node if the argument is `all`. Only then does it lack space."""
     if world.vm_world is None:
         return None
     places = [at.hypervisor for other, at in world.vm_world.nodes.items() if words or other == node]
     for each in places:
-        each.full = True
+        each.full = "space" if words else "error"
         for name in sorted(each.instances):
             world.heap.after(world.chance.vary(10, 1, 3000), partial(each.stumble, each.instances[name]))
 
     def end() -> None:
         for each in places:
-            each.full = False
+            each.full = ""
 
     return end
 

@@ -302,7 +302,7 @@ class Hypervisor(StorageClient):
             return False
         if not instance.vm.storages <= other.storages:
             return False
-        if not volumes_of(instance.vm) <= other.volumes:
+        if not volumes_of(instance.vm) <= other.volumes or not self.belongings.hand_over(action.uuid, action.copy):
             return False
         other.instances[action.name] = Instance(instance.vm, generation=instance.generation, arriving=True)
         other.changed(action.name)
@@ -317,6 +317,7 @@ class Hypervisor(StorageClient):
             self._leave_over(action)
             return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
         self._halt(instance)
+        self.belongings.send(action.uuid, other.belongings)
         arrived.arriving, arrived.since = False, self.heap.now
         if not action.paused:
             other._run(arrived, rogue=False)
@@ -327,6 +328,7 @@ class Hypervisor(StorageClient):
             self.changed(name)
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]
+        self.belongings.files.pop(action.uuid, None)
         other.define(name, instance.vm.uuid)
         self.define(name, "")
         self.changed(name)
@@ -368,12 +370,15 @@ class Hypervisor(StorageClient):
             self.changed(name)
 
     def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:
+        self.switched(instance)
         instance.running = instance.ran = True
         if self.full or self.cut(instance.vm) == "fails":
             self.heap.after(self.chance.vary(*times.STUMBLES_MS), lambda: self.stumble(instance, resumed=True))
         self.executions.begin(image_of(instance.vm), self.node, self.heap.now, rogue, by_hand)
 
     def _halt(self, instance: Instance, pause: Pause = Pause.OTHER) -> None:
+        if instance.running:
+            self.switched(instance)
         instance.running, instance.pause, instance.since = False, pause, self.heap.now
         self.executions.end(image_of(instance.vm), self.node, self.heap.now)
 
@@ -416,7 +421,7 @@ class Hypervisor(StorageClient):
         """Pause the VM with an I/O error, as a write to full storage does."""
         fails = self.full or self.cut(instance.vm) == "fails"
         if fails and instance.running and self.instances.get(instance.vm.name) is instance and not self.frozen:
-            self._halt(instance, Pause.IO_ERROR)
+            self._halt(instance, Pause.NO_SPACE if self.full == "space" else Pause.IO_ERROR)
             if resumed:
                 self.stumbles.append((self.heap.now, instance.vm.name))
             self.changed(instance.vm.name)

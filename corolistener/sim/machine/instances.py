@@ -4,7 +4,8 @@ import hashlib
 from dataclasses import dataclass, replace
 
 from corolistener.core.ledger.definitions import TEXT_MOST
-from corolistener.core.model import preferences
+from corolistener.core.model import needs, origin, preferences
+from corolistener.core.model.migration.belongings import with_copy
 from corolistener.core.model.needs import stored
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.vm import Vm
@@ -69,11 +70,20 @@ class Instance:
     def observed(self, hidden: bool = False) -> ObservedInstance:
         why = "its metadata says manage no" if self.let_go else "the settings say so" if hidden else ""
         vm = replace(self.vm, definition="") if why else self.vm
+        if needs.state_of(vm):
+            vm = with_tpm(vm)
         state = VmState.RUNNING if self.running else VmState.SUSPENDED
         pause = Pause.OTHER if self.running else Pause.BUSY if self.arriving else self.pause
         labelled = self.labelled and pause in (Pause.OTHER, Pause.CALL)
         pause = Pause.USER if labelled else Pause.NODE if self.noted and pause is Pause.CALL else pause
         return ObservedInstance(vm, state, self.generation, why, self.let_go, pause, self.ending)
+
+
+def with_tpm(vm: Vm) -> Vm:
+    """Return the VM as a hypervisor reports it if it has a TPM: without what the cluster has added to its row."""
+    vm = needs.extended(needs.migrating(with_copy(vm, None)), [needs.TPM_STATE])
+    later = tuple(pair for pair in vm.later if pair[0] not in (origin.KEY, origin.SEEN_KEY))
+    return replace(vm, later=origin.seen(later, "disks"))
 
 
 def image_of(vm: Vm) -> VmName:

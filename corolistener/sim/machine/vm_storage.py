@@ -5,6 +5,8 @@ from collections.abc import Callable
 from corolistener.core.model.vm import Vm
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
+from corolistener.sim.machine.belongings import LocalBelongings
+from corolistener.sim.machine.instances import Instance
 from corolistener.sim.machine.vm_events import EventSource
 
 
@@ -16,6 +18,9 @@ class StorageClient(EventSource):
         self.locked: Callable[[Vm], bool] = lambda vm: False
         self.storages: set[str] = set()  # the storages that this machine can access
         self.volumes: set[str] = set()  # the active volumes
+        self.belongings = LocalBelongings()
+        self.switched: Callable[[Instance], None] = lambda instance: None
+        """Is called before a guest begins or ceases to execute."""
         self.broken: dict[str, str] = {}
         """How each storage has failed (sim/world/storage)."""
         self.writing: set[VmName] = set()
@@ -23,8 +28,8 @@ class StorageClient(EventSource):
         self.forgets = False  # True if such a process is no longer listed once it was killed
         self.lingering: dict[VmName, Callable[[], None]] = {}
         """The processes that have ended before their writes, each with the report of its end (effects/vm/late_writes)."""
-        self.full = False
-        """True if the storage is full, so that an I/O error pauses every running VM at once."""
+        self.full = ""
+        """If set, an I/O error pauses every running VM at once. With "space", QEMU names the lack of space as the cause."""
         self.stumbles: list[tuple[int, VmName]] = []
         """The I/O errors that followed a resume: (time, VM)."""
 

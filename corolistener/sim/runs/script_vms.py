@@ -2,11 +2,14 @@
 
 from collections.abc import Callable
 
+from corolistener.core.model.migration.belongings import copy_of
 from corolistener.core.protocol.actions import (
     CancelFence,
     CancelWaitForAll,
+    ClearLeftovers,
     EditVm,
     Fence,
+    FetchCopy,
     FreeDisks,
     KeepDefinitions,
     KillNode,
@@ -14,7 +17,10 @@ from corolistener.core.protocol.actions import (
     MigrateVm,
     PingVms,
     ReadDefinition,
+    RestoreFiles,
+    RestoreRecords,
     ResumeVm,
+    SaveCopy,
     SetVolumes,
     ShutDownVm,
     StartCorosync,
@@ -77,8 +83,19 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"ShutDownVm({action.name}, {action.reason.value})"
         case EditVm():
             return f"EditVm({action.name})"
-        case MarkVm() | KeepDefinitions() | ReadDefinition() | PingVms() | SetVolumes() | SteerMigration():
+        case (
+            MarkVm()
+            | KeepDefinitions()
+            | ReadDefinition()
+            | PingVms()
+            | SetVolumes()
+            | SteerMigration()
+            | SaveCopy()
+            | FetchCopy()
+        ):
             return None
+        case RestoreFiles() | RestoreRecords() | ClearLeftovers():
+            return f"{type(action).__name__}({action.vm.name})"
         case FreeDisks():
             return f"FreeDisks({', '.join(f'{vm.name} of n{node.id}' for node, vm in action.held)})"
         case Fence():
@@ -194,6 +211,15 @@ class VmVerbs:
             self.extra.append(f"{name}: {vm} does not start here: {why}")
         else:
             self.vm_world.start(VmName(vm), node)
+
+    def do_copies(self) -> None:
+        """Show for each VM whether the ledger's copy equals the files on its node, and which nodes have that copy."""
+        disks = {node: at.hypervisor.belongings for node, at in sorted(self.vm_world.nodes.items())}
+        for name, row in sorted(self.vm_world.newest().placements.items()):
+            if (copy := copy_of(row.vm)) is not None:
+                age = "current" if copy.sha256 == disks[row.node].files[row.vm.uuid].checksum(row.vm.uuid) else "older"
+                nodes = " ".join(f"n{node}" for node, disk in disks.items() if copy.sha256 in disk.copies)
+                self.extra.append(f"{name} on n{row.node}: the copy is {age}, and on {nodes}")
 
     def do_volumes(self) -> None:
         """Show the active volumes of each machine that is on."""

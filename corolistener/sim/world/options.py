@@ -48,6 +48,7 @@ class VmOptions:
     - `witness_hold_ms`: the longest hold of the VM witness; 0 without a witness.
     - `progress`: True if the hypervisors report the progress of migrations, and can abort them.
     - `lvm`: True if each VM has a logical volume that needs activation.
+    - `state`: True if each VM has a TPM and a snapshot.
     """
 
     watchdog_ms: int = 10_000
@@ -73,6 +74,7 @@ class VmOptions:
     storages: frozenset[str] = frozenset({STORAGE})
     witness_hold_ms: int = 0
     lvm: bool = False
+    state: bool = False
     progress: bool = False
     tolerate: int = 0
     refuses_overcommit: bool = True
@@ -137,7 +139,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
-    [balance=rules|memory] [hold-off=60s] [overcommit=150]`
+    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -160,6 +162,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         weak="this node is a virtual machine" if "weak" in named else "",
         weak_watchdogs=named.get("weak") == "known",
         lvm="lvm" in named,
+        state="state" in named,
         progress="progress" in named,
         tolerate=int(named.get("tolerate", 0)),
         refuses_overcommit="only-warn" not in named,

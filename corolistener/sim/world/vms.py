@@ -14,6 +14,7 @@ from corolistener.core.model.needs import volumes_of
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
+    BelongingsAction,
     CancelFence,
     DisarmWatchdog,
     EditVm,
@@ -55,11 +56,12 @@ from corolistener.sim.machine.agents import Agent, Manner
 from corolistener.sim.machine.executions import Executions
 from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.identity import put_right
-from corolistener.sim.machine.instances import Instance, known_as
+from corolistener.sim.machine.instances import Instance, known_as, with_tpm
 from corolistener.sim.machine.machines import Port
 from corolistener.sim.machine.pings import Pings
 from corolistener.sim.machine.watchdog import Watchdog
 from corolistener.sim.world import accounts, settings
+from corolistener.sim.world.belongings import Belongings
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
@@ -67,7 +69,7 @@ from corolistener.sim.world.storage import Path
 from corolistener.sim.world.users import Down, Rest, Users
 from corolistener.sim.world.volumes import Volumes
 
-VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "volumes", "fence", "watchdog")
+VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "belongings", "volumes", "fence", "watchdog")
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
 KNOWN_MS, LOOK_MS = 4000, 200
@@ -93,6 +95,7 @@ class VmWorld:
         self.executions = Executions()
         self.users = Users()
         self.volumes = Volumes(world, lambda node: self.nodes[node].hypervisor, options.lock_ms)
+        self.belongings = Belongings(world, lambda node: self.nodes[node].hypervisor)
         self.pings = Pings(world.heap, self.executions)
         self.nodes = {node: self._node(node) for node in world.machines}
         self.off_since: dict[NodeId, int] = {}
@@ -120,6 +123,8 @@ class VmWorld:
         hypervisor.storages |= self.options.storages
         hypervisor.guests = self.users.guests if self.options.progress else None
         hypervisor.locked = partial(self._locked, node)
+        if self.options.state:
+            hypervisor.switched = partial(self.belongings.switched, node)
         return Node(
             hypervisor,
             Watchdog(world.heap, self.options.watchdog_ms, partial(self._reset, node, "the watchdog bites")),
@@ -172,6 +177,7 @@ class VmWorld:
         fresh = not node.watchdog.armed
         daemon.take(WatchdogArmed(node.watchdog.open(), fresh))
         node.path.repeat()
+        self.belongings.daemon_started(daemon.machine.id)
         if node.hypervisor.answers and daemon.machine.id not in self.blind:
             node.hypervisor.connect(daemon.take)
 
@@ -231,7 +237,8 @@ class VmWorld:
             case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog() | ShortenWatchdog():
                 world.heap.after(0, partial(answer, node.watchdog.perform(action)))
             case _:
-                pass
+                assert isinstance(action, BelongingsAction)
+                self.belongings.start(daemon, action, answer)
         return lambda: None
 
     # Users and operators
@@ -239,7 +246,7 @@ class VmWorld:
     def create(self, vm: Vm, node: NodeId) -> None:
         """Simulate a user who creates and starts a VM directly on a node, bypassing the cluster."""
         vm = self.volumes.created(vm) if self.options.lvm else vm
-        self.users.vms[vm.name] = known_as(vm)
+        self.users.vms[vm.name] = known_as(with_tpm(vm) if self.options.state else vm)
         self.users.wanted[vm.name] = True
         self.start(vm.name, node)
 
@@ -391,7 +398,7 @@ class VmWorld:
         """Clear all hypervisor, disk, storage, fence agent and VM identity faults."""
         self.unmeasured.clear()
         for node, at in self.nodes.items():
-            at.hypervisor.full = False
+            at.hypervisor.full = ""
             self.world.machines[node].memory.full = False
             self.measure(node)
             at.hypervisor.storages.add(STORAGE)

@@ -55,6 +55,8 @@ CLUSTERS = {
     "disk": tuple(kind._replace(disk=True) for kind in KINDS),
 }
 WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site")
+WITH_STATE = ("migration", "migration", "migration", "restart", "storage", "halves", "arbiter", "site")
+"""The aim `belongings` plays one of these, with VMs that have a TPM and a snapshot."""
 ARBITER_FAULTS = ("disk-cut", "disk-hangs", "disk-slow", "disk-tears", "disk-late")
 LINK_FAULTS = ("cut", "cut", "cut", "cut", "corosync-hangs", "corosync-stopped", "power-off")
 LINK_MS = (1500, 4500, 7000, 12_000, 20_000, 26_000, None, None, None)
@@ -349,6 +351,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "disarm": _disarm,
     "convergence": _convergence,
     "placement": lambda aim: aimed_placement.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
+    "belongings": _migration,
     "site": lambda aim: aimed_site.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
@@ -382,12 +385,17 @@ def _options(name: str, dice: Random, kind: Kind, words: Sequence[str]) -> Optio
 def draw(name: str, seed: int) -> Plan:
     """Generate the run of this seed for the generator `name`."""
     dice = Random(f"{name} {seed}")
+    state = name == "belongings"
+    if state:
+        name = dice.choice(WITH_STATE)
     kind = dice.choice(CLUSTERS.get(name, KINDS))
     nodes = [NodeId(number) for number in range(1, kind.nodes + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
     fencing = (*FENCING, *[("watchdog=off",)] * 4) if name == "disk" else FENCING
     words = (*dice.choice(fencing), f"boots={dice.choice(('5s', '20s', 'never'))}", *["locks"] * (dice.random() < 0.4))
     words += _settings(name, dice)
+    if state:
+        words += ("state",)
     if name == "storage" and "locks" in words:
         words += ((), ("locks=90s",), ("locks=90s", "release"), ("locks=never", "release"))[seed % 4]
     options = _options(name, dice, kind, words)

@@ -21,7 +21,7 @@ from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.checkers.allowances import Allowance
 from corolistener.sim.checkers.health import controls_vms
 from corolistener.sim.checkers.rule import Records, VmRule
-from corolistener.sim.checkers.vms import changes, identity, volumes, witness
+from corolistener.sim.checkers.vms import belongings, changes, identity, volumes, witness
 from corolistener.sim.checkers.vms.disarmed import Exemptions
 from corolistener.sim.checkers.vms.ends import started_again
 from corolistener.sim.checkers.vms.leaving import locked_at_farewell, vote_needed
@@ -55,6 +55,7 @@ class VmChecker(VmRule):
         self.suspect: dict[Version, tuple[Append, str]] = {}
         """Invalid ledger changes that a master has proposed, each with its violation, by the version that they would create."""
         self.top = Version()
+        self.copies = belongings.Copies()
         self.orders: dict[object, list[Version]] = {}
         """For the last `recover --without` in each ring, the versions on the disks of the nodes that it does not name."""
         self.opening: dict[str, tuple[Version, list[Version]]] = {}
@@ -87,6 +88,7 @@ class VmChecker(VmRule):
         if self.looked.changed(moment):
             for node, daemon in self.world.daemons.items():
                 self._stays_committed(node, daemon.pump.core.state)
+                self.found(self.copies.follow(self.vm_world, daemon.pump.core.state))
         return self.wrong
 
     # -- where VMs are running
@@ -220,6 +222,7 @@ class VmChecker(VmRule):
     def before(self, machine: Machine, action: TicketedAction) -> None:
         """Check an action before an external system receives it."""
         self.found(volumes.out_of_place(self.vm_world, machine.id, action))
+        self.found(self.copies.outdated(self.vm_world, machine.id, action))
         self.found(identity.touches(self.vm_world, machine.id, action))
         self.found(identity.destroys_a_users(self.vm_world, self.records.health, machine.id, action))
         match action:

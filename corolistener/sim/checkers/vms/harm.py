@@ -125,7 +125,7 @@ class HarmChecker(VmRule):
         hypervisor, daemon = self.vm_world.nodes[machine.id].hypervisor, self.world.daemons.get(machine.id)
         unseen = not hypervisor.answers or machine.id in self.vm_world.blind
         unseen = unseen or (self.world.xapi is not None and machine.id in self.world.xapi.sick)
-        return unseen or hypervisor.full or bool(machine.hung) or (daemon is not None and daemon.poisoned)
+        return bool(unseen or hypervisor.full or bool(machine.hung) or (daemon is not None and daemon.poisoned))
 
     def _stalls(self, machine: Machine) -> bool:
         daemon = self.daemons.get(machine.id)

@@ -1,0 +1,52 @@
+"""Checks that no VM starts with blank or outdated state, and that no copy replaces a newer one (safety rule 45)."""
+
+from collections import defaultdict
+
+from corolistener.core.ledger import replication
+from corolistener.core.model.migration.belongings import copy_of
+from corolistener.core.model.rows import Version
+from corolistener.core.protocol.actions import StartVm, TicketedAction
+from corolistener.core.state import State
+from corolistener.ids import NodeId
+from corolistener.sim.machine.belongings import Kept
+from corolistener.sim.world.vms import VmWorld
+
+
+class Copies:
+    """Follows the committed copies, by UUID."""
+
+    def __init__(self) -> None:
+        self.committed = defaultdict[str, Kept](Kept)
+        self.version = Version()
+
+    def follow(self, vm_world: VmWorld, s: State) -> str | None:
+        """Return a violation in this node's ledger, or None."""
+        ledger = s.replica.ledger
+        for write in vm_world.belongings.last.values():
+            if s.replica.open and ledger.proven(write.node) is not None:
+                write.may_be_lost = True
+        if s.replica.version <= self.version or replication.committed(s) < s.replica.version.index:
+            return None
+        self.version = s.replica.version
+        for vm in (ledger.placements[name].vm for name in sorted(ledger.copied)):
+            copy = copy_of(vm)
+            assert copy is not None
+            old = self.committed[vm.uuid]
+            new = self.committed[vm.uuid] = Kept.named(copy.sha256)
+            if new.tpm < old.tpm or old.snapshots - new.snapshots:
+                return f"the copy of {vm.name} goes back from {old} to {new}"
+        return None
+
+    def outdated(self, vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | None:
+        """Return a violation if the VM starts with older state than it could have."""
+        if not isinstance(action, StartVm):
+            return None
+        vm = action.vm
+        write = vm_world.belongings.last.get(vm.uuid)
+        if write is None or vm.name in vm_world.users.doubled:
+            return None
+        tpm = vm_world.nodes[node].hypervisor.belongings.files[vm.uuid].tpm
+        least = self.committed[vm.uuid].tpm if write.may_be_lost else write.at
+        if not tpm:
+            return f"{vm.name} starts on node {node} with blank state"
+        return f"{vm.name} starts on node {node} with its state of {tpm} ms instead of {least} ms" if tpm < least else None

@@ -1,0 +1,69 @@
+"""The belongings of the VMs on one simulated machine (`vms state`), and the copies on its disk."""
+
+from collections import defaultdict
+from dataclasses import dataclass, replace
+
+from corolistener.core.protocol.actions import ClearLeftovers, RestoreFiles, RestoreRecords, SaveCopy
+from corolistener.core.protocol.events import Outcome, Result
+
+
+@dataclass(frozen=True, slots=True)
+class Kept:
+    """`tpm`: when the guest wrote this state, or 0 for blank state. `snapshots`: when each snapshot was taken."""
+
+    tpm: int = 0
+    snapshots: frozenset[int] = frozenset()
+
+    def checksum(self, uuid: str) -> str:
+        """Return a name from which `named` reads the content."""
+        return " ".join([uuid, *map(str, (self.tpm, *sorted(self.snapshots)))])
+
+    @staticmethod
+    def named(checksum: str) -> "Kept":
+        numbers = [int(each) for each in checksum.split()[1:]]
+        return Kept(numbers[0], frozenset(numbers[1:])) if numbers else Kept()
+
+
+class LocalBelongings:
+    """Everything here survives a power loss. `files` has what libvirt keeps, by UUID."""
+
+    def __init__(self) -> None:
+        self.files = defaultdict[str, Kept](Kept)
+        self.copies: set[str] = set()
+
+    def perform(self, action: SaveCopy | RestoreFiles | RestoreRecords | ClearLeftovers) -> Outcome:
+        """Carry out an action at once."""
+        uuid = action.vm.uuid
+        here = self.files[uuid]
+        match action:
+            case ClearLeftovers():
+                del self.files[uuid]
+            case SaveCopy():
+                base = Kept.named(action.base)
+                snapshots = here.snapshots | base.snapshots if action.handed_over else here.snapshots
+                checksum = Kept(here.tpm or base.tpm, snapshots).checksum(uuid)
+                self.copies.add(checksum)
+                return Outcome(Result.DONE, facts=(("sha256", checksum),))
+            case RestoreFiles(outdated=False) if here.tpm:
+                pass
+            case _ if action.sha256 not in self.copies:
+                return Outcome(Result.FAILED, "the copy of its state cannot be fetched")
+            case RestoreFiles():
+                self.files[uuid] = replace(here, tpm=Kept.named(action.sha256).tpm)
+            case RestoreRecords():
+                self.files[uuid] = replace(here, snapshots=here.snapshots | Kept.named(action.sha256).snapshots)
+        return Outcome(Result.DONE)
+
+    def hand_over(self, uuid: str, checksum: str) -> bool:
+        """Remove the records before a migration. Return False if the copy lacks one."""
+        if uuid not in self.files:
+            return True
+        if self.files[uuid].snapshots - Kept.named(checksum).snapshots:
+            return False
+        self.files[uuid] = Kept(self.files[uuid].tpm)
+        return True
+
+    def send(self, uuid: str, target: "LocalBelongings") -> None:
+        """Carry the TPM state with a live migration."""
+        if uuid in self.files:
+            target.files[uuid] = replace(target.files[uuid], tpm=self.files[uuid].tpm)
