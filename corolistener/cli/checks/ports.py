@@ -63,7 +63,7 @@ def ring(document: Document) -> list[Port]:
 def pull(settings: Settings) -> Port:
     """Return the port on which the daemon serves corosync.conf to other nodes."""
     port = settings.cluster.pull_port
-    return Port("TCP", port, port, "corosync.conf, `join` and `leave`", "corolistener does not run there")
+    return Port("TCP", port, port, "corosync.conf, `join`, `leave` and the state of VMs", "corolistener does not run there")
 
 
 def migration(settings: Settings) -> list[Port]:

@@ -5,7 +5,8 @@ from dataclasses import replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.migration.belongings import CopyOffer, copy_of, with_copy
+from corolistener.core.model.levels import COPIES_SINCE
+from corolistener.core.model.migration.belongings import CopyOffer, are_elsewhere, copy_of, with_copy
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.ids import NodeId
 
@@ -14,6 +15,12 @@ def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
     """Return whether a copy on these members is safe. A member without a hypervisor stores no copies."""
     hosts = (node for node in s.group.present if s.group.peers[node].hypervisor)
     return replication.enough(s, nodes) or all(node in nodes for node in hosts)
+
+
+def arriving(s: LedgerScope, row: Placed) -> bool:
+    """Return whether the VM's node, which must be a member, is still putting its belongings in place."""
+    failed = dict(s.group.peers[row.node].inventory.belongings.failed)
+    return are_elsewhere(row.vm, row.node) and s.group.level >= COPIES_SINCE and row.vm.name not in failed
 
 
 def next_rows(s: LedgerScope) -> Rows:

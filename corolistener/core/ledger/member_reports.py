@@ -69,9 +69,14 @@ def free(s: LedgerScope, row: Placed, node: NodeId, lost: set[NodeId]) -> bool:
 
 
 def vacant(s: LedgerScope, row: Placed) -> bool:
-    """Return True if the VM's name can be reused: the VM was shut down, and no member has its instance or definition."""
+    """Return True if the VM's name can be reused: the VM was shut down and undefined, and no member has its instance."""
     if row.on or row.to or row.frozen or not released(s, row, row.node):
         return False
     peers = [s.group.peers[node].inventory for node in s.group.present]
-    free = all(row.vm.name not in said.dormant and said.instance_of(row.vm) is None for said in peers)
+    free = row.node not in defining(s, row) and all(said.instance_of(row.vm) is None for said in peers)
     return free and all(complete(s, node) for node in s.group.present)
+
+
+def defining(s: LedgerScope, row: Placed) -> list[NodeId]:
+    """Return the members on which the VM is defined and has no instance."""
+    return [node for node in s.group.present if row.vm.name in s.group.peers[node].inventory.dormant]

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import NamedTuple
 
-from corolistener.core.ledger import member_reports, replication
+from corolistener.core.ledger import copies, member_reports, replication
 from corolistener.core.membership import presence
 from corolistener.core.model import arming, needs
 from corolistener.core.model.migration import moves
@@ -165,7 +165,7 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
         return _hopeless(s, row)
     if row.node != each.where and not each.stranded:
         return f"{name} runs on {presence.called(s, row.node)}, not on {presence.called(s, each.where)}"
-    return _followed(s, row, source)
+    return None if copies.arriving(s, row) else _followed(s, row, source)
 
 
 def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:

@@ -272,7 +272,7 @@ def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
             draft.place(replace(row, on=False))
     for name in peer.inventory.undefined:
         row = draft.named(name)
-        if row is not None and row.node == node and member_reports.vacant(s, row):
+        if row is not None and row.node == node and member_reports.vacant(s, row) and not member_reports.defining(s, row):
             draft.forget(row, "it was undefined")
 
 

@@ -50,7 +50,7 @@ def _freeing(s: VmsScope, row: Placed) -> str:
     if row.on:
         return f"it belongs on {presence.called(s, row.node)}; delete it there, or choose another name"
     forget = f"`{commands.about_vm('forget', row.vm.name)}` frees the name"
-    nodes = [node for node in s.group.present if row.vm.name in s.group.peers[node].inventory.dormant]
+    nodes = member_reports.defining(s, row)
     return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget
 
 

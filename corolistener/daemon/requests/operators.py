@@ -78,7 +78,7 @@ MAY_S = 1.0
 """Seconds that a `may-start` request waits for permission before it is refused. The wait is needed because the ledger change
 that allows the start may still be in flight."""
 ACTIVATION_S = 4.0
-"""Replaces MAY_S if volumes must be activated first. A client waits 5 s for its answer."""
+"""Replaces MAY_S if volumes must be activated first, or a deleted VM must free its name. A client waits 5 s."""
 FOUND_MOST = 200
 MOVES, MOVES_MOST = 100, 1000
 """The default and the highest limit of migrations for one `balance`."""
@@ -177,7 +177,10 @@ class Operators:
         activates = self.node.config.vms.activation and request.session.peer.uid == 0
         if activates:
             self.node.take([StartAsked(name, uuid)])
-        why = "" if await until(self.node.stepped, lambda: not reason(), ACTIVATION_S if activates else MAY_S) else reason()
+        row = self.node.core.placements()[1].get(name)
+        replaces = row is not None and row.node == self.node.config.me and not row.vm.is_same(uuid)
+        limit_s = ACTIVATION_S if activates or replaces else MAY_S
+        why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
         return {"may": not why, "why": why}
 
     @verb("xapi")

@@ -287,11 +287,19 @@ class Hypervisor:
                 self._ends.shutdown(name, news.detail)
             case "lifecycle" if news.event == libvirt.VIR_DOMAIN_EVENT_STOPPED:
                 self._ends.stopped(name, news.detail, news.id)
+            case "lifecycle" if news.event == libvirt.VIR_DOMAIN_EVENT_UNDEFINED:
+                self._ends.undefined.add(name)
         self._look_at(name)
 
     def hooked(self, name: VmName) -> None:
         """Take note that libvirt's hook asks whether the VM may start."""
-        if name in self._sights and self._ends.hooked(name):
+        if (was := self._sights.get(name)) is None:
+            return
+        if self._ends.deleted(name, was.observed is not None):
+            # A new VM has the name. It cannot be read while the hook waits, and the hook waits for the end of the old VM.
+            self._tell(name, None)
+            self._landed(name)
+        elif self._ends.hooked(name):
             self._landed(name)
 
     def need(self, needs: frozenset[str]) -> None:
@@ -417,6 +425,8 @@ class Hypervisor:
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
         by_user = self._cause(name, inspected, same_instance(inspected, was))
+        if name not in self._stale or inspected is None:
+            self._ends.undefined.discard(name)
         if inspected is None:
             self._sights.pop(name, None)
             self._upkeep.rules.forget(name)

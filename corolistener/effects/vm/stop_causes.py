@@ -42,6 +42,8 @@ class Ends:
         self._asked: dict[VmName, float] = {}
         self._turned_off: dict[VmName, int] = {}
         self._ended: dict[VmName, bool] = {}
+        self.undefined: set[VmName] = set()
+        """The VMs that were undefined since their last read."""
 
     def ask(self, name: VmName, within_s: float = math.inf) -> None:
         """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon."""
@@ -68,6 +70,10 @@ class Ends:
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN
         self._ended[name] = not ours and not killed and detail in WILFUL
 
+    def deleted(self, name: VmName, had_instance: bool) -> bool:
+        """Return whether the events since the VM's last read show that it no longer exists."""
+        return name in self.undefined and (name in self._ended or not had_instance)
+
     def take(self, name: VmName) -> bool | None:
         """Return whether a user stopped the instance, or None if the instance has not stopped since the last call."""
         return self._ended.pop(name, None)
@@ -92,6 +98,7 @@ class Ends:
         """Forget all recorded stop events after a reconnect, because they may be stale."""
         self._turned_off.clear()
         self._ended.clear()
+        self.undefined.clear()
 
 
 class Restarts(Ends):
