@@ -44,6 +44,7 @@ STORIES = {
         "vms_definitions an_edit_of_a_stopped_vm_is_kept_and_a_leftover_is_not",
         "vms_definitions a_transient_vm_migrates_and_fails_over",
     ],
+    "belongings of VMs": ["belongings variables_and_tpm_follow_the_vm records_and_rules_follow_the_vm"],
     "everyday libvirt": ["everyday a_short_day"],
     "a share that comes late": ["late_share a_share_of_fstab_is_mounted_when_its_server_is_back"],
     "an announced restart": ["update"],

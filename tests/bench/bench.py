@@ -17,6 +17,7 @@ from lab.rack import rack
 from sim.runs.large import opens_within, started
 
 from bench import (
+    belongings,
     clients,
     database,
     disk,
@@ -227,6 +228,11 @@ PARTS = {
     ),
     "vms/suspend": Part("10 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/idle": Part("a daemon with 100 VMs at rest", lambda b: vms.idle(b.idle_s, b.quick, b.progress), WITH_VMS),
+    "state": Part(
+        "the copy of UEFI variables and TPM state",
+        lambda b: belongings.figures(b.turns(vms.ROUNDS), b.idle_s, b.quick, b.progress),
+        (*WITH_VMS, belongings.cannot),
+    ),
     "disk": Part("the heartbeat disk", lambda b: disk.figures(b.rounds, b.idle_s, b.quick, b.progress), WITH_VMS),
     **{
         f"storage/{kind}": Part(f"a VM's failover on {title}", partial(stored, kind), (rack.cannot,))

@@ -52,7 +52,7 @@ def _end(connection: Connection, name: str) -> None:
     domain = connection.lookupByName(name)
     with contextlib.suppress(libvirt.libvirtError):
         domain.destroy()
-    domain.undefine()
+    domain.undefineFlags(libvirt.VIR_DOMAIN_UNDEFINE_NVRAM)
 
 
 WORKS: dict[str, Work] = {"start": _start, "suspend": _suspend, "resume": _resume, "end": _end}

@@ -72,12 +72,16 @@ class VmWorld(Vms):
 
     # -- VMs
 
+    def xml_of(self, name: str) -> str:
+        """Return the definition of a managed VM."""
+        return domain_xml(name)
+
     def populate(self, node: Node, count: int) -> tuple[str, ...]:
         """Start `count` new VMs on a node, and wait until the cluster manages them."""
         names = self._names("m", count)
         for name in names:
             self.cluster.storage.create_image(name)
-            node.path(f"/tmp/{name}.xml").write_text(domain_xml(name))
+            node.path(f"/tmp/{name}.xml").write_text(self.xml_of(name))
         libvirt_own.on("start", PARALLEL, {node: names})
         self.cared_for(*names)
         return names

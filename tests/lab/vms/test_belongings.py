@@ -1,0 +1,175 @@
+"""What belongs to a VM moves with it: firmware variables, TPM state, records of snapshots and checkpoints, and its rules."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from lab.cluster import wait_for
+from lab.hypervisor import DRIVERS, domain_xml
+from lab.install.test_everyday import shell
+from lab.machine import SHARED
+from lab.stories import noted
+from lab.uefi_guest import TPM, allow_tpms, with_uefi
+from lab.vm_stories import vms
+
+VARIABLES = "/var/lib/libvirt/qemu/nvram/win_VARS.fd"
+COPIES = "/var/lib/corolistener/belongings"
+
+
+def furnish(cluster):
+    """Give the nodes libvirt's hook, pools and secrets, and a place for the certificates of TPMs."""
+    for node in cluster.nodes:
+        for name in ("storage", "secret"):
+            for driver in Path("/usr/lib").glob(f"*/libvirt/connection-driver/libvirt_driver_{name}.so"):
+                (node.path(DRIVERS) / driver.name).symlink_to(driver)
+        allow_tpms(node)
+        node.cli("hooks", "install")
+
+
+@pytest.fixture
+def made():
+    if not shutil.which("swtpm_setup"):
+        pytest.skip("no UEFI guests here: scripts/setup everyday")
+    with vms(3, verdict=False, before=furnish, timers={"token": 3000, "coefficient": 0}) as cluster:
+        cluster.witness.stop()  # it reads only raw images
+        yield cluster
+
+
+def xml_of(name, devices="", **options):
+    xml = domain_xml(name, f"{SHARED}/{name}.qcow2", kvm=False, **options)
+    return xml.replace("type='raw'", "type='qcow2'").replace("</devices>", f"{devices}</devices>")
+
+
+def start(made, node, name, xml):
+    shell(node)(f"qemu-img convert -O qcow2 {made.cluster.storage.create_image(name)} {SHARED}/{name}.qcow2")
+    node.hypervisor.define(name, xml)
+    node.hypervisor.virsh("start", name)
+    made.cared_for(name)
+
+
+def shown(node, name):
+    return next(each for each in json.loads(node.cli("vm", "list", "--json").stdout)["vms"] if each["name"] == name)
+
+
+def holder(made, name):
+    def settled():
+        vm = shown(made.on[0], name)
+        return vm["state"] == "running" and vm["to"] is None and made.node(vm["node"]).on and made.node(vm["node"])
+
+    return wait_for(settled, f"{name} runs", 90, 0.3)
+
+
+def tpm_key(node):
+    """Return the beginning of the endorsement key, from its certificate."""
+    (state,) = node.path("/var/lib/libvirt/swtpm").glob("*/tpm2/tpm2-00.permall")
+    return state.read_bytes().split(bytes.fromhex("0282010100"))[1][:30]
+
+
+def records(node):
+    return shell(node)("virsh snapshot-list db --name; virsh checkpoint-list db --name").split()
+
+
+def test_variables_and_tpm_follow_the_vm(made):
+    n1, n2, n3 = made.on
+    start(made, n1, "win", with_uefi(xml_of("win", memory_mib=128)))
+    key = tpm_key(n1)
+    n1.cli("vm", "stop", "win", "--force")
+    with n1.path(VARIABLES).open("r+b") as file:
+        file.seek(-4, 2)
+        file.write(b"mark")
+    n1.cli("vm", "start", "win")
+    n1.cli("vm", "stop", "win", "--force")
+    n1.cli("vm", "start", "win", "--on", "n3")
+    assert (tpm_key(n3), n3.path(VARIABLES).read_bytes()[-4:]) == (key, b"mark")
+    wait_for(lambda: not n1.hypervisor.states() and not n1.path(VARIABLES).exists(), "n1 has cleared its leftovers")
+
+    n3.power_off()
+    node = holder(made, "win")
+    assert (tpm_key(node), node.path(VARIABLES).read_bytes()[-4:]) == (key, b"mark")
+    assert {each.stat().st_mode & 0o77 for each in n2.path(COPIES).rglob("*")} == {0}
+    made.power.switch_on(n3)
+    wait_for(lambda: noted(n3, "vm-leftover-cleared"), "n3 has cleared its leftovers")
+    assert not n3.path(VARIABLES).exists()
+
+
+def test_records_and_rules_follow_the_vm(made):
+    n1, _, n3 = made.on
+    start(made, n1, "db", xml_of("db"))
+    n1.cli("vm", "set", "db", "--priority", "3")
+    shell(n1)("for each in z y x; do virsh snapshot-create-as db $each; done; virsh snapshot-current db y")
+    n1.cli("vm", "set", "db", "--priority", "7")
+    n1.hypervisor.virsh("checkpoint-create-as", "db", "monday")
+    n1.cli("vm", "migrate", "db", "--to", "n3")
+    assert records(n3) == ["x", "y", "z", "monday"]
+    shell(n3)("virsh snapshot-delete db x; virsh checkpoint-delete db monday")
+    n1.cli("vm", "migrate", "db", "--to", "n2")
+    made.node(2).power_off()
+    node = holder(made, "db")
+    wait_for(lambda: records(node) == ["y", "z"], "the records are back")
+    assert shell(node)("virsh snapshot-current db --name; virsh snapshot-parent db y").split() == ["y", "z"]
+
+    node.hypervisor.virsh("snapshot-revert", "db", "z")
+    wait_for(lambda: 'priority="7"' in node.hypervisor.virsh("dumpxml", "db", "--inactive"), "the rule has survived")
+    node.hypervisor.define("db", xml_of("db"))
+    wait_for(lambda: 'priority="7"' in node.hypervisor.virsh("dumpxml", "db", "--inactive"), "the rule has survived")
+    node.cli("vm", "set", "db", "--priority", "0")
+    wait_for(lambda: shown(node, "db")["priority"] == 0, "the rule is removed")
+
+
+@pytest.mark.parametrize("crashes", [1, 2])
+def test_a_daemon_crashes_while_no_libvirt_has_the_records(made, crashes):
+    n1, n2, n3 = made.on
+    start(made, n1, "db", xml_of("db"))
+    n1.hypervisor.virsh("snapshot-create-as", "db", "before")
+    n2.hypervisor.pause()
+    n3.cli("vm", "migrate", "db", "--to", "n2", "--timeout", "1", check=False)
+    wait_for(lambda: not any(n1.path("/var/lib/libvirt/qemu/snapshot/db").glob("*")), "the record is handed over")
+    made.node(crashes).kill_daemon()
+    n2.hypervisor.resume()
+    wait_for(lambda: made.capable(made.node(crashes)), "the daemon is back")
+    wait_for(lambda: records(holder(made, "db")) == ["before"], "the record is back")
+
+
+def test_an_edited_leftover_stays_and_a_vm_is_replaced_in_one_go(made):
+    n1, n2, n3 = made.on
+    start(made, n3, "db", xml_of("db"))
+    n3.power_off()
+    node = holder(made, "db")
+    n3.power_on()
+    n3.hypervisor.start()
+    n3.hypervisor.virsh("desc", "db", "--config", "edited")
+    n3.start_corosync()
+    n3.start_daemon()
+    wait_for(lambda: made.capable(n3), "n3 is back")
+
+    node.path("/tmp/new.xml").write_text("\n".join(line for line in xml_of("db").splitlines() if "<uuid>" not in line))
+    for _ in range(5):
+        node.hypervisor.virsh("destroy db; undefine db; define /tmp/new.xml; start db")
+        uuid = node.hypervisor.virsh("domuuid", "db").strip()
+        wait_for(lambda uuid=uuid: uuid in n1.cli("vm", "list", "--json").stdout, "the new VM is managed")
+    assert holder(made, "db") is node
+    assert "edited" in n3.hypervisor.virsh("desc", "db")
+    assert not noted(n2, "broken")
+
+
+def test_a_new_volume_moves_and_a_secret_needs_its_value(made):
+    n1, n2, n3 = made.on
+    secret = "5e0f6c2c-8d52-4f0a-9d1e-2b7c6a1f4e30"
+    for node in made.on:
+        shell(node)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms")
+        shell(node)(f"""echo '<secret private="yes"><uuid>{secret}</uuid></secret>' | virsh secret-define /dev/stdin""")
+    for node in (n2, n3):
+        node.hypervisor.virsh("secret-set-value", secret, "c2VjcmV0")
+    n3.hypervisor.virsh("vol-create-as", "vms", "db.qcow2", "1M", "--format", "qcow2")
+    xml = xml_of("db", TPM.replace("/></tpm>", f"><encryption secret='{secret}'/></backend></tpm>"))
+    xml = xml.replace("<disk type='file'", "<disk type='volume'")
+    start(made, n3, "db", xml.replace(f"file='{SHARED}/db.qcow2'", "pool='vms' volume='db.qcow2'"))
+    wait_for(lambda: shown(n1, "db")["lacks"] == [{"node": 1, "need": f"secret {secret}"}], "n1 lacks the value")
+    n1.hypervisor.virsh("secret-set-value", secret, "c2VjcmV0")
+    wait_for(lambda: not shown(n1, "db")["lacks"], "n1 has the value")
+    n1.cli("vm", "migrate", "db", "--to", "n2")
+    n1.cli("vm", "stop", "db", "--force")
+    n1.cli("vm", "start", "db", "--on", "n1")
+    assert holder(made, "db") is n1
