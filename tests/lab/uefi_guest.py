@@ -11,8 +11,9 @@ FIRMWARE = "<os firmware='efi'><firmware><feature enabled='no' name='secure-boot
 TPM = "<tpm><backend type='emulator' version='2.0'/></tpm>"
 # The commands are TPM2_NV_DefineSpace, TPM2_NV_Write and TPM2_NV_Read for eight bytes, as the owner with an empty password.
 INIT = r"""#!/bin/busybox sh
-busybox --install -s /bin
-mount -t proc proc /proc; mount -t sysfs sys /sys; mount -t devtmpfs dev /dev
+busybox mount -t proc proc /proc
+/bin/busybox --install -s /bin
+mount -t sysfs sys /sys; mount -t devtmpfs dev /dev
 insmod /efivarfs.ko; mount -t efivarfs efi /sys/firmware/efi/efivars
 variable=/sys/firmware/efi/efivars/Secret-5e0f6c2c-8d52-4f0a-9d1e-2b7c6a1f4e30
 owner=40000001 index=01500000 password=00000009400000090000000000

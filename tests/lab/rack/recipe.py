@@ -84,3 +84,10 @@ class Recipe(Rack):
         self.typed(self.nodes[0], "virt-install")
         on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()
+
+    def shrink_vm(self) -> None:
+        """Let the VM migrate: User-Mode Linux needs a mapping for each page that is read, and a process may have 65530."""
+        holder = self.settle()
+        starts = self.witness.counts.starts
+        holder.sh("corolistener vm stop web --force && virsh setmaxmem web 32M --config && corolistener vm start web")
+        self.wait_for(lambda: self.witness.counts.starts > starts, "the guest boots again")

@@ -33,10 +33,11 @@ def test_a_share_that_squashes_root():
         rack.form()
         assert server.sh(f"stat -c %U {SHARE}/.corolistener/heartbeat-*") == "libvirt-qemu"
         rack.start_vm()
+        rack.shrink_vm()
         n1.sh("corolistener vm migrate web")
         assert rack.settle() is n2
         n2.power_off()
-        rack.wait_for(lambda: rack.witness.counts.starts == 2, "the guest boots again")
+        rack.wait_for(lambda: rack.witness.counts.starts == 3, "the guest boots again")
         rack.witness.assert_no_step_back()
 
 

@@ -68,16 +68,8 @@ def test_no_instance_that_ends_elsewhere_takes_the_image(real):
     other.sh(f"chown libvirt-qemu: {IMAGE}; cp /root/hook {HOOKS}/corolistener")
 
 
-def shrink(rack):
-    """User-Mode Linux needs a mapping for each page that a migration reads, and Linux allows a process 65530 of them."""
-    holder = rack.settle()
-    starts = rack.witness.counts.starts
-    holder.sh("corolistener vm stop web --force && virsh setmaxmem web 32M --config && corolistener vm start web")
-    rack.wait_for(lambda: rack.witness.counts.starts > starts, "the guest boots again")
-
-
 def test_a_restart_of_corosync_and_a_reboot_keep_the_guest(real):
-    shrink(real)
+    real.shrink_vm()
     holder, other = pair(real)
     starts = real.witness.counts.starts
     holder.sh("systemctl restart corosync")
