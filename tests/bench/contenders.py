@@ -219,7 +219,6 @@ class CorolistenerVms(VmWorld):
     def lose(self) -> int:
         """Kill n3, and restore the cluster. Returns the ns until its VM ran elsewhere."""
         rescue = self.rescued(1)
-        self.clear()
         self.back()
         return rescue.running[0] - rescue.killed
 
