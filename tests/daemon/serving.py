@@ -91,6 +91,7 @@ STATUS: dict[str, Any] = {
         "storages": [],
         "state_disks": [],
         "slow": [],
+        "full": [],
         "devices": [],
     },
     "rolled_back": None,

@@ -65,7 +65,10 @@ def test_a_port_that_another_program_has(typed: Type, root: Path) -> None:
     with socket.create_server((own_address(), PORT)):
         got = typed("init", "--name", "VMmanager", "--address", own_address())
     assert got.status == 1
-    assert f"TCP port {PORT} of {own_address()}, for corosync.conf, `join` and `leave`: Address already in use" in got.err
+    assert (
+        f"TCP port {PORT} of {own_address()}, for corosync.conf, `join`, `leave` and the state of VMs: Address already in use"
+        in got.err
+    )
     assert contents(root) == before
 
 

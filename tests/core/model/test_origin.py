@@ -33,7 +33,8 @@ def row(last: NodeId | None, *needed: str) -> Placed:
 def edited(placed: Placed, here: Vm, store: DefinitionStore | None = None) -> list[Vm]:
     ledger, instances = Ledger(), Instances(known=True, written={WEB: Report(here, None)})
     ledger.take(Rows(placed=(placed,)))
-    return [each.vm for each in written.edited(instances, ledger, N1, store or DefinitionStore(replicated={(WEB, "new")}))]
+    store = store or DefinitionStore(replicated={(WEB, "new")})
+    return [each.vm for each in written.edited(instances, ledger, N1, store, lambda report: report)]
 
 
 def test_an_edit_is_reported_only_by_the_origin_and_only_until_it_is_recorded() -> None:

@@ -75,7 +75,8 @@ def test_a_start_that_may_work_later_only_fails(qemu: Qemu) -> None:
 
 def obstacle(stage: Qemu, vm: Vm) -> str:
     """Return why the VM cannot be migrated, as last reported."""
-    return stage.told.instances[vm.name].immovable
+    observed = stage.told.instances[vm.name]
+    return observed.immovable or observed.snapshots
 
 
 def hindered(stage: Qemu, vm: Vm, by: str) -> bool:

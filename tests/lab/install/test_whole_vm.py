@@ -7,7 +7,7 @@ import pytest
 from lab import kernel_guest, uefi_guest
 from lab.cluster import wait_for
 from lab.install.test_everyday import INIT, shell
-from lab.install.test_install import invitation, members
+from lab.install.test_install import EXAMPLES, UNSAFE, invitation, members, with_values
 from lab.install.test_install_vms import running
 from lab.install.test_package import install
 from lab.machine import SHARED
@@ -45,6 +45,8 @@ def test_a_guest_keeps_all_that_it_had(rack, package):
     for host in (first, second):
         install(host, package)
         shell(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
+    example = first.path(f"{EXAMPLES}/corolistener.toml")
+    example.write_text(with_values(example.read_text(), **UNSAFE))
     _, token = invitation(shell(first)(f"corolistener {INIT}"))
     second.run(["corolistener", "join", first.address], input=token)
 

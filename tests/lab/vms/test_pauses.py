@@ -15,8 +15,6 @@ from lab.waiting import stays, wait_for
 
 NO_AGENT = {"agent": None}
 SMALL, FIFO = f"{SHARED}/small", "/tmp/dump"
-TIMES = 8
-"""The number of pauses that the test waits for. With a back-off they take half a minute, without one 0.2 s."""
 
 
 @pytest.fixture(autouse=True)
@@ -55,17 +53,15 @@ def full_storage(made: Vms, node: Node, name: str) -> Iterator[str]:
         node.run(["umount", "-l", SMALL], check=False)
 
 
-def test_a_full_storage_pauses_a_vm_and_it_is_resumed_later_each_time_until_there_is_room() -> None:
+def test_a_full_storage_pauses_a_vm_until_there_is_room() -> None:
     with vms(fencing=NO_AGENT) as made:
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
         with full_storage(made, n3, "web") as ballast:
             n3.hypervisor.snapshot("web", "top", "--no-metadata", directory=SMALL)
             n3.run(["dd", "if=/dev/zero", f"of={SMALL}/rest", "bs=1k"], check=False)
-            wait_for(lambda: noted(n3, "vm-paused", vm="web", times=TIMES), "it was paused so often", 300)
-            resumes = len(noted(n3, "vm-resumed", vm="web"))
-            assert resumes <= TIMES, "once for each pause"
-            assert "I/O error" in shown(n1, "web")
+            wait_for(lambda: noted(n3, "vm-paused", vm="web"), "it is paused")
+            wait_for(lambda: "storage is full" in shown(n1, "web"), "all nodes know why")
             assert not noted(n3, "vm-failed", vm="web")
             n3.run(["rm", ballast, f"{SMALL}/rest"])
             wait_for(lambda: "running" in reason(n3, "web"), "there is room, and it goes on", 120)

@@ -3,6 +3,7 @@
 import pytest
 
 from lab.hypervisor import domain_xml
+from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import refused
 from lab.vm_stories import vms
@@ -46,16 +47,16 @@ def test_a_node_without_the_bridge_is_never_chosen() -> None:
 
 
 def test_a_drain_ends_if_the_hypervisor_would_refuse_the_migration() -> None:
-    """libvirt does not migrate a VM with snapshots. The plan, a request and the drain give the same reason."""
+    """libvirt does not migrate a VM whose disk is being copied. The plan, a request and the drain give the same reason."""
     with vms() as made:
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
-        n3.hypervisor.snapshot("web", "s1")
-        why = "it cannot be migrated: libvirt cannot migrate a VM with snapshots"
+        n3.hypervisor.virsh("blockcopy", "web", "hda", f"{SHARED}/web.copy", "--transient-job", "--format", "raw")
+        why = "it cannot be migrated: its disk hda is being copied"
         wait_for(lambda: why in n1.cli("drain", "n3", "--dry-run", check=False).stdout, "the plan knows it")
         assert why.removeprefix("it ") in refused(n1, "vm", "migrate", "web")
         done = n1.cli("drain", "n3", check=False, timeout=300)
         assert (done.returncode, f"web: {why}" in done.stderr) == (1, True)
         assert made.runs_on("web", n3) is n3
-        n3.hypervisor.virsh("snapshot-delete", "web", "s1", "--metadata")
+        n3.hypervisor.virsh("blockjob", "web", "hda", "--abort")
         made.runs_on("web", n1, made.node(2))

@@ -95,7 +95,7 @@ def drain(reader: int) -> None:
     os.close(reader)
 
 
-def test_a_full_storage_is_an_io_error(qemu: Qemu) -> None:
+def test_a_full_storage_is_told_from_other_io_errors(qemu: Qemu) -> None:
     """The guest's next write needs space on a full file system, which contains the disk's snapshot file."""
 
     async def story() -> None:
@@ -108,10 +108,10 @@ def test_a_full_storage_is_an_io_error(qemu: Qemu) -> None:
             async with opened(qemu):
                 await qemu.see(vm, RUNNING)
                 qemu.libvirtd.snapshot(vm.name, "top", "--no-metadata", directory=small)
-                await eventually(lambda: pause(qemu, vm.name) is Pause.IO_ERROR)
+                await eventually(lambda: pause(qemu, vm.name) is Pause.NO_SPACE)
                 done: Outcome = await qemu.resume(vm)
                 assert done.result is Result.DONE, "libvirt says that it worked"
-                await eventually(lambda: pause(qemu, vm.name) is Pause.IO_ERROR, "and it did not hold")
+                await eventually(lambda: pause(qemu, vm.name) is Pause.NO_SPACE, "and it did not hold")
                 node.run(["mount", "-o", "remount,size=4m", small])
                 assert (await qemu.resume(vm)).result is Result.DONE
                 await qemu.see(vm, RUNNING)
