@@ -82,7 +82,7 @@ def seen(s: VmsScope, event: DefinitionSeen) -> None:
     removes such a definition.
     """
     name, uuid, saved = event.name, event.uuid, event.saved
-    instances, row = s.instances, s.replica.ledger.placements.get(name)
+    instances = s.instances
     instances.written.update({name: event.written}) if event.written is not None else instances.written.pop(name, None)
     instances.saved.update({name: saved}) if saved else instances.saved.pop(name, None)
     was = instances.defined.pop(name, "")
@@ -90,8 +90,11 @@ def seen(s: VmsScope, event: DefinitionSeen) -> None:
     if uuid:
         instances.defined[name] = uuid
         instances.undefined.discard(name)
-    elif was and row is not None and row.node == s.me and not row.to and row.vm.is_same(was):
-        instances.undefined.add(name)
+    elif was and was not in instances.defined.values():  # otherwise the VM was renamed
+        ledger = s.replica.ledger
+        row = ledger.placements.get(ledger.names.get(was, name))
+        if row is not None and row.node == s.me and not row.to and row.vm.is_same(was):
+            instances.undefined.add(row.vm.name)
 
 
 def amends(s: VmsScope, instance: Instance, named: bool, now: Instant) -> Operation | None:
