@@ -78,6 +78,7 @@ from corolistener.core.questions import Questions
 from corolistener.core.recovery import disarming
 from corolistener.core.state import State
 from corolistener.core.vms import abandonment, departure, outages, reconciler, watchdog
+from corolistener.core.vms.belongings import custody
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
@@ -204,21 +205,21 @@ class Core(Questions):
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed():
                 self._recalled(event)
-            case (
-                Listed()
-                | InstanceChanged()
-                | HypervisorLost()
-                | DefinitionSeen()
-                | AddressesSeen()
-                | StartAsked()
-                | BelongingsChanged()
-            ):
+            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
+            case Defined() | BelongingsChanged():
+                self._of_vm_files(event, now)
+            case _:
+                assert_never(event)
+
+    def _of_vm_files(self, event: Defined | BelongingsChanged, now: Instant) -> None:
+        s = self.state
+        match event:
             case Defined():
                 s.definitions.defined(event, s.out)
                 s.pace.count_news(1, now)
-            case _:
-                assert_never(event)
+            case BelongingsChanged():
+                custody.changed(s, event)
 
     def _recalled(self, event: LedgerRecalled | DefinitionsListed) -> None:
         """Handle what the daemon has found on its disk."""

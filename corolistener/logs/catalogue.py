@@ -85,7 +85,7 @@ HISTORY: dict[str, Entry] = {
     "vm-not-copied": Entry(
         WARNING,
         "A VM's firmware variables, TPM state and snapshot records are not copied now. The VM may be tied to this node.",
-        "Remove the cause shown. `corolistener plan` says whether the VM would fail over.",
+        "Remove the cause shown. `corolistener plan --any 1` says whether the VM would fail over.",
         fields=("vm", "why"),
     ),
     "vm-rules-restored": Entry(

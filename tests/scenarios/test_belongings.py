@@ -6,7 +6,7 @@ from gate import few
 from corolistener.core.ledger import copies
 from corolistener.core.model import needs
 from corolistener.core.vms.belongings import custody, standing
-from corolistener.core.vms.belongings.state import Custody
+from corolistener.core.vms.local_state import Custody
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.runs import script
 

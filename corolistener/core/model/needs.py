@@ -14,8 +14,7 @@ from functools import lru_cache
 
 from corolistener.core.model import preferences
 from corolistener.core.model.later import Later
-from corolistener.core.model.migration import belongings
-from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm import COPY_KEY, Vm
 from corolistener.ids import NeedsId, VmName
 
 KEY = "needs"
@@ -62,7 +61,7 @@ def updated(old: Later, reported: Later) -> Later:
     if not reported or reported == old:
         return old
     unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY, LOSES_KEY, preferences.KEY)}
-    told = {key: text for key, text in reported if key != belongings.KEY}
+    told = {key: text for key, text in reported if key != COPY_KEY}
     return tuple(sorted((unknown | told).items()))
 
 

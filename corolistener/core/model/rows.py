@@ -12,8 +12,7 @@ from dataclasses import dataclass, field, replace
 from corolistener.core.model import preferences
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.later import Extra, Later
-from corolistener.core.model.migration.belongings import copy_of
-from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm import COPY_KEY, Vm
 from corolistener.ids import NodeId, VmName
 
 NO_NODE = NodeId(0)
@@ -303,7 +302,7 @@ class Ledger:
             self.moving.add(name)
         if preferences.of(row.vm).failback or preferences.marks(row.later).home:
             self.returning.add(name)
-        if copy_of(row.vm) is not None:
+        if COPY_KEY in dict(row.vm.later):
             self.copied.add(name)
 
     def _forget(self, name: VmName) -> None:

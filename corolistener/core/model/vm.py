@@ -5,6 +5,9 @@ from dataclasses import dataclass
 from corolistener.core.model.later import Later
 from corolistener.ids import NodeId, VmName
 
+COPY_KEY = "copy"
+"""The key in `Vm.later` for the copy of the VM's belongings. Only the master writes it; no report changes it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Vm:

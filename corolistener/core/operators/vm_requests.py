@@ -7,17 +7,16 @@ from corolistener.core.ledger import member_reports
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
-from corolistener.core.model import arming, needs
+from corolistener.core.model import arming
 from corolistener.core.model.levels import REPORTS_SINCE
 from corolistener.core.model.migration import moves
-from corolistener.core.model.reports import Pause, Report
+from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import EMPTY, Placed, Rows
-from corolistener.core.operators import maintenance, move_requests, policies, results
+from corolistener.core.operators import maintenance, move_requests, policies, results, start_requests
 from corolistener.core.operators.overcommit import Admission, Judge
 from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import choices, holds, inputs, storage
-from corolistener.core.placement.planner import Placement
+from corolistener.core.placement import inputs, storage
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import Answer, EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
@@ -40,7 +39,7 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
-from corolistener.core.recovery import adoption, homes, migration, voluntary
+from corolistener.core.recovery import migration, voluntary
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 QUEUE_MOST = 64
@@ -238,12 +237,8 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
 def _about_vm(s: OperatorsScope, request: VmRequest, by: str, admission: Admission) -> tuple[Rows, NodeId]:
     row, others = _changeable(s, request), list[Placed]()
     match request:
-        case StartRequest(node=node):
-            before, row = row, _started(s, _cleared(s, row, request), node)
-            admission.start(before, row)
-            admission.warning = _blank(s, before, request) or admission.warning
-            _note_start(s, before, row)
-            row = homes.ordered(s, row) if row.node != before.node else row
+        case StartRequest():
+            row = start_requests.decided(s, row, request, admission)
         case MoveRequest(to=to, live=live):
             row, *others = _moved(s, row, to, live, admission)
         case StopRequest():
@@ -278,87 +273,12 @@ def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
     return row
 
 
-def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
-    """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
-    away = request.node not in (NodeId(0), row.node) or not presence.here(s, row.node)
-    blank = holds.blank_state(row.vm) if away and request.force and not request.blank_state else ""
-    return blank and f"{row.vm.name} starts {blank}"
-
-
-def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
-    """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
-    name, where, here = row.vm.name, presence.called(s, row.node), presence.here(s, row.node)
-    if here and member_reports.report_of(s, name, row.node) is not None:
-        return row
-    away = request.node not in (NodeId(0), row.node)
-    if here and away and adoption.edit_pending(s, row):
-        raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
-    if request.force:
-        return replace(row, vm=holds.overruled(row.vm, request.blank_state))
-    if here and name in s.group.peers[row.node].inventory.saved:
-        use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
-        mend = f"there, `{use}` continues with it, and `{discard}` discards it"
-        raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
-    code = "saved" if needs.own(row.vm, needs.SAVED) else "disks" if needs.own(row.vm, needs.LAST_DISKS) else ""
-    if code or (away and needs.own(row.vm)):
-        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
-    return row
-
-
-def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
-    name, instance = row.vm.name, member_reports.report_of(s, row.vm.name, row.node)
-    anew = replace(row, on=True, tried=(), generation=row.generation + 1)
-    if not presence.here(s, row.node):
-        return _started_elsewhere(s, anew, node)
-    if node in (NodeId(0), row.node):
-        return replace(row, on=True) if instance is not None else anew
-    if instance is not None and instance.unmanaged:
-        raise _unmanaged(s, name, row.node, instance)
-    if instance is not None or not member_reports.released(s, row, node=row.node):
-        raise Refusal(
-            "runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
-        )
-    if why := inputs.fits(s, row.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
-    return replace(anew, node=node)
-
-
-def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
-    """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
-    name, lost = anew.vm.name, presence.called(s, anew.node)
-    if node in (NodeId(0), anew.node):
-        if anew.frozen:
-            mend = commands.about_vm("start --on NODE", name)
-            raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
-        return anew  # the master relocates the VM after a proof that the lost node runs nothing
-    if s.replica.ledger.proven(anew.node) is None:
-        why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing; see `corolistener status`"
-        raise Refusal("no-proof", why)
-    for other in s.group.present:
-        if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
-            raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: destroy that instance first")
-    if why := inputs.fits(s, anew.vm, node):
-        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
-    return replace(anew, node=node, frozen="")
-
-
-def _note_start(s: OperatorsScope, before: Placed, row: Placed) -> None:
-    if row.node != before.node:
-        if not presence.here(s, before.node):
-            s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
-        choices.chosen(s.out, Placement(row.vm, row.node), "ordered")
-
-
 def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
     for node in s.group.present:
         report = s.group.peers[node].inventory.by_name.get(name)
         if report is not None and report.unmanaged:
-            return _unmanaged(s, name, node, report)
+            return start_requests.unmanaged(s, name, node, report)
     return Refusal("unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`")
-
-
-def _unmanaged(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
-    return Refusal("unmanaged", f"{name} is not managed; runs on {presence.called(s, node)}: {report.unmanaged}")
 
 
 def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
@@ -382,7 +302,7 @@ def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Ad
         raise Refusal("node-lost", f"{why}: it is started elsewhere after a proof")
     instance = member_reports.report_of(s, name, row.node)
     if instance is not None and instance.unmanaged:
-        raise _unmanaged(s, name, row.node, instance)
+        raise start_requests.unmanaged(s, name, row.node, instance)
     if live and (why := "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)):
         mend = commands.about_vm("relocate", name)
         raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")

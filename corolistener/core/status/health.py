@@ -23,9 +23,6 @@ def duties_of(s: StatusScope) -> tuple[DutyHealth, ...]:
 def health_of(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
     """Return the health. Each failure names at most `most` VMs."""
     members = {node: s.group.peers[node].health for node in s.group.present}
-    links = {
-        (min(n, other), max(n, other), link) for n, each in members.items() for other, link in each.links if other in members
-    }
     return {
         "duties": [
             {"duty": each.duty, "state": each.condition.value, "why": each.why or None, "failures": each.failures}
@@ -33,13 +30,23 @@ def health_of(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
         ],
         "paused_by": health.paused_by(s) or None,
         "uplinks": [lost for node in members for lost in _lost_uplinks(s, node, most)],
-        "links": [{"node": node, "other": other, "link": link} for node, other, link in sorted(links)],
+        "links": [{"node": node, "other": other, "link": link} for node, other, link in _failed_links(s)],
         "storages": failed_of(s, most),
         "state_disks": [{"node": node, "why": why} for node, why in state_disk.unwritable(s).items()],
         "slow": [{"node": node, "storage": name} for node, each in members.items() for name in each.slow],
         "full": sorted({name for each in members.values() for name in each.full}),
         "devices": devices_of(s),
     }
+
+
+def _failed_links(s: StatusScope) -> list[tuple[NodeId, NodeId, int]]:
+    """Return each failed link between two members once, with the lower node first."""
+    links = set()
+    for node in s.group.present:
+        for other, link in s.group.peers[node].health.links:
+            if other in s.group.present:
+                links.add((min(node, other), max(node, other), link))
+    return sorted(links)
 
 
 def _lost_uplinks(s: StatusScope, node: NodeId, most: int | None) -> list[LostUplink]:

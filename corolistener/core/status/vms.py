@@ -73,7 +73,7 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
         "states": {},
         "owed": {},
         "misplaced": len(broken),
-        "unprotected": sum(s.group.peers[node].inventory.unprotected for node in s.group.present),
+        "unprotected": _unprotected(s),
         "notable": [],
         "nodes": carriers_of(s) if first else [],
         "unmanaged": _unmanaged(s, unmanaged) if first else [],
@@ -86,6 +86,10 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
     if selection.explain and len(page) == 1:
         answer["candidates"] = candidates_of(s, page[0])
     return answer
+
+
+def _unprotected(s: StatusScope) -> int:
+    return sum(s.group.peers[node].inventory.unprotected for node in s.group.present)
 
 
 def _notable(s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]]) -> list[Notable]:

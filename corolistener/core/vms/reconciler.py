@@ -25,7 +25,6 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import (
     AddressesSeen,
-    BelongingsChanged,
     DefinitionSeen,
     HypervisorLost,
     InstanceChanged,
@@ -53,7 +52,7 @@ from corolistener.core.vms import (
     watchdog,
 )
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
-from corolistener.core.vms.belongings import custody, standing
+from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
 from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
@@ -86,14 +85,18 @@ def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
     s.instances.compared.clear()
 
 
+def _coming(s: VmsScope) -> set[VmName]:
+    ledger = s.replica.ledger
+    return {name for name in ledger.moving if ledger.placements[name].to == s.me}
+
+
 def seen(
     s: VmsScope,
-    event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked | BelongingsChanged,
+    event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked,
     now: Instant,
 ) -> None:
     """Process a report of the hypervisor."""
-    rows = s.replica.ledger.placements
-    coming = {name for name in s.replica.ledger.moving if rows[name].to == s.me}
+    coming = _coming(s)
     steady = admission.may_run_vms(s, now) and not s.instances.held and s.departure.emptying is None
     before = s.instances.turn
     match event:
@@ -114,8 +117,6 @@ def seen(
             rogues.seen(s, event)
         case AddressesSeen(addresses):
             s.instances.addressed(addresses)
-        case BelongingsChanged():
-            custody.changed(s, event)
         case StartAsked():
             activation.start_asked(s, event, now)
     if isinstance(event, InstanceChanged | DefinitionSeen):

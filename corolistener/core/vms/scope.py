@@ -3,9 +3,8 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
-from corolistener.core.vms.belongings.state import Belongings
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.local_state import Leaving, LostLocks, Storages, Volumes, Watchdog
+from corolistener.core.vms.local_state import Belongings, Leaving, LostLocks, Storages, Volumes, Watchdog
 
 
 @dataclass(slots=True, kw_only=True)

@@ -41,7 +41,12 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
             return ""
         if why := _displaced(s, row, instance) or activation.obstacle(s, row) or standing.obstacle(s, row):
             return why
-    others = [other for other in map(rows.get, sharing) if other is not None and other is not row]
+    return _conflict(s, row, sharing)
+
+
+def _conflict(s: VmsScope, row: Placed | None, sharing: Iterable[VmName]) -> str:
+    """Return why another VM with a shared disk forbids the start, or ''."""
+    others = [other for other in map(s.replica.ledger.placements.get, sharing) if other is not None and other is not row]
     return next(filter(None, (_writes(s, other) for other in others)), "")
 
 

@@ -57,7 +57,7 @@ from corolistener.ids import NeedsId, NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
-    from corolistener.effects.vm.belongings.effect import BelongingsEffect
+    from corolistener.effects.vm.copies.effect import BelongingsEffect
     from corolistener.effects.vm.guest_addresses import GuestAddresses
     from corolistener.effects.vm.hypervisor import Hypervisor
 
@@ -122,7 +122,7 @@ class VmEffects:
 
     def _hypervisor(self) -> "Hypervisor":
         try:
-            from corolistener.effects.vm.belongings.effect import BelongingsEffect
+            from corolistener.effects.vm.copies.effect import BelongingsEffect
             from corolistener.effects.vm.guest_addresses import GuestAddresses
             from corolistener.effects.vm.hypervisor import Hypervisor
             from corolistener.effects.vm.settings import Manage, VmSettings
@@ -256,7 +256,7 @@ class VmEffects:
             self._bar(error)
         if self.hypervisor is not None and self.belongings is not None:
             await self.hypervisor.open()
-            self.hypervisor.spawn(self.belongings.watch())
+            self.hypervisor.tasks.spawn(self.belongings.watch())
         return [listed, WatchdogArmed(timeout_ms, fresh=("adopted", "no") in self.watchdog.found)]
 
     async def close(self) -> None:

@@ -22,7 +22,7 @@ from corolistener.answers.programs import XapiReply
 from corolistener.answers.status import Status, Table
 from corolistener.answers.vms import Accepted, Balance, Failover, Layout, MayStart, Plan, Vms
 from corolistener.core.model.config import ConfigId, called
-from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode, RevertTo
+from corolistener.core.model.edits import Change, RemoveNode, RevertTo
 from corolistener.core.model.xapi import ExitCode, XapiCall
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import (
@@ -61,6 +61,7 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.waiting import until
+from corolistener.daemon.requests.changes import answer_to_change
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.effects.peer.links import signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
@@ -452,21 +453,7 @@ class Operators:
     async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""
         fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
-        done: Changed = {"version": int(fields["version"])}
-        if "needed" in fields:
-            done["votes"], done["needed"] = int(fields["votes"]), int(fields["needed"])
-        if self.node.core.files().on_probation:
-            done["probation_ms"] = self.node.config.timing.rollback_ms
-        nodes = self.node.status()["nodes"]
-        members = [node for node in nodes if node["member"]]
-        done["stored"] = sum((node["config_version"] or 0) >= done["version"] for node in members)
-        done["of"] = len(members)
-        ids = {node["ip"]: node["id"] for node in nodes}
-        if isinstance(change, AddNode):
-            done["id"] = change.id or ids.get(_first(change.address), 0)
-        if isinstance(change, AddNodes):
-            done["ids"] = [ids.get(_first(node.address), 0) for node in change.nodes]
-        return done
+        return answer_to_change(self.node, change, fields)
 
     async def change_settings(self, config: ConfigId, base: ConfigId) -> None:
         """Put shared settings that this node has stored into force on all nodes. Raises RequestRefused."""
@@ -494,11 +481,6 @@ async def _report_waiting(progress: Progress) -> None:
 
 def _date() -> str:
     return datetime.now(UTC).isoformat(timespec="seconds")
-
-
-def _first(addresses: str) -> str:
-    """Return the first of a node's ring addresses, which are separated by commas."""
-    return addresses.partition(",")[0].strip()
 
 
 def _name(uid: int) -> str:

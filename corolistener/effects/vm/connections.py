@@ -299,3 +299,14 @@ def _turn() -> None:
         # virEventRunDefaultImpl runs one iteration of the loop. An error affects only that iteration, so it is ignored.
         with contextlib.suppress(libvirt.libvirtError):
             libvirt.virEventRunDefaultImpl()
+
+
+def in_this_loop(hear: Callable[[Told], None]) -> Callable[[Told], None]:
+    """Return a callback that forwards events from libvirt's thread to the running asyncio loop."""
+    loop = asyncio.get_running_loop()
+
+    def forward(news: Told) -> None:
+        with contextlib.suppress(RuntimeError):  # the event loop is already closed
+            loop.call_soon_threadsafe(hear, news)
+
+    return forward

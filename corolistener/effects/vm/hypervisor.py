@@ -28,12 +28,12 @@ from corolistener.core.protocol.events import (
     Result,
 )
 from corolistener.effects.vm import operations
-from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within, words
+from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, in_this_loop, plainly, within, words
 from corolistener.effects.vm.devices.watch import DeviceWatch, Host
 from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
-from corolistener.effects.vm.inflight import CallsInFlight, VmAction, heard, name_of
-from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, read, survey
+from corolistener.effects.vm.inflight import BackgroundTasks, CallsInFlight, VmAction, heard, name_of
+from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, survey
 from corolistener.effects.vm.jobs import JobFiles
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
@@ -89,8 +89,9 @@ class Hypervisor:
     ) -> None:
         self.on_capacity: Callable[[Capacity | None], None] = lambda _: None
         self._settings, self._me, self._told, self._definition = settings, me, told, definition
+        self.tasks = BackgroundTasks()
         self._devices = DeviceWatch(self.host, observe, told, self._look_at)
-        self._writes = LateWrites(settings.locks, observe, self._paths_of, self.spawn, self._devices.hangs)
+        self._writes = LateWrites(settings.locks, observe, self._paths_of, self.tasks.spawn, self._devices.hangs)
         self._observe = self._writes.observe
         self._keep_text = keep
         self._driver = driver_of(settings.uri)
@@ -108,7 +109,7 @@ class Hypervisor:
         self.pools: dict[str, str] = {}
         self._sights: dict[VmName, Inspection] = {}
         self._announced = Announced(self._observe)
-        self._upkeep = Upkeep(me, told, self.spawn, definition)
+        self._upkeep = Upkeep(me, told, self.tasks.spawn, definition)
         self.managed: Mapping[str, Placed] = {}
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
@@ -116,22 +117,18 @@ class Hypervisor:
         self._looking: set[VmName] = set()
         self._measuring = asyncio.Lock()
         self._looks = asyncio.Semaphore(LOOKS_MOST)
-        self._tasks: set[asyncio.Task[None]] = set()
 
     # -- the connection
 
     async def open(self) -> None:
         """Start to connect. Returns at once, even if libvirtd does not answer."""
-        self.spawn(self._storages.run())
-        self.spawn(self._devices.run())
-        self.spawn(self._keep())
+        self.tasks.spawn(self._storages.run())
+        self.tasks.spawn(self._devices.run())
+        self.tasks.spawn(self._keep())
 
     async def close(self) -> None:
         """Disconnect from libvirt. The VMs are not affected."""
-        tasks, self._tasks = list(self._tasks), set()
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await self.tasks.close()
         await asyncio.sleep(0)  # lets the cancelled watcher remove its reader
         self._files.close()
         self.lines, self._listed = None, False
@@ -140,24 +137,13 @@ class Hypervisor:
             with contextlib.suppress(TimeoutError):
                 await within(CLOSE_S, self._opened.close)
 
-    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run `work` in the background, until `close`."""
-        task = asyncio.get_running_loop().create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._ended)
-
-    def _ended(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and (error := task.exception()) is not None:
-            task.get_loop().call_exception_handler({"message": "hypervisor", "exception": error, "task": task})
-
     async def _keep(self) -> None:
         """Keep a connection to libvirt: connect, report all VMs, and reconnect whenever the connection is lost."""
         failures = 1  # at startup, behave as if the connection had just been lost
         while True:
             self._life += 1
             self._lost.clear()
-            lines = self._opened = Lines(self._settings.uri, self._hear_from(self._life))
+            lines = self._opened = Lines(self._settings.uri, in_this_loop(partial(self._hear, self._life)))
             try:
                 await self._until_lost(self._serve(lines))
             except Fault as error:
@@ -237,7 +223,7 @@ class Hypervisor:
 
     def _measure_soon(self) -> None:
         if self.lines is not None:
-            self.spawn(self._remeasure(self.lines))
+            self.tasks.spawn(self._remeasure(self.lines))
 
     def _away(self, why: str) -> None:
         if why != self._why:
@@ -253,16 +239,6 @@ class Hypervisor:
             self.room.forget()
             self.on_capacity(None)
         asyncio.get_running_loop().create_task(detached(lines.close)).add_done_callback(heard)
-
-    def _hear_from(self, life: int) -> Callable[[Told], None]:
-        """Return a callback that forwards one connection's events from libvirt's thread to the asyncio loop."""
-        loop = asyncio.get_running_loop()
-
-        def hear(news: Told) -> None:
-            with contextlib.suppress(RuntimeError):  # the event loop is already closed
-                loop.call_soon_threadsafe(self._hear, life, news)
-
-        return hear
 
     def _hear(self, life: int, news: Told) -> None:
         if life != self._life:
@@ -385,7 +361,7 @@ class Hypervisor:
         self._stale.add(name)
         if self._listed and self.lines is not None and name not in self._looking:
             self._looking.add(name)
-            self.spawn(self._look(name, self.lines, self._life))
+            self.tasks.spawn(self._look(name, self.lines, self._life))
 
     async def _look(self, name: VmName, lines: Lines, life: int) -> None:
         try:
@@ -402,6 +378,8 @@ class Hypervisor:
                 if not reading.done():
                     raise TimeoutError
                 inspected = reading.result()
+                if inspected is None:
+                    await self._follow_rename(name, lines, life)
                 if life == self._life and turn == self._turns[name]:
                     self._tell(name, inspected)
                 else:
@@ -414,6 +392,14 @@ class Hypervisor:
             self._looking.discard(name)
             if name in self._stale:
                 self._look_at(name)
+
+    async def _follow_rename(self, name: VmName, lines: Lines, life: int) -> None:
+        """Report a VM's new name before the end of its old one, which alone would look like a deletion."""
+        was = self._sights.get(name)
+        renamed = was and await within(LOOK_S, partial(look_by_uuid, lines, self._rules, was.uuid))
+        if renamed is not None and life == self._life and renamed.name not in self._sights:
+            self._tell(renamed.name, renamed)
+            self._look_at(renamed.name)
 
     def _stranded(self, name: VmName) -> bool:
         failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self.managed.values())

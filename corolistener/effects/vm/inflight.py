@@ -4,10 +4,10 @@ So a VM is not reliably suspended or stopped while any call that could start or 
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.actions import (
@@ -233,3 +233,28 @@ def heard(task: "asyncio.Future[T]") -> None:
     """Retrieve a task's exception, so that asyncio does not log it. The caller, if any, has already received the error."""
     if not task.cancelled():
         task.exception()
+
+
+class BackgroundTasks:
+    """The hypervisor's work that no action waits for. An exception in it goes to the event loop's handler."""
+
+    def __init__(self) -> None:
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run `work` in the background, until `close`."""
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._ended)
+
+    def _ended(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled() and (error := task.exception()) is not None:
+            task.get_loop().call_exception_handler({"message": "hypervisor", "exception": error, "task": task})
+
+    async def close(self) -> None:
+        """Cancel all tasks, and wait for their end."""
+        tasks, self._tasks = list(self._tasks), set()
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)

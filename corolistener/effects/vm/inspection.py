@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import origin, preferences
-from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, TPM_STATE, VOLUME, extended, stored
+from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
@@ -16,13 +16,13 @@ from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.belongings.kinds import Kind, Place
-from corolistener.effects.vm.belongings.local_files import is_local
+from corolistener.effects.vm.belongings.local_files import has_shared_tpm, is_local
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
 from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
-from corolistener.host.storage_probe import mount_of, names_devices
+from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
 
 LOOKS_MOST = 5
@@ -145,12 +145,25 @@ def look(lines: Lines, rules: Rules, name: VmName, was: Inspection | None = None
         raise Fault(f"{name} kept changing while its state was being read")
 
 
+def look_by_uuid(lines: Lines, rules: Rules, uuid: str) -> Inspection | None:
+    """Like `look`, for a VM whose name is unknown."""
+    with lines.line() as connection:
+        names = [each.name() for each in connection.listAllDomains() if each.UUIDString() == uuid]
+    return look(lines, rules, VmName(names[0])) if names else None
+
+
 def survey(lines: Lines, rules: Rules) -> dict[VmName, Inspection]:
     """The current state of every VM in libvirt."""
     with lines.line() as connection:
         names = sorted(VmName(domain.name()) for domain in connection.listAllDomains())
     found = ((name, look(lines, rules, name)) for name in names)
     return {name: inspected for name, inspected in found if inspected is not None}
+
+
+def _uncopied(written: Content, live: Content, rules: Rules) -> str:
+    """Return the state on this node that the cluster does not copy, in words."""
+    copied = {kind.need for content in (written, live) for kind in copied_places(content, rules)}
+    return " and ".join(sorted(set(_own_state(written, live, rules)) - copied))
 
 
 def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = None) -> Inspection:
@@ -178,12 +191,9 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         live = replace(live, generation=0, suspended="", ending=False)
     runs, released = VmState.SUSPENDED if state in STILL else VmState.RUNNING, written.policy.managed is False
     pause = paused(domain, state, reason, live)
-    obstacle = immovable(domain, live, job) if active else ""
-    observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, obstacle, job == jobs.MIGRATION)
+    observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, "", job == jobs.MIGRATION)
     if active:
-        observed = replace(observed, snapshots=_snapshots(domain, rules.driver))
-    belongings = copied_places(live, rules)
-    uncopied = set(_own_state(written, live, rules)) - {kind.need for kind in (*belongings, *copied_places(written, rules))}
+        observed = replace(observed, immovable=immovable(domain, live, job), snapshots=_snapshots(domain, rules.driver))
     return Inspection(
         name=name,
         uuid=written.uuid,
@@ -193,13 +203,13 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         text=text,
         autostart=_autostart(domain),
         mistakes=written.mistakes,
-        own="" if why else " and ".join(sorted(uncopied)),
+        own="" if why else _uncopied(written, live, rules),
         off=reason if state == libvirt.VIR_DOMAIN_SHUTOFF else 0,
         saved=0 if active else saved(domain),
         defined=defined,
         written=None if active else Report(vm, None, unmanaged=why, let_go=released),
         job=job,
-        belongings=belongings,
+        belongings=copied_places(live, rules),
         parsed=parsed,
     )
 
@@ -253,14 +263,9 @@ def immovable(domain: Domain, live: Content, job: str) -> str:
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"
     if live.directories and domain.connect().getLibVersion() < VIRTIOFS_MIGRATES:
         return "libvirt before 10.5 cannot migrate a VM with virtiofs"
-    if has_shared_tpm(live) and not jobs.hands_tpm_over(domain.name()):
+    if has_shared_tpm(live.belongings) and not jobs.hands_tpm_over(domain.name()):
         return "its TPM state is on a share, which needs swtpm 0.8; on a local disk, the cluster copies it"
     return jobs.obstacle(domain.name(), job)
-
-
-def has_shared_tpm(found: Content) -> bool:
-    """Return whether the VM's TPM state is on a file system of the network."""
-    return any(kind.need == TPM_STATE and mount_of(place.path).remote for kind, place in found.belongings)
 
 
 def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:

@@ -30,6 +30,7 @@ from corolistener.sim.machine.executions import Executions
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.machine.vm_events import Tell
 from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Copy, Guest, Job, VmAction, kind_of, name_of
+from corolistener.sim.machine.vm_refusals import start_refusal
 from corolistener.sim.machine.vm_storage import StorageClient
 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
@@ -156,24 +157,12 @@ class Hypervisor(StorageClient):
             self.heap.after(self.chance.vary(takes, 0, takes), lambda: self._make(name, job))
         self.heap.after(takes, lambda: self._end(name, job))
 
-    def _barred(self, vm: Vm) -> str:
-        """Return why the start of the VM must be refused (hidden VM, name or UUID conflict); '' if there is no reason."""
-        if vm.name in self.hidden:
-            return "it would not be ours: the settings say so"
-        if not volumes_of(vm) <= self.volumes:
-            return f"cannot access {min(volumes_of(vm) - self.volumes)}"
-        if self.defined.get(vm.name, vm.uuid) != vm.uuid:
-            return "another VM of this name is defined here"
-        if any(each.vm.uuid == vm.uuid != "" and each.vm.name != vm.name for each in self.instances.values()):
-            return "it runs here under another name"
-        return ""
-
     def _make(self, name: VmName, job: Job) -> None:
         """Create the instance of a VM that is being started. The instance does not have its generation label yet."""
         hindered = self.frozen or any(fault.startswith("vm-start") for fault in self.faults)
         if job not in self.jobs.get(name, ()) or name in self.instances or hindered or not isinstance(job.action, StartVm):
             return
-        if self._barred(job.action.vm):
+        if start_refusal(self, job.action.vm):
             return
         if job.action.vm.storages <= self.storages and not self.locked(job.action.vm):
             instance = self.instances[name] = Instance(job.action.vm, making=True)
@@ -250,7 +239,7 @@ class Hypervisor(StorageClient):
     def _start(self, action: StartVm, instance: Instance | None) -> str:
         """Start a VM. Returns the reason for a failure, or '' on success."""
         vm = action.vm
-        if why := self._barred(vm):
+        if why := start_refusal(self, vm):
             return why
         if instance is None and not vm.storages <= self.storages:
             return f"cannot access storage {min(vm.storages - self.storages)}"

@@ -190,3 +190,24 @@ def proof(ledger: Ledger, node: NodeId) -> Proven | None:
     """Return the ledger's proof that a node runs nothing. Returns None if there is no proof, or if it is for another boot."""
     found = ledger.proofs.get(node)
     return None if found is None or (node in ledger.known and ledger.known[node].boot != found.boot) else found
+
+
+def cannot_store(world: Nodes, node: NodeId) -> bool:
+    """Return whether the node's state disk refuses writes."""
+    machine = world.machines[node]
+    return machine.memory.full or machine.read_only
+
+
+def view_records(world: Nodes, node: NodeId) -> bool:
+    """Return whether the node's view has a master, and all members of the view can commit ledger changes."""
+    master = False
+    members = world.daemons[node].pump.core.state.group.present if node in world.daemons else ()
+    for member in members:
+        daemon = world.daemons.get(member)
+        if daemon is None or not daemon.responsive or cannot_store(world, member) or not world.totem.hears(node, member):
+            return False
+        s = daemon.pump.core.state
+        if not s.lease.valid(world.clock(member)) or not s.replica.open:
+            return False
+        master = master or s.role.acting
+    return master and durable(world, members, node)

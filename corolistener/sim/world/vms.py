@@ -458,10 +458,10 @@ def once_known(vm_world: VmWorld, name: VmName, shows: Callable[[Instance], bool
             len(found) != 1
             or not shows(found[0][1])
             or not _visible(vm_world, *found[0])
-            or not _records(vm_world, found[0][0])
+            or not accounts.view_records(vm_world.world, found[0][0])
         ):
             since = max(since, heap.now)
-        if any(_cannot_store(vm_world, node) for node, _ in found):
+        if any(accounts.cannot_store(vm_world.world, node) for node, _ in found):
             since = heap.now + vm_world.world.options.timing.retry_most_ms  # a failed write is retried only after this time
         if heap.now - since >= KNOWN_MS:
             then()
@@ -490,23 +490,3 @@ def _visible(vm_world: VmWorld, node: NodeId, instance: Instance) -> bool:
     if row is None or row.node != node or ledger.panic is not None:
         return False
     return instance.running and hypervisor.listener is not None and not hypervisor.observed(instance).unmanaged
-
-
-def _cannot_store(vm_world: VmWorld, node: NodeId) -> bool:
-    machine = vm_world.world.machines[node]
-    return machine.memory.full or machine.read_only
-
-
-def _records(vm_world: VmWorld, node: NodeId) -> bool:
-    """Return whether the node's view has a master, and all members of the view can commit ledger changes."""
-    world, master = vm_world.world, False
-    members = world.daemons[node].pump.core.state.group.present if node in world.daemons else ()
-    for member in members:
-        daemon = world.daemons.get(member)
-        if daemon is None or not daemon.responsive or _cannot_store(vm_world, member) or not world.totem.hears(node, member):
-            return False
-        s = daemon.pump.core.state
-        if not s.lease.valid(world.clock(member)) or not s.replica.open:
-            return False
-        master = master or s.role.acting
-    return master and accounts.durable(world, members, node)

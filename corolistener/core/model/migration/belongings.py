@@ -7,11 +7,8 @@ import json
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
-from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm import COPY_KEY, Vm
 from corolistener.ids import NodeId, VmName
-
-KEY = "copy"
-"""The key in `Vm.later`. Only the master writes it; no report changes it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +53,7 @@ class Copies:
 
 def copy_of(vm: Vm) -> Copy | None:
     """Return the copy that the VM's row names, or None."""
-    text = dict(vm.later).get(KEY)
+    text = dict(vm.later).get(COPY_KEY)
     return _read(text) if text else None
 
 
@@ -75,9 +72,9 @@ def _read(text: str) -> Copy | None:
 
 def with_copy(vm: Vm, copy: Copy | None) -> Vm:
     """Return the VM with this copy, or without any."""
-    later = [pair for pair in vm.later if pair[0] != KEY]
+    later = [pair for pair in vm.later if pair[0] != COPY_KEY]
     if copy is not None:
-        later.append((KEY, json.dumps([copy.sha256, copy.node, copy.moving])))
+        later.append((COPY_KEY, json.dumps([copy.sha256, copy.node, copy.moving])))
     return replace(vm, later=tuple(sorted(later)))
 
 

@@ -14,8 +14,8 @@ from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, Sav
 from corolistener.core.protocol.events import BelongingsChanged, Outcome, Result
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.vms.belongings import standing
-from corolistener.core.vms.belongings.state import Custody, Pace
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.local_state import CopyPace, Custody
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
 
@@ -74,7 +74,7 @@ def _follow(s: VmsScope, custody: Custody, row: Placed, instance: Instance) -> N
         custody.active = False
         custody.files = False  # libvirt deletes the TPM state of a transient VM
         custody.changed = True
-        custody.pace = Pace()
+        custody.pace = CopyPace()
     elif instance.state is not None and instance.vm.is_same(row.vm.uuid):
         current = instance.generation == row.generation
         if current or not standing.outdated(s, custody, row):
@@ -124,8 +124,11 @@ def _next(
         if instance.sending or not _is_at_hand(s, row, copy):
             return None
         return RestoreRecords(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, copy.node != s.me)
-    if not _is_copy_due(s, custody, row, now):
-        return None
+    return _save(s, custody, row, now) if _is_copy_due(s, custody, row, now) else None
+
+
+def _save(s: VmsScope, custody: Custody, row: Placed, now: Instant) -> SaveCopy:
+    copy = copy_of(row.vm)
     custody.changed = False
     custody.pace.count(now)
     moving = bool(row.to) and row.live

@@ -6,7 +6,7 @@ from corolistener.core.protocol.actions import FetchCopy
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms.belongings.state import Key
+from corolistener.core.vms.local_state import Key
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, Ticket
 

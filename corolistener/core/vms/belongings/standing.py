@@ -11,8 +11,8 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms.belongings import fetching
-from corolistener.core.vms.belongings.state import Custody
 from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.local_state import Custody
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 

@@ -1,1 +1,1 @@
-"""What libvirt keeps for a VM on one host: reading it, storing and fetching copies of it, and putting it in place."""
+"""What libvirt keeps for a VM on one host: its kinds, its files, and the archive that holds them."""

@@ -3,11 +3,14 @@
 import contextlib
 import errno
 import os
+from collections.abc import Iterable
 from pathlib import Path
 
+from corolistener.core.model.needs import TPM_STATE
 from corolistener.effects.vm.belongings.archive import BYTES_MOST, Files
 from corolistener.effects.vm.belongings.kinds import LIBVIRT, Kind, Place
 from corolistener.host import files, storage_probe
+from corolistener.host.storage_probe import mount_of
 
 READS_MOST = 50
 
@@ -93,3 +96,8 @@ def discard(place: Place) -> None:
         with contextlib.suppress(OSError):  # libvirt sets up a new TPM only in an empty directory
             Path(place.directory, ".lock").unlink(missing_ok=True)
             os.rmdir(place.directory)
+
+
+def has_shared_tpm(belongings: Iterable[tuple[Kind, Place]]) -> bool:
+    """Return whether the VM's TPM state is on a file system of the network."""
+    return any(kind.need == TPM_STATE and mount_of(place.path).remote for kind, place in belongings)

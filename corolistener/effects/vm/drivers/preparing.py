@@ -5,9 +5,9 @@ from xml.etree import ElementTree
 
 import libvirt
 
+from corolistener.effects.vm.belongings.local_files import has_shared_tpm
 from corolistener.effects.vm.connections import Connection
 from corolistener.effects.vm.domain_xml import content
-from corolistener.effects.vm.inspection import has_shared_tpm
 
 
 def volumes_of(xml: str) -> list[tuple[str, str]]:
@@ -34,7 +34,7 @@ def prepare_target(uri: str, live: str, written: str) -> None:
     If an incoming migration fails, libvirt 9 deletes the TPM state of a VM that is not defined there, even on a share.
     """
     volumes = volumes_of(live)
-    shared_tpm = has_shared_tpm(content(live))
+    shared_tpm = has_shared_tpm(content(live).belongings)
     if not volumes and not shared_tpm:
         return
     with contextlib.closing(libvirt.open(uri)) as target:

@@ -4,7 +4,6 @@ Each method checks a rule of safety.md, "The argument". An action that a user ta
 must correct the result within `BY_HAND_MS`.
 """
 
-from collections.abc import Iterator
 from dataclasses import replace
 
 from corolistener.core.ledger import replication
@@ -25,6 +24,7 @@ from corolistener.sim.checkers.vms import belongings, changes, identity, volumes
 from corolistener.sim.checkers.vms.disarmed import Exemptions
 from corolistener.sim.checkers.vms.ends import started_again
 from corolistener.sim.checkers.vms.leaving import locked_at_farewell, vote_needed
+from corolistener.sim.checkers.vms.lineage import Lineage
 from corolistener.sim.machine.executions import Interval
 from corolistener.sim.machine.instances import image_of
 from corolistener.sim.machine.machines import Machine
@@ -50,7 +50,7 @@ class VmChecker(VmRule):
         self.unleased: dict[NodeId, int] = {}
         self.history: dict[Version, Rows] = {Version(): Rows()}
         self.met: set[Version] = set()
-        self.parents: dict[Version, Version] = {}
+        self.lineage = Lineage()
         self.versions: dict[NodeId, tuple[object, Version]] = {}
         self.suspect: dict[Version, tuple[Append, str]] = {}
         """Invalid ledger changes that a master has proposed, each with its violation, by the version that they would create."""
@@ -416,8 +416,8 @@ class VmChecker(VmRule):
             return
         seq = max(base.seq, message.line.seq + RINGS * base.recovery * (group.level >= ALONE_SINCE))
         opened = Version(seq, base.term + 1 if base.seq == seq else 0, 0, message.opener)
-        if self.parents.setdefault(opened, base) != base:
-            self.found(f"term {opened} continues {self.parents[opened]} and {base}")
+        if self.lineage.parents.setdefault(opened, base) != base:
+            self.found(f"term {opened} continues {self.lineage.parents[opened]} and {base}")
         if message.whole and self.history.get(base, message.rows) != message.rows:
             self.found(f"term {opened} says that version {base} has different content than it really has")
 
@@ -428,8 +428,8 @@ class VmChecker(VmRule):
             return
         self.versions[node] = daemon, kept.version
         self.exemptions.learn(kept.version, kept.ledger)
-        if kept.version.opener in self.opening and (term := replace(kept.version, index=0)) not in self.parents:
-            self.parents[term], self.recoveries[term] = self.opening.pop(term.opener)
+        if kept.version.opener in self.opening and (term := replace(kept.version, index=0)) not in self.lineage.parents:
+            self.lineage.parents[term], self.recoveries[term] = self.opening.pop(term.opener)
         if kept.version not in self.met:
             self.met.add(kept.version)
             self.records.placed |= {image_of(row.vm) for row in kept.ledger.placements.values()}
@@ -442,18 +442,6 @@ class VmChecker(VmRule):
         if self.history.setdefault(kept.version, rows) != rows:
             self.found(f"version {kept.version} has two contents: node {node} has {_differ(rows, self.history[kept.version])}")
 
-    def ancestry(self, version: Version) -> Iterator[Version]:
-        """Yield a ledger version and its ancestors. The parent of a version is the version from which its term started."""
-        yield version
-        while (version := replace(version, index=0)) in self.parents:
-            version = self.parents[version]
-            yield version
-
-    def contains(self, later: Version, earlier: Version) -> bool:
-        """Return whether the ledger version `later` equals `earlier` or descends from it."""
-        term = replace(earlier, index=0)
-        return any(each.index >= earlier.index for each in self.ancestry(later) if replace(each, index=0) == term)
-
     def _disks(self, version: Version) -> list[NodeId]:
         """Return the nodes whose disks have this ledger version or a descendant of it.
 
@@ -462,7 +450,9 @@ class VmChecker(VmRule):
         """
         kept = {node: machine.memory for node, machine in self.world.machines.items()}
         return [
-            n for n, m in kept.items() if self.contains(m.version, version) or (m.was.seq and self.contains(m.was, version))
+            n
+            for n, m in kept.items()
+            if self.lineage.contains(m.version, version) or (m.was.seq and self.lineage.contains(m.was, version))
         ]
 
     def _kept(self, version: Version, node: NodeId) -> bool:
@@ -474,7 +464,7 @@ class VmChecker(VmRule):
         """Return whether the VM's row in this node's ledger is stored on a majority of the nodes. A majority from before the
         nodelist grew is sufficient."""
         version = _version_of(s, name)
-        return s.replica.open and (self.contains(self.top, version) or self._kept(version, s.me))
+        return s.replica.open and (self.lineage.contains(self.top, version) or self._kept(version, s.me))
 
     def _stays_committed(self, node: NodeId, s: State) -> None:
         """Check that a committed ledger version is on a majority of disks, and that all later commits descend from it."""
@@ -488,20 +478,20 @@ class VmChecker(VmRule):
         if upto == self.top.index and same_term(s.replica.version, self.top):
             return
         version = replace(s.replica.version, index=upto)
-        for each in [each for each in self.recoveries if self.contains(version, each)]:
+        for each in [each for each in self.recoveries if self.lineage.contains(version, each)]:
             self.top = self._spared(self.recoveries.pop(each))
-        if self.contains(version, self.top):
+        if self.lineage.contains(version, self.top):
             if not self._kept(version, node):
                 self.found(f"node {node} treats version {version} as committed, but only {self._disks(version)} have it")
             self.top = version
-        elif not self.contains(self.top, version):
+        elif not self.lineage.contains(self.top, version):
             self.found(f"version {self.top} was committed and is lost: node {node} has committed {version} instead")
 
     def _spared(self, disks: list[Version]) -> Version:
         """Return the newest committed version that a recovery must keep: only what the named nodes alone had may be lost."""
-        terms = self.ancestry(self.top)
+        terms = self.lineage.ancestry(self.top)
         versions = (replace(term, index=index) for term in terms for index in range(term.index, -1, -1))
-        return next((each for each in versions if any(self.contains(had, each) for had in disks)), Version())
+        return next((each for each in versions if any(self.lineage.contains(had, each) for had in disks)), Version())
 
 
 def _version_of(s: State, name: VmName) -> Version:

@@ -5,11 +5,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from corolistener.core.protocol.actions import RestoreFiles, RestoreRecords, SaveCopy
-from corolistener.effects.vm.belongings import archive, local_files, records
+from corolistener.effects.vm.belongings import archive, local_files
 from corolistener.effects.vm.belongings.archive import Contents, Files
 from corolistener.effects.vm.belongings.kinds import Kind, Place
-from corolistener.effects.vm.belongings.store import CopyStore
 from corolistener.effects.vm.connections import Domain
+from corolistener.effects.vm.copies import records
+from corolistener.effects.vm.copies.store import CopyStore
 from corolistener.errors import EffectError
 
 

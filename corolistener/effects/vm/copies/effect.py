@@ -27,9 +27,9 @@ from corolistener.core.protocol.events import BelongingsChanged, Event, Outcome,
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.belongings import local_files
 from corolistener.effects.vm.belongings.kinds import Kind, Place
-from corolistener.effects.vm.belongings.operations import VmFiles
-from corolistener.effects.vm.belongings.store import CopyStore
 from corolistener.effects.vm.connections import Domain, Fault, plainly
+from corolistener.effects.vm.copies.operations import VmFiles
+from corolistener.effects.vm.copies.store import CopyStore
 from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.inflight import VmAction
 from corolistener.effects.vm.inspection import Inspection, copied_places, find
@@ -155,7 +155,7 @@ class BelongingsEffect:
         loop = asyncio.get_running_loop()
 
         def aside(path: Path) -> None:
-            loop.call_soon_threadsafe(self._told, "vm-state-kept", {"vm": name, "path": path})
+            loop.call_soon_threadsafe(lambda: self._told("vm-state-kept", {"vm": name, "path": path}))
 
         return VmFiles(self.store, uuid, dict(places), aside)
 

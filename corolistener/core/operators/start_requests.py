@@ -1,0 +1,106 @@
+"""How the master decides `vm start`."""
+
+from dataclasses import replace
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.membership import presence
+from corolistener.core.model import needs
+from corolistener.core.model.reports import Report
+from corolistener.core.model.rows import Placed
+from corolistener.core.operators.overcommit import Admission
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import choices, holds, inputs
+from corolistener.core.placement.planner import Placement
+from corolistener.core.protocol import commands
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.requests import (
+    StartRequest,
+)
+from corolistener.core.recovery import adoption, homes
+from corolistener.ids import NodeId, VmName
+
+
+def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission: Admission) -> Placed:
+    """Return the row that starts the VM. Raises Refusal."""
+    row = _started(s, _cleared(s, before, request), request.node)
+    admission.start(before, row)
+    admission.warning = _blank(s, before, request) or admission.warning
+    _note_start(s, before, row)
+    return homes.ordered(s, row) if row.node != before.node else row
+
+
+def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
+    """Return a warning if `--force` starts a VM without its state. Scripts for earlier releases rely on that start."""
+    away = request.node not in (NodeId(0), row.node) or not presence.here(s, row.node)
+    blank = holds.blank_state(row.vm) if away and request.force and not request.blank_state else ""
+    return blank and f"{row.vm.name} starts {blank}"
+
+
+def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
+    """Return the row from which the VM starts. Raises Refusal if the start would drop data and is not forced."""
+    name, where, here = row.vm.name, presence.called(s, row.node), presence.here(s, row.node)
+    if here and member_reports.report_of(s, name, row.node) is not None:
+        return row
+    away = request.node not in (NodeId(0), row.node)
+    if here and away and adoption.edit_pending(s, row):
+        raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
+    if request.force:
+        return replace(row, vm=holds.overruled(row.vm, request.blank_state))
+    if here and name in s.group.peers[row.node].inventory.saved:
+        use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
+        mend = f"there, `{use}` continues with it, and `{discard}` discards it"
+        raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
+    code = "saved" if needs.own(row.vm, needs.SAVED) else "disks" if needs.own(row.vm, needs.LAST_DISKS) else ""
+    if code or (away and needs.own(row.vm)):
+        raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
+    return row
+
+
+def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
+    name, instance = row.vm.name, member_reports.report_of(s, row.vm.name, row.node)
+    anew = replace(row, on=True, tried=(), generation=row.generation + 1)
+    if not presence.here(s, row.node):
+        return _started_elsewhere(s, anew, node)
+    if node in (NodeId(0), row.node):
+        return replace(row, on=True) if instance is not None else anew
+    if instance is not None and instance.unmanaged:
+        raise unmanaged(s, name, row.node, instance)
+    if instance is not None or not member_reports.released(s, row, node=row.node):
+        raise Refusal(
+            "runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
+        )
+    if why := inputs.fits(s, row.vm, node):
+        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
+    return replace(anew, node=node)
+
+
+def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:
+    """Return the ledger row that starts a lost node's VM on `node`, even if the VM is frozen or off. May raise Refusal."""
+    name, lost = anew.vm.name, presence.called(s, anew.node)
+    if node in (NodeId(0), anew.node):
+        if anew.frozen:
+            mend = commands.about_vm("start --on NODE", name)
+            raise Refusal("frozen", f"{name} is frozen: it {anew.frozen}; `{mend}` after a proof")
+        return anew  # the master relocates the VM after a proof that the lost node runs nothing
+    if s.replica.ledger.proven(anew.node) is None:
+        why = f"{name} is on {lost}, which is lost, and nothing proves yet that it runs nothing; see `corolistener status`"
+        raise Refusal("no-proof", why)
+    for other in s.group.present:
+        if s.group.peers[other].inventory.instance_of(anew.vm) is not None:
+            raise Refusal("runs", f"{name} is on {presence.called(s, other)} as well: destroy that instance first")
+    if why := inputs.fits(s, anew.vm, node):
+        raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
+    return replace(anew, node=node, frozen="")
+
+
+def _note_start(s: OperatorsScope, before: Placed, row: Placed) -> None:
+    if row.node != before.node:
+        if not presence.here(s, before.node):
+            s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=row.node, was=before.node, generation=row.generation)
+        choices.chosen(s.out, Placement(row.vm, row.node), "ordered")
+
+
+def unmanaged(s: OperatorsScope, name: VmName, node: NodeId, report: Report) -> Refusal:
+    """Return the refusal for a VM that runs, but is not managed."""
+    return Refusal("unmanaged", f"{name} is not managed; runs on {presence.called(s, node)}: {report.unmanaged}")

@@ -1,0 +1,18 @@
+"""The starts that a simulated hypervisor refuses."""
+
+from corolistener.core.model.needs import volumes_of
+from corolistener.core.model.vm import Vm
+from corolistener.sim.machine.vm_storage import StorageClient
+
+
+def start_refusal(host: StorageClient, vm: Vm) -> str:
+    """Return why the start of the VM must be refused (hidden VM, name or UUID conflict); '' if there is no reason."""
+    if vm.name in host.hidden:
+        return "it would not be ours: the settings say so"
+    if not volumes_of(vm) <= host.volumes:
+        return f"cannot access {min(volumes_of(vm) - host.volumes)}"
+    if host.defined.get(vm.name, vm.uuid) != vm.uuid:
+        return "another VM of this name is defined here"
+    if any(each.vm.uuid == vm.uuid != "" and each.vm.name != vm.name for each in host.instances.values()):
+        return "it runs here under another name"
+    return ""
