@@ -25,7 +25,6 @@ from corolistener.core.protocol.events import (
     HypervisorLost,
     InstanceChanged,
     Outcome,
-    Result,
 )
 from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, in_this_loop, plainly, within, words
@@ -477,10 +476,8 @@ class Hypervisor:
         try:
             outcome = await self._until_lost(flight)
         except Fault as error:
-            if isinstance(action, StartVm) and error.code in operations.HOPELESS:
-                return Outcome(Result.REFUSED, str(error))
-            if isinstance(action, StartVm) and operations.is_locked(error.code, str(error)):
-                return Outcome(Result.LATER, str(error))
+            if isinstance(action, StartVm) and (refused := operations.refused_start(error)):
+                return refused
             raise EffectError(kind, str(error)) from error
         await self._writes.after(action, outcome)
         for fact, why in outcome.facts:

@@ -29,7 +29,7 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml
-from corolistener.effects.vm.connections import Connection, Domain, Lines, code, words
+from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
@@ -125,6 +125,13 @@ class Call:
 def is_other(domain: Domain, uuid: str) -> bool:
     """Whether the domain's UUID differs from `uuid`. Returns False if `uuid` is '' (unknown)."""
     return bool(uuid) and domain.UUIDString() != uuid
+
+
+def refused_start(error: Fault) -> Outcome | None:
+    """Return the outcome of a failed start, if the error shows whether a retry can help."""
+    if error.code in HOPELESS:
+        return Outcome(Result.REFUSED, str(error))
+    return Outcome(Result.LATER, str(error)) if is_locked(error.code, str(error)) else None
 
 
 def is_locked(error_code: int, why: str) -> bool:
