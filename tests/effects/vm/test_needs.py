@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
+from xml.etree import ElementTree
 
 import libvirt
 import pytest
@@ -11,7 +12,7 @@ from lab.hypervisor import domain_xml
 
 from corolistener.core.model.needs import live_needs, needs_of
 from corolistener.core.protocol.events import Result
-from corolistener.effects.vm import node_capacity
+from corolistener.effects.vm import needs, node_capacity
 from corolistener.effects.vm.needs import on_disk
 from corolistener.host.threads import detached
 
@@ -163,3 +164,17 @@ def test_a_vm_starts_and_migrates_without_its_cd(pair: tuple[WithCd, WithCd], cl
 def test_a_kernel_without_huge_pages_lacks_them(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr("corolistener.effects.vm.needs.HUGEPAGES", tmp_path / "missing")
     assert not on_disk("hugepages of any size")
+
+
+@pytest.mark.parametrize(
+    ("option", "value", "needed"),
+    [
+        ("-fw_cfg", "name=opt/com.coreos/config,file=/srv/web.ign", ["file /srv/web.ign"]),
+        ("-chardev", "file,id=log,path=/srv/logs/web", ["directory /srv/logs"]),
+        ("-append", "root=/dev/vda", []),
+    ],
+)
+def test_paths_on_qemus_command_line_are_needs(option, value, needed):
+    arguments = f"<q:arg value='{option}'/><q:arg value='{value}'/>"
+    top = ElementTree.fromstring(f"<domain xmlns:q='qemu'><q:commandline>{arguments}</q:commandline></domain>")
+    assert [each for each in needs.needs_of(top) if "/" in each] == needed

@@ -173,3 +173,21 @@ def test_a_new_volume_moves_and_a_secret_needs_its_value(made):
     n1.cli("vm", "stop", "db", "--force")
     n1.cli("vm", "start", "db", "--on", "n1")
     assert holder(made, "db") is n1
+
+
+def test_a_vm_whose_copy_is_lost_starts_blank_only_by_those_words(made):
+    n1, n2, n3 = made.on
+    start(made, n3, "win", with_uefi(xml_of("win", memory_mib=128)))
+    key = tpm_key(n3)
+    n1.cli("vm", "stop", "win", "--force")
+    wait_for(lambda: not shown(n1, "win")["bound"], "it is copied")
+    n3.power_off()
+    wait_for(lambda: n1.cli("fence", "n3", check=False).returncode == 0, "n3 is proven off")
+    for node in (n1, n2):
+        shutil.rmtree(node.path(COPIES))
+
+    assert n1.cli("vm", "start", "win", "--on", "n1", "--force", "--timeout", "5", check=False).returncode
+    wait_for(lambda: "--blank-state" in n1.cli("vm", "show", "win").stdout, "the operator is told the way")
+    assert "win" not in n1.hypervisor.virsh("list", "--name")
+    n1.cli("vm", "start", "win", "--blank-state")
+    assert tpm_key(holder(made, "win")) != key

@@ -134,3 +134,17 @@ def test_a_guest_that_panics_is_restarted_although_libvirt_preserves_it() -> Non
         wait_for(lambda: noted(node, "vm-crashed", vm="web"), "the panic counts as a crash")
         wait_for(lambda: made.witness.starts("web") == 2, "it has booted again")
         assert "running" in reason(node, "web")
+
+
+def test_a_guest_that_its_own_watchdog_has_paused_boots_again() -> None:
+    with vms(fencing=NO_AGENT) as made:
+        n3 = made.node(3)
+        made.cluster.storage.create_image("web")
+        n3.hypervisor.define(
+            "web", domain_xml("web").replace("</devices>", "<watchdog model='ib700' action='pause'/></devices>")
+        )
+        n3.hypervisor.virsh("start", "web")
+        made.cared_for("web")
+        n3.hypervisor.virsh("qemu-monitor-command", "web", "--hmp", "o /b 0x443 15")  # arms it with the shortest timeout
+        wait_for(lambda: noted(n3, "vm-started", vm="web"), "it boots again")
+        made.runs_on("web", n3)

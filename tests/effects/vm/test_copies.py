@@ -1,0 +1,82 @@
+"""Torn, large and damaged files never take the place of a good copy."""
+
+import random
+
+import pytest
+
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import RestoreFiles, SaveCopy
+from corolistener.effects.vm.belongings import archive
+from corolistener.effects.vm.belongings.kinds import KINDS, Place
+from corolistener.effects.vm.copies.operations import VmFiles
+from corolistener.effects.vm.copies.store import CopyStore
+from corolistener.errors import EffectError
+from corolistener.wire.pull import COPY_MOST
+
+VM = Vm("win", 1024, uuid="u")
+TPM = next(kind for kind in KINDS if kind.name == "tpm")
+
+
+def blob(content):
+    return bytes(6) + (10 + len(content)).to_bytes(4, "big") + content
+
+
+@pytest.fixture
+def state(tmp_path):
+    path = tmp_path / "tpm2/tpm2-00.permall"
+    path.parent.mkdir()
+    path.write_bytes(blob(b"key"))
+    return path
+
+
+@pytest.fixture
+def aside():
+    return []
+
+
+@pytest.fixture
+def files(tmp_path, state, aside):
+    store = CopyStore(tmp_path / "copies", lambda uuid: "")
+    return VmFiles(store, VM.uuid, {TPM: Place(str(state.parent))}, aside.append)
+
+
+def save(files, base=""):
+    return files.save(SaveCopy(1, VM, base, False, False), active=True)
+
+
+@pytest.mark.parametrize("length", [0, 8, 12])
+def test_a_torn_file_is_not_copied_and_is_replaced_before_a_start(files, state, length):
+    good = save(files)
+    state.write_bytes(blob(b"new")[:length])
+    assert save(files, good) == good
+    files.restore_files(RestoreFiles(1, VM, good, False))
+    assert state.read_bytes() == blob(b"key")
+
+
+def test_newer_state_stays_on_the_node_that_made_the_copy(files, state):
+    older = save(files)
+    state.write_bytes(blob(b"new"))
+    files.restore_files(RestoreFiles(1, VM, older, False))
+    assert state.read_bytes() == blob(b"new")
+
+
+def test_replaced_state_that_no_copy_has_is_put_aside(files, state, aside):
+    copy = save(files)
+    state.write_bytes(blob(b"other"))
+    files.restore_files(RestoreFiles(1, VM, copy, True))
+    assert state.read_bytes() == blob(b"key")
+    assert archive.unpacked(aside[0].read_bytes()) == {"tpm": {state.name: blob(b"other")}}
+
+
+def test_state_beyond_the_limit_is_refused(files, state):
+    state.write_bytes(blob(random.Random(1).randbytes(COPY_MOST)))
+    with pytest.raises(EffectError, match="larger than"):
+        save(files)
+
+
+def test_a_damaged_copy_is_not_put_in_place(files, state, tmp_path):
+    copy = save(files)
+    next(tmp_path.rglob("*.tar.gz")).write_bytes(b"damaged")
+    with pytest.raises(OSError, match="damaged"):
+        files.restore_files(RestoreFiles(1, VM, copy, True))
+    assert state.read_bytes() == blob(b"key")
