@@ -16,7 +16,7 @@ CONSOLE = "/var/log/libvirt/qemu/console"
 BOOT = f"uefi,firmware.feature0.name=secure-boot,firmware.feature0.enabled=no,kernel={SHARED}/vmlinuz,initrd={SHARED}/initrd"
 CREATE = f"""virsh vol-create-as vms web.qcow2 16M --format qcow2
 virt-install --name web --virt-type qemu --memory 256 --vcpus 1 --cpu Westmere --import --osinfo debian11 --network none \
-    --graphics none --noautoconsole --disk source.pool=vms,source.volume=web.qcow2,driver.type=qcow2,cache=none \
+    --graphics none --noautoconsole --disk vol=vms/web.qcow2,cache=none \
     --boot '{BOOT},kernel_args=console=ttyS0 quiet' --tpm default --serial file,path={CONSOLE}"""
 BACKUP = """echo '<domainbackup><incremental>{}</incremental><disks><disk name="vda" type="file">
     <target file="/var/lib/libvirt/images/increment"/></disk></disks></domainbackup>' >/tmp/backup
