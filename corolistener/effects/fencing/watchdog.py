@@ -47,7 +47,8 @@ class Mode(Enum):
 class Taken:
     """An armed watchdog.
 
-    - `timeout_ms`: the timeout that was read back from the device.
+    - `timeout_ms`: the timeout that was read back from the device, times `rounds`.
+    - `rounds`: how often the device's timer may run out before the reset.
     - `adopted`: True if the watchdog was already armed, and was taken over without a feed.
     - `stoppable`: False if the watchdog cannot be disarmed (nowayout).
     - `descriptor`: the file descriptor to keep for the next process, or None if a daemon restart needs no descriptor.
@@ -60,6 +61,12 @@ class Taken:
     stoppable: bool
     descriptor: int | None
     pretimeout_ms: int = 0
+    rounds: int = 1
+
+    @property
+    def set_ms(self) -> int:
+        """The timeout that the device has."""
+        return self.timeout_ms // self.rounds
 
 
 class Device(Protocol):
@@ -195,10 +202,10 @@ class Watchdog:
         promised_ms = self._resting.timeout_ms
         for pause_s in REOPEN_S:
             with contextlib.suppress(EffectError):
-                self._take(None, promised_ms)
+                self._take(None, self._resting.set_ms)
                 break
             time.sleep(pause_s)
-        taken = self._taken or self._take(None, promised_ms)
+        taken = self._taken or self._take(None, self._resting.set_ms)
         if taken.timeout_ms > promised_ms:
             self._disarm(taken)
             raise EffectError("watchdog", f"{taken.identity} now has a timeout of {taken.timeout_ms} ms, not {promised_ms} ms")
@@ -207,11 +214,11 @@ class Watchdog:
 
     def _take(self, descriptor: int | None, timeout_ms: int) -> Taken:
         taken = self._device.take(descriptor, timeout_ms)
-        if taken.timeout_ms - taken.pretimeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
+        if taken.set_ms - taken.pretimeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
             self._device.stop()
             self._device.release()
             less = f" less a pretimeout of {taken.pretimeout_ms} ms" if taken.pretimeout_ms else ""
-            why = f"{taken.identity} has a timeout of {taken.timeout_ms} ms{less}"
+            why = f"{taken.identity} has a timeout of {taken.set_ms} ms{less}"
             raise EffectError("watchdog", f"{why}, and a restart may take {self._longer_than_ms} ms")
         kept = taken.adopted or self._kept_for_next(taken)
         self.found = (

@@ -33,6 +33,11 @@ from corolistener.errors import EffectError
 SYSFS = Path("/sys/class/watchdog")
 IPMI, IPMI_PARAMETERS = "IPMI", Path("/sys/module/ipmi_watchdog/parameters")
 """The identity that ipmi_watchdog reports, and the parameters of that module."""
+TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
+"""The identities of the watchdogs that may reset the machine only when their timer has run out twice (docs/fencing.md)."""
+IDENTITIES = {"softdog": "Software Watchdog", "xen_wdt": "xen_wdt"}
+"""The identities of the modules whose watchdog does not name its module in sysfs."""
+USUAL = "/dev/watchdog"
 FIRST = os.makedev(10, 130)
 """Device number of /dev/watchdog, the old name of the first watchdog."""
 INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
@@ -60,12 +65,16 @@ REMEDIES = {
 
 
 class DeviceFile:
-    """The watchdog device at `path`. Implements effects.watchdog.Device. `module` is loaded if the device is missing."""
+    """The watchdog device at `path`. Implements effects.watchdog.Device. `module` is loaded if the device is missing.
 
-    def __init__(self, path: str = "/dev/watchdog", module: str | None = None) -> None:
+    Every timeout that it returns is the time after which the machine is certainly reset.
+    """
+
+    def __init__(self, path: str = USUAL, module: str | None = None) -> None:
         self._path, self._module = path, module
         self._descriptor: int | None = None
         self._adopted = False
+        self._rounds = 1
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
         """Open the device, or take over `kept`. Raises EffectError if the device is missing, busy or unsuitable."""
@@ -74,6 +83,8 @@ class DeviceFile:
                 return self._adopt(kept)
             if self._module is not None and not os.path.exists(self._path):
                 _load(self._module)
+            elif self._module is not None and self._path == USUAL and _told(FIRST, "identity") in TWO_ROUNDS:
+                self._path = _device_of(self._module) or USUAL  # the kernel has loaded that driver unasked
             self._look()
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
             try:
@@ -100,7 +111,7 @@ class DeviceFile:
         """Set a shorter timeout, and return the timeout that was read back. Raises EffectError."""
         try:
             fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
-            return self._ms(WDIOC_GETTIMEOUT)
+            return self._reset_ms()
         except OSError as error:
             raise self._refusal("shorten", error) from error
 
@@ -111,12 +122,12 @@ class DeviceFile:
         """
         self.feed()
         try:
-            for seconds in range(timeout_ms // 1000, 0, -1):
+            for seconds in range(timeout_ms // 1000 // self._rounds, 0, -1):
                 with contextlib.suppress(OSError):
                     fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))
-                    if self._ms(WDIOC_GETTIMEOUT) <= timeout_ms:
+                    if self._reset_ms() <= timeout_ms:
                         break
-            return self._ms(WDIOC_GETTIMEOUT)
+            return self._reset_ms()
         except OSError as error:
             raise self._refusal("retime", error) from error
 
@@ -155,7 +166,7 @@ class DeviceFile:
         if identity != IPMI:
             with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
                 self._set(WDIOS_ENABLECARD)
-        return Taken(identity, self._ms(WDIOC_GETTIMEOUT), True, not _nowayout(kept), kept)
+        return Taken(identity, self._reset_ms(), True, not _nowayout(kept), kept, rounds=self._rounds)
 
     def _arm(self, timeout_ms: int) -> Taken:
         descriptor = self._open()
@@ -170,7 +181,7 @@ class DeviceFile:
             # Round up to whole seconds. Rounding down could make the timeout shorter than a restart of the daemon.
             fcntl.ioctl(descriptor, WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
         os.write(descriptor, FOOD)
-        return Taken(identity, self._ms(WDIOC_GETTIMEOUT), False, not nowayout, descriptor, self._pretimeout_ms())
+        return Taken(identity, self._reset_ms(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds)
 
     def _drop_pretimeout(self) -> None:
         if self._pretimeout_ms():
@@ -186,7 +197,12 @@ class DeviceFile:
     def _support(self) -> tuple[int, str]:
         answer = fcntl.ioctl(self._open(), WDIOC_GETSUPPORT, bytes(INFO.size))
         options, _, identity = INFO.unpack(answer)
-        return options, identity.split(b"\0", 1)[0].decode("utf-8", "replace") or self._path
+        name = identity.split(b"\0", 1)[0].decode("utf-8", "replace")
+        self._rounds = 2 if name in TWO_ROUNDS else 1
+        return options, name or self._path
+
+    def _reset_ms(self) -> int:
+        return self._rounds * self._ms(WDIOC_GETTIMEOUT)
 
     def _ms(self, request: int) -> int:
         answer = fcntl.ioctl(self._open(), request, NUMBER.pack(0))
@@ -217,6 +233,17 @@ def _load(module: str) -> None:
         raise EffectError("take", f"modprobe {module}: {error}") from None
     if done.returncode:
         raise EffectError("take", " ".join(done.stderr.split()) or f"modprobe {module} has failed")
+
+
+def _device_of(module: str) -> str:
+    """Load a module, and return the path of its watchdog; '' if it has none."""
+    with contextlib.suppress(EffectError):
+        _load(module)
+    for each in sorted(SYSFS.glob("watchdog*")):
+        driven_by = (each / "device/driver/module").resolve().name
+        if driven_by == module.replace("-", "_") or _text(each / "identity") == IDENTITIES.get(module, module):
+            return f"/dev/{each.name}"
+    return ""
 
 
 def objection(path: str) -> str:
