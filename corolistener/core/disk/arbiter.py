@@ -15,6 +15,7 @@ from corolistener.core.disk import beats
 from corolistener.core.disk.scope import DiskScope
 from corolistener.core.membership import admission, presence, uplink
 from corolistener.core.model.disk import Claim
+from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import Whole
 from corolistener.core.protocol.actions import CastVote
 from corolistener.core.protocol.log_codes import NoteCode
@@ -94,16 +95,24 @@ def yields(s: DiskScope, absent: frozenset[NodeId]) -> bool:
 
 def _contend(s: DiskScope, side: frozenset[NodeId], now: Instant) -> None:
     """Take the next step, if the last reading has followed the write of this node's claim."""
-    if why := _no_path(s):
+    if s.mode is Mode.LEAVING and not s.arbiter.bid:
+        _refuse(s, "this node is leaving, and would take the vote with it")
+    elif why := _no_path(s):
         if s.lease.ends is None:  # while the lease lasts, the path may come back in time
             _refuse(s, why)
     elif read_back(s):
         claims = _claims(s)
         against = marked_against(s, claims, side)
-        s.arbiter.beaten = bool(against)
+        s.arbiter.beaten = bool(against) or _is_deserted(s)
         _refuse(s, "" if overrules(s) else unknown(s, claims) or against or outdated(s, side))
         if not s.arbiter.refusal:
             _advance(s, {s.me: Claim()} | claims, now)
+
+
+def _is_deserted(s: DiskScope) -> bool:
+    """Return whether a node of the other half has written a cell without a claim: its cluster no longer has two halves."""
+    cells = (s.disk.cells.get(node) for node in s.arbiter.absent)
+    return any(cell is not None and cell.claim is None for cell in cells)
 
 
 def overrules(s: DiskScope) -> bool:
@@ -125,7 +134,12 @@ def unready(s: DiskScope) -> str:
     """Return why some half could not win a split that came now, or ''."""
     claims = _claims(s)
     marked = NOBODY.union(*(claim.mark for claim in claims.values())) & every(s)
-    return _no_path(s) or unknown(s, claims) or (f"{presence.listed(s, marked)} is not yet in sync" if marked else "")
+    if why := _no_path(s) or unknown(s, claims):
+        return why
+    if marked:
+        return f"{presence.listed(s, marked)} is not yet in sync"
+    slow = s.disk.slow or any(each.slow for each in s.disk.reports.values())
+    return "the heartbeat disk is too slow for a vote within a lease" if slow else ""
 
 
 def unclaimed(s: DiskScope) -> bool:

@@ -99,9 +99,9 @@ def _outvoted(s: FencingScope) -> str:
     if not s.quorum.holds(s.group.present):
         needed = [node for node in absent if node not in s.quorum.without[-1]]
         return _unknown(s, needed, absent)
-    if recount.listens(s) and not s.arbiter.beaten:
+    if recount.listens(s) and not recount.awaits_others(s):
         return _listening(s, absent)
-    return _unknown(s, absent) if s.arbiter.beaten or recount.missed_recovery(s) else ""
+    return _unknown(s, absent) if recount.awaits_others(s) or recount.missed_recovery(s) else ""
 
 
 def _listening(s: FencingScope, absent: list[NodeId]) -> str:

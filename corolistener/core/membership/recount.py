@@ -57,7 +57,19 @@ def granted(s: MembershipScope) -> bool:
         return s.quorum.said
     if s.quorum.quorate:
         return True
-    return s.matched and not listens(s) and not (s.arbiter.beaten and _may_be_overruled(s))
+    return s.matched and not listens(s) and not awaits_others(s)
+
+
+def awaits_others(s: MembershipScope) -> bool:
+    """Return whether members that have booted must not go on without the others, however long they have listened.
+
+    The others may have been recovered without them, and have removed them since. No ring would show that. Less than half of
+    the votes takes that risk only by an operator's word, and a half only unless the heartbeat disk speaks against it.
+    """
+    if not s.quorum.without or not _may_be_overruled(s):
+        return False
+    minority = not all(whole.met(s.group.present) for whole in s.quorum.wholes)
+    return s.arbiter.beaten or (minority and not s.replica.overruled)
 
 
 def missed_recovery(s: MembershipScope) -> bool:

@@ -37,6 +37,7 @@ from corolistener.effects.fencing.watchdog import Device
 from corolistener.effects.keeper.link import Keeper
 from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.ledger.store import Memory
+from corolistener.effects.peer import removal
 from corolistener.effects.peer.links import Links
 from corolistener.effects.peer.pull import Pull
 from corolistener.effects.service.checks import Checks
@@ -156,6 +157,7 @@ class Node:
         """
         deadline = self.keeper.open()
         recalled = await self.memory.recall()
+        recalled = replace(recalled, doubt=recalled.doubt or removal.doubt(Path(self.settings.cluster.corosync_conf)))
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()

@@ -26,7 +26,7 @@ from corolistener.core.model.config import ConfigId
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.effects.keys.keys import KEY_PATHS, install_keys, load_key
-from corolistener.effects.peer import old_nodes, settings_files
+from corolistener.effects.peer import old_nodes, removal, settings_files
 from corolistener.errors import ConfigError, PeerError, RequestRefused
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import node_here, own_addresses
@@ -450,6 +450,8 @@ def _settled(found: PullResult, wanted: Pull, local: Local | None) -> PullResult
         return replace(found, result=Pulled.CURRENT, keys=install_keys(best.keys, wanted.key_paths))
     if local is not None and best.id.version <= local.id.version and not regardless:
         return replace(found, result=Pulled.CURRENT, warnings=(*warnings, *_doubts(local, best)))
+    if local is not None and best.here is None and not regardless and node_here(local.facts.nodes) is not None:
+        removal.record(wanted.conf, local.text)
     try:
         Versions(wanted.conf).install(best.id, best.text, _here(best), regardless)
     except ConfigError as error:

@@ -168,14 +168,26 @@ def recovered(world: Nodes, nodes: Collection[NodeId], asked: NodeId) -> bool:
 
 
 def outvoted(world: Nodes, nodes: Collection[NodeId]) -> bool:
-    """Return whether these nodes are no quorum by the newest ledger among them, because too few of them are in sync."""
+    """Return whether these nodes are no quorum by the newest ledger among them, because too few of them are in sync.
+
+    After a boot, less than half of the votes is too few, unless an operator has recovered it (safety rule 30).
+    """
     replicas = [world.daemons[node].pump.core.state.replica for node in nodes if node in world.daemons]
     if not any(replica.ledger.extras for replica in replicas):
         return False
-    behind = sync.marked(max(replicas, key=lambda replica: replica.version).ledger, sync.OUT, sync.RETURNING)
+    ledger = max(replicas, key=lambda replica: replica.version).ledger
+    behind = sync.marked(ledger, sync.OUT, sync.RETURNING)
     every = voters(world)
     in_sync = every.voting(every.nodes - behind)
+    minority = 2 * every.votes(nodes) < every.votes(every.nodes)
+    if behind and minority and not sync.named(ledger) and all(_has_booted(world, ledger, node) for node in in_sync):
+        return True
     return bool(behind) and not in_sync <= set(nodes) and 2 * every.votes(in_sync & set(nodes)) < every.votes(every.nodes)
+
+
+def _has_booted(world: Nodes, ledger: Ledger, node: NodeId) -> bool:
+    daemon = world.daemons.get(node)
+    return daemon is not None and node in ledger.known and ledger.known[node].boot != daemon.pump.core.state.config.boot
 
 
 @lru_cache(maxsize=512)

@@ -10,6 +10,7 @@ from typing import Any
 import pytest
 
 from corolistener.confchange.apply import config_id
+from corolistener.effects.peer import removal
 from corolistener.effects.peer.pull import Pull, Pulled, pull, receive
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId
@@ -107,7 +108,11 @@ def test_a_newest_file_without_this_node_is_refused_and_no_older_one_taken(askin
         assert "no node in it has an address of this machine: was it removed from the cluster?" in result.warnings[0]
 
     asking.run(scene)
-    assert names(asking.directory) == ["corosync.conf", "key"]
+    assert names(asking.directory) == ["corolistener-removed", "corosync.conf", "key"]
+    path = asking.directory / "corosync.conf"
+    assert "have removed this node" in removal.doubt(path)
+    path.write_text("# the file of a new join")
+    assert not removal.doubt(path)
 
 
 def test_this_machine_s_node_is_found_by_its_address_even_under_another_id(asking: Asking) -> None:
