@@ -97,7 +97,8 @@ def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     if node in s.fencing.requested or s.replica.ledger.proven(node) is not None:
         return 0
     half = sync.halves(s) and not replication.enough(s, s.group.present)
-    doubted_ms = uplink.doubted_ms(s, now) if half else 0
+    decided = s.uplink.dead and node in s.arbiter.won  # the other half cannot go on, and the link may never return
+    doubted_ms = uplink.doubted_ms(s, now) if half and not decided else 0
     if node in s.fencing.met:
         return doubted_ms
     awaited = s.fencing.awaited.get(node)

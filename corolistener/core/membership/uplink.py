@@ -12,12 +12,14 @@ from corolistener.ids import Instant
 
 
 def changed(s: MembershipScope, event: UplinksChanged, now: Instant) -> None:
-    """Record whether the public link is dead: the device of the cloud IP, or without a cloud IP, a bridge of a VM."""
+    """Record whether the public link is dead: the device of the cloud IP, or without one, all bridges of running VMs."""
     if s.config.cloud is not None:
         dead = s.config.cloud.device in dict(event.lost)
     else:
         unmet = Health(uplinks=event.lost).cut_off
-        dead = any(not needs.needs_of(row.vm).isdisjoint(unmet) for row in s.replica.ledger.placements.values())
+        wanted = needs.of_all(row.vm for row in s.replica.ledger.placements.values() if row.on)
+        links = {need for need in wanted if need.startswith(("bridge ", "device "))}
+        dead = bool(links) and links <= unmet.keys()
     if dead != s.uplink.dead:
         s.uplink.dead = dead
         s.uplink.back_at = None if dead else now
