@@ -95,6 +95,7 @@ active proctype cluster() {
         l[lead].synced != l[lead].counted -> change(l[lead].synced, l[lead].synced)
     }
     :: d_step { MAY_CHANGE && l[lead].synced != l[lead].counted -> change(l[lead].counted, l[lead].counted) }
+    :: d_step { MAY_CHANGE && l[lead].counted != ALL && SIZE(view & l[lead].synced) >= 2 -> change(l[lead].synced, ALL) }
     :: d_step {
         view && !committed ->
         stored = 0;

@@ -6,7 +6,7 @@ a node is returning (core/ledger/sync). Once that is committed, every quorum of 
 such a node confirms no lease without the members that stay. So the second change needs only those members, and no proof.
 """
 
-from corolistener.core.ledger import replication, sync
+from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.levels import RESIGN_SINCE
 from corolistener.core.model.lifecycle import Mode
@@ -52,8 +52,8 @@ def _all_committed(s: LedgerScope) -> bool:
 
 
 def _staying(s: LedgerScope) -> frozenset[NodeId]:
-    """Return the members with a vote that are neither leaving nor out of sync."""
-    members = {node for node in s.group.present if not s.group.peers[node].leaving}
+    """Return the members with a vote that are neither leaving nor out of sync, and can store the ledger."""
+    members = {node for node in s.group.present if not s.group.peers[node].leaving}.difference(state_disk.unwritable(s))
     return (sync.voting(s) - sync.marked(s.replica.ledger, sync.OUT)) & members.union(s.group.pending)
 
 
@@ -74,7 +74,7 @@ def _strands(s: LedgerScope) -> bool:
 def next_rows(s: LedgerScope) -> Rows:
     """Return the master's next change of the nodes that are in sync. Each change waits for the commit of the last."""
     if not _strands(s):
-        return sync.next_rows(s)
+        return sync.next_rows(s) or _votes_returned(s)
     if not _all_committed(s):
         return EMPTY
     ledger, staying = s.replica.ledger, _staying(s)
@@ -84,6 +84,20 @@ def next_rows(s: LedgerScope) -> Rows:
     if others := sync.voting(s) - staying - sync.marked(ledger, sync.OUT, sync.RETURNING):
         return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(others)))
     return Rows(extras=tuple(sync.row(node, sync.OUT) for node in sorted(undecided)))
+
+
+def _votes_returned(s: LedgerScope) -> Rows:
+    """Return the change that makes absent nodes count again, once the members that stay are a majority without them.
+
+    Otherwise such a node could not stand in for a member that dies. A node that an operator has named must return itself.
+    """
+    ledger = s.replica.ledger
+    absent = sync.marked(ledger, sync.OUT) - sync.named(ledger) - set(s.group.peers)
+    if not absent or sync.halves(s) or not _all_committed(s) or s.group.level < RESIGN_SINCE:
+        return EMPTY
+    if not all(whole.kept(_staying(s)) for whole in s.quorum.wholes):
+        return EMPTY
+    return Rows(extras=tuple(sync.row(node, sync.RETURNING) for node in sorted(absent) if s.entry(node) is not None))
 
 
 def proceed(s: LedgerScope) -> None:
