@@ -133,6 +133,8 @@ def _foreign(s: DiskScope, reading: Reading) -> bool:
 def _read(s: DiskScope, reading: Reading, now: Instant) -> None:
     disk, ours = s.disk, cluster(s)
     cells = {cell.node: cell for cell in reading.cells if cell.node == s.me or not ours or cell.cluster in ("", ours)}
+    if disk.why or (now >= disk.began + late_ms(s) and disk.took_ms < late_ms(s)):
+        disk.back_at = now
     disk.before, disk.cells = disk.cells, cells
     disk.unreadable = (*reading.unreadable, *(cell.node for cell in reading.cells if cell.node not in cells))
     disk.mail, disk.file = {mail.node: mail for mail in reading.mail}, reading.file
@@ -154,6 +156,8 @@ def _look_for_heirs(s: DiskScope, now: Instant) -> None:
     disk.written_off = any(s.me in proven for proven in ledgers)
     if ledgers or _no_quorum_elsewhere(s, now):
         disk.spared_at = disk.began
+    if not any(cell.leased for cell in _fresh(s, now)):
+        disk.alone_at = disk.began
 
 
 def _fresh(s: DiskScope, now: Instant) -> list[Cell]:

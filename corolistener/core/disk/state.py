@@ -110,6 +110,7 @@ class DiskState:
     - `cells`, `unreadable`, `mail`, `file`: the last reading. `before`: the cells of the reading before it.
     - `moved`: for each node, when its cell was last found newer than all before. `ranks`: the rank of that cell.
     - `spared_at`: when the disk last showed that no other node has taken this node's VMs.
+    - `alone_at`: when it last showed no other node that moves and has a lease. `back_at`: when it answered after an outage.
     - `written_off`: True if the last reading showed a node that has a lease, and a proof that this node runs nothing.
     - `turn`: counts the readings that need a full pass.
 
@@ -139,6 +140,8 @@ class DiskState:
     moved: dict[NodeId, Instant] = field(default_factory=dict)
     ranks: dict[NodeId, tuple[int, int]] = field(default_factory=dict)
     spared_at: Instant = Instant(0)
+    alone_at: Instant = Instant(0)
+    back_at: Instant | None = None
     written_off: bool = False
     turn: int = 0
 

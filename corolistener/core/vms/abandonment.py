@@ -42,7 +42,7 @@ def abandoned_at(s: VmsScope) -> Instant | None:
     if disk.written_off:
         waits_ms = least_ms(s)
     else:
-        since, waits_ms = max(since, disk.spared_at, s.storages.back_at), endurance.patience_ms(_means(s))
+        since, waits_ms = max(since, disk.spared_at, disk.alone_at, s.storages.back_at), endurance.patience_ms(_means(s))
     return None if waits_ms is None else Instant(since + waits_ms)
 
 

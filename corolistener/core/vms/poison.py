@@ -37,8 +37,13 @@ def left_behind(s: VmsScope, now: Instant) -> bool:
 
 
 def _chances(s: VmsScope) -> list[Instant]:
-    """Return until when this node tries to rejoin before it obeys: a new process, and a node in a quorate ring."""
+    """Return until when this node tries to rejoin before it obeys: a new process, and a node in a quorate ring.
+
+    So does a node whose disk has just returned. If both use one cable, the ring follows within a lease.
+    """
     at = [] if s.lease.ever_held or s.adopt_until is None else [s.adopt_until]
+    if s.disk.back_at is not None:
+        at.append(Instant(s.disk.back_at + s.config.timing.lease_ms))
     rejoining = s.disk.promise.rejoining
     return at if rejoining is None else [*at, Instant(rejoining + s.config.timing.hello_ms)]
 
