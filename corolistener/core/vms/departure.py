@@ -32,6 +32,7 @@ def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     if s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
     s.departure.halting = s.departure.halting or (event.host_stops and s.arming.spares)
+    s.departure.host_stops = event.host_stops
     s.departure.reboots = event.reboots
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
         s.departure.emptying = s.departure.ask_at = now

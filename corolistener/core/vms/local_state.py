@@ -98,6 +98,7 @@ class Leaving:
     """The earliest time at which this leaving node repeats its request to enter maintenance."""
     adoption_until: Instant | None = None
     """Until when this node delays its farewell, because the master may be adopting one of its VMs."""
+    host_stops: bool = False
     reboots: bool = False
     halting: bool = False
     """True if the host is shut down while this node has stood down. Its guests cannot move, and must not lose their power."""

@@ -217,7 +217,7 @@ def disarm(s: VmsScope) -> bool:
         s.watchdog.disarming = True  # no other node relies on it: this node has stood down, or no ledger contains its VMs
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True
-    if _unheard(s) and suspended(s) and not s.instances.any:
+    if _disarms_unannounced(s):
         # Without quorum, the ledger cannot record the disarming. No VM is here, so it is safe to disarm anyway. Otherwise the
         # watchdog would reset the node during its shutdown.
         s.watchdog.disarming = True
@@ -230,6 +230,16 @@ def disarm(s: VmsScope) -> bool:
         s.out.do(DisarmWatchdog(s.out.ticket()))
         return True
     return not s.quorate or replication.stranded(s)
+
+
+def _disarms_unannounced(s: VmsScope) -> bool:
+    return (_unheard(s) or _leaves_vms_behind(s)) and suspended(s) and not s.instances.any
+
+
+def _leaves_vms_behind(s: VmsScope) -> bool:
+    """Return True if the host is shut down with VMs that no node has taken. The timeout then stays a proof, as after a power
+    loss, because the other nodes may stop before they have stored the farewell."""
+    return s.departure.host_stops and any(row.on for row in s.replica.ledger.on(s.me))
 
 
 def _unheard(s: VmsScope) -> bool:
