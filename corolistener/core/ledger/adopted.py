@@ -56,10 +56,13 @@ def has_term(s: LedgerScope, node: NodeId) -> bool:
 
 
 def keeps_removed(s: LedgerScope, node: NodeId, name: VmName) -> bool:
-    """Return True if this term has removed a row with this name, and the member's disk may still have it (safety rule 9)."""
-    if name in s.replica.ledger.placements or name not in s.replica.changed:
+    """Return True if the member's disk may still have a removed row with this name (safety rule 9).
+
+    Any earlier term may have removed one, so the member must have stored the current term.
+    """
+    if name in s.replica.ledger.placements:
         return False
-    return not has_term(s, node) or s.replica.acks[node].index < s.replica.changed[name]
+    return not has_term(s, node) or s.replica.acks[node].index < s.replica.changed.get(name, 0)
 
 
 def awaits_disk(s: LedgerScope, node: NodeId) -> bool:
