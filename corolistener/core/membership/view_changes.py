@@ -29,7 +29,7 @@ from corolistener.core.model.view import NO_RING, Epoch
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Departure, GroupChanged, QuorumChanged, RingChanged, VotesCounted
 from corolistener.core.protocol.log_codes import LeaseLost, NodeLost, NoteCode
-from corolistener.core.protocol.messages import Absent, Heartbeat, Released, Verdict
+from corolistener.core.protocol.messages import Absent, Heartbeat, Hello, Released, Verdict
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import Instant, NodeId
 
@@ -276,11 +276,18 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     formed = s.group.close_round(now)
     expired, database = s.standing.lease_expired, s.config.database
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
-        s.out.hello = mine.capacity != s.config.vms.capacity
+        s.out.hello = _settings_changed(s, mine)
     s.standing.primary_joined = False
     s.standing.left_behind += s.me in formed.left_behind
     s.lease.next_at = now  # all members send a heartbeat now, which confirms the first lease at once
     yield ViewFormed(formed)
+
+
+def _settings_changed(s: MembershipScope, mine: Hello) -> bool:
+    """Return True if this node's settings have changed since it sent this Hello."""
+    vms = s.config.vms
+    said = mine.capacity, mine.relied_on, mine.fences, mine.agents_by_name
+    return said != (vms.capacity, s.config.relied_on, vms.fences, vms.agents_by_name)
 
 
 def _as_announced(s: MembershipScope) -> bool:
