@@ -55,7 +55,7 @@ from corolistener.core.protocol.messages import (
 )
 from corolistener.core.recovery import relocation
 from corolistener.core.state import State
-from corolistener.core.vms import activation, inventory
+from corolistener.core.vms import activation, arrivals, inventory
 from corolistener.core.xapi import liveset
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, NodeId
@@ -200,7 +200,9 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
             replication.term_delivered(s, sender, message)
         case Append():
             before = s.replica.ledger.panic
+            moving = frozenset(s.replica.ledger.moving)
             if replication.append_delivered(s, sender, message):
+                arrivals.begun(s, moving)
                 resignation.appended(s, message.rows)
                 relocation.settle_alarm(s, message.rows, before)
                 s.pace.count_news(adopted.rows_of_adoptions(message.rows), now)

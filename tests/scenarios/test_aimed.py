@@ -10,8 +10,6 @@ from corolistener.sim.runs.seeds import play
 from .runs import further, passes_aimed
 
 ALWAYS = range(5)
-KNOWN_GAPS = {("placement", 2_000_000_006): "safety.md: the network fails during a move"}
-"""Faults of the product. These seeds must fail until they are mended, and `scripts/release` lists them."""
 
 
 @pytest.mark.parametrize("aim", aimed.AIMS)
@@ -31,7 +29,5 @@ def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("aim", aimed.AIMS)
 @pytest.mark.parametrize("seed", further(25))
-def test_further(aim, seed, request):
-    if gap := KNOWN_GAPS.get((aim, seed)):
-        request.applymarker(pytest.mark.xfail(reason=gap, raises=AssertionError, strict=True))
+def test_further(aim, seed):
     passes_aimed(aim, seed, copies=True)

@@ -106,6 +106,7 @@ class Inventory:
     - `blocked`: VMs whose name is taken on the node by another VM (defined or running), each with the other VM's UUID.
     - `saved`: VMs that belong on the node and whose newest memory image is saved there.
     - `migrated`: VMs whose current move has ended here with a successful live migration.
+    - `unresumed`: VMs that are moving to the node, and have certainly not run there in this move.
     - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
@@ -127,6 +128,7 @@ class Inventory:
     number: int = field(default=0, compare=False)
     belongings: Copies = Copies()
     unprotected: int = 0
+    unresumed: tuple[VmName, ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

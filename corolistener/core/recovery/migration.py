@@ -12,6 +12,7 @@ from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
+from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
@@ -37,7 +38,7 @@ PASSING = (Pause.BUSY.value, Pause.STARTING.value)
 IN_TRANSIT_MS = 5000
 """How long to wait for reports about a VM that has left one node and does not run on the other one yet."""
 FAILOVER_FIRST_MS = 120_000
-"""How long after the loss of a node a drain waits for the proof. The wait has a limit, because the proof may never come."""
+"""How long a drain waits for a proof after that was due. If none is due, the time counts from the loss of the node."""
 
 
 # -- ending moves
@@ -84,7 +85,7 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
     why = moves.cancelled(row) or here.stuck or f"{presence.called(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
-    if moves.is_final(why) and here.state is not VmState.RUNNING:
+    if moves.is_final(why) and not _is_current(s, row, here):
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
     elif moves.is_final(why):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)
@@ -92,9 +93,16 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
         s.planning.back_off(row.vm.name, Instant(now + AGAIN_MS))
     if row.to not in lost:
         s.planning.failed_to.setdefault(row.vm.name, set()).add(row.to)
-    # A suspended instance may have run on the target node meanwhile, so its memory may be outdated.
-    anew = row.generation if here.state is VmState.RUNNING else row.generation + 1
+    anew = row.generation if _is_current(s, row, here) else row.generation + 1
     return replace(row, to=NodeId(0), live=True, asked=False, generation=anew)
+
+
+def _is_current(s: RecoveryScope, row: Placed, here: Report) -> bool:
+    """Return whether the memory on the source fits the disks. While it was suspended, the VM may have run on the target."""
+    if here.state is not VmState.SUSPENDED or not row.live or row.to not in s.group.present:
+        return here.state is VmState.RUNNING
+    paused = s.group.level >= PAUSED_SINCE
+    return paused and row.vm.name in s.group.peers[row.to].inventory.unresumed
 
 
 def asked(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed | None:
@@ -218,7 +226,11 @@ def _failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
     if not s.replica.ledger.maintenance:
         return {}
     unproven = (node for node in proofs.awaiting_recovery(s) if s.replica.ledger.proven(node) is None)
-    return {node: Instant(s.fencing.gone[node] + FAILOVER_FIRST_MS) for node in unproven if node in s.fencing.gone}
+    return {node: _given_up_at(s, node) for node in unproven if node in s.fencing.gone}
+
+
+def _given_up_at(s: RecoveryScope, lost: NodeId) -> Instant:
+    return Instant((proofs.due(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
 
 
 def free_slots(s: RecoveryScope, leaving: list[Placed]) -> int:
@@ -251,7 +263,17 @@ def busy(s: RecoveryScope, row: Placed) -> str:
         return ""  # it is restarted, whatever its state
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
+    if report is not None and _resumes(s, row, report):
+        return "it is about to be resumed"
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
+
+
+def _resumes(s: RecoveryScope, row: Placed, report: Report) -> bool:
+    """Return whether the VM's node has suspended the instance, and still tries to resume it."""
+    failing = any(
+        each.name == row.vm.name and (each.given_up or each.elsewhere) for each in s.group.peers[row.node].inventory.troubles
+    )
+    return (report.state, report.pause, report.generation) == (VmState.SUSPENDED, "", row.generation) and not failing
 
 
 def elsewhere(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Placed] = ()) -> Plan:

@@ -3,13 +3,15 @@
 The hypervisors transfer a VM without the daemons. It can arrive late, on a node that has no daemon or counts as switched off.
 """
 
+from collections.abc import Set
+
 from corolistener.core.ledger import member_reports
 from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import Instant
+from corolistener.ids import Instant, VmName
 
 CAUGHT_UP_MS = 50
 
@@ -57,3 +59,13 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     if source is not None and (source.stuck or (source.state is not None and not source.generation)):
         return False  # the migration has failed, or a user has started the VM there again
     return instance.expected or (member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated)
+
+
+def begun(s: VmsScope, moving: Set[VmName]) -> None:
+    """Take note of the moves to this node that a change of the ledger has begun. `moving`: the VMs that moved before it."""
+    ledger = s.replica.ledger
+    s.instances.unresumed &= ledger.moving
+    for name in ledger.moving - moving:
+        instance = s.instances.vms.get(name)
+        if ledger.placements[name].to == s.me and s.instances.known and (instance is None or not instance.there):
+            s.instances.unresumed.add(name)

@@ -56,6 +56,8 @@ class Instances:
     """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
     """The IP addresses of the instances; empty without the VM witness."""
+    unresumed: set[VmName] = field(default_factory=set)
+    """The VMs whose move to this node this process has watched from its beginning, and that have not run here since."""
     told: Inventory | None = None
     told_at: Instant = Instant(0)
     numbered: int = 0
@@ -221,6 +223,7 @@ class Instances:
         instance.ended_at, instance.assumed = None, False
         if observed.state is VmState.RUNNING:
             instance.ended = False
+            self.unresumed.discard(observed.vm.name)
         if instance.reported != before:  # most reports of the hypervisor change nothing
             self.turn += 1
 
@@ -278,6 +281,7 @@ class Instances:
     def lost(self) -> None:
         """Mark the state of all instances as uncertain, because the hypervisor does not respond."""
         self.known = False
+        self.unresumed.clear()
         self.turn += 1
         for instance in self.vms.values():
             instance.doubt = True

@@ -172,6 +172,7 @@ def inventory(
         blocked=tuple(sorted([*blocked, *namesakes])),
         saved=tuple(sorted(name for name in instances.saved if name in rows and written.saved(instances, rows[name], me))),
         migrated=_migrated(instances, ledger),
+        unresumed=_unresumed(instances, ledger, me),
         edited=tuple(written.edited(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
         unprotected=len(unmanaged),
@@ -191,6 +192,11 @@ def _unmanaged(instances: Instances, ledger: Ledger) -> list[Instance]:
     """Return the instances that are not in the ledger and will not be adopted."""
     others = (each for each in instances.vms.values() if each.state is not None)
     return [each for each in others if (each.unmanaged or each.foreign) and ledger.row_of(each.vm) is None]
+
+
+def _unresumed(instances: Instances, ledger: Ledger, me: NodeId) -> tuple[VmName, ...]:
+    rows = (ledger.placements[name] for name in sorted(instances.unresumed & ledger.moving))
+    return tuple(row.vm.name for row in rows if row.to == me and row.asked)
 
 
 def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:

@@ -340,6 +340,7 @@ def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operati
         case Operation.START:
             s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
         case Operation.RESUME:
+            s.instances.unresumed.discard(name)
             s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid))
         case Operation.SUSPEND:
             instance.unheard = rogues.unheard(s, instance, row)
