@@ -246,11 +246,30 @@ async def ipmi() -> None:
         await asyncio.sleep(EVERY_S)
 
 
-async def softdog() -> None:
-    """The guest's own watchdog is the first, so softdog becomes the second. Only the initramfs has modules and modprobe."""
+def provide_modprobe() -> None:
+    """Only the initramfs has modules and modprobe."""
     write(modprobe := Path("/run/modprobe"), '#!/bin/sh\nexec busybox chroot /proc/1/root /bin/busybox modprobe "$@"\n')
     os.chmod(modprobe, 0o755)
     os.environ["PATH"] += ":/run"
+
+
+async def intel() -> None:
+    """A named module goes before the chipset's watchdog. That one resets the machine within the announced time."""
+    provide_modprobe()
+    for module in ("softdog", "i6300esb"):
+        named = Watchdog(Mode.REQUIRED, DeviceFile(module=module), 4000)
+        tell(opened=await named.open(), **dict(named.found))
+        await disarm(named)
+    dog = watchdog(4000)
+    announced_ms = await dog.open()
+    tell(opened=announced_ms, **dict(dog.found))
+    await feed_for(dog, 1)
+    await asyncio.sleep(announced_ms / 1000)
+
+
+async def softdog() -> None:
+    """The guest's own watchdog is the first, so softdog becomes the second."""
+    provide_modprobe()
     for module in (None, "nothing", "softdog"):
         dog = Watchdog(Mode.AUTOMATIC, DeviceFile("/dev/watchdog1", module), 2000)
         tell(opened=await dog.open(), **dict(dog.found))
@@ -259,7 +278,7 @@ async def softdog() -> None:
     await asyncio.sleep(LONG_S)
 
 
-STORIES = {each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi)}
+STORIES = {each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, intel)}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

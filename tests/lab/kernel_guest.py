@@ -91,17 +91,20 @@ def accelerator() -> list[str]:
     return ["-accel", "tcg", "-icount", "shift=2"]
 
 
-def play(story: str, *, dog: str = "", module: str = "lab.guest_stories", drivers: str = "", bmc: str = "") -> Told:
+def play(
+    story: str, *, dog: str = "", module: str = "lab.guest_stories", drivers: str = "", bmc: str = "", intel: bool = False
+) -> Told:
     """Run a story of `module` in a new guest. `dog`: the options for its watchdog driver. `drivers`: more kernel modules.
 
     With `bmc`, the options for ipmi_watchdog, the guest's watchdog is that of an IPMI controller instead of i6300esb.
+    With `intel`, it is that of Intel's chipset.
     """
     python = [sys.executable, "-u", "-B", "-m", module, story]
     command = ["/usr/bin/env", "-i", f"PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests", "PATH=/usr/bin:/bin:/usr/sbin", *python]
-    return boot(RUN.format(command=shlex.join(command)), dog=dog, drivers=drivers, bmc=bmc)
+    return boot(RUN.format(command=shlex.join(command)), dog=dog, drivers=drivers, bmc=bmc, intel=intel)
 
 
-def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "", bmc: str = "") -> Told:
+def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "", bmc: str = "", intel: bool = False) -> Told:
     """Boot a guest whose pid 1 continues with the shell lines `then`, and watch it until it ends.
 
     Raise LabError with the console's text if it has not ended after LIMIT_S. Nothing of the guest is left in any case.
@@ -109,10 +112,14 @@ def boot(then: str, *, dog: str = "", memory: str = MEMORY, drivers: str = "", b
     with tempfile.TemporaryDirectory(prefix=f"corolab-{os.getpid()}-guest-") as place:
         directory = Path(place)
         load = f"busybox modprobe ipmi_si; busybox modprobe ipmi_watchdog {bmc}" if bmc else f"busybox modprobe i6300esb {dog}"
+        hardware = BMC if bmc else ()
+        if intel:
+            load = "busybox modprobe -a lpc_ich iTCO_wdt"
+            hardware = ("-machine", "q35", "-global", "ICH9-LPC.noreboot=off")
         initramfs(directory, INIT.format(dog=load, then=then, drivers=drivers))
         console = directory / "console"
         ours, its = socket.socketpair()
-        with ours, _process([*arguments(directory, its.fileno(), memory), *(BMC if bmc else ())], its):
+        with ours, _process([*arguments(directory, its.fileno(), memory), *hardware], its):
             try:
                 events = watch(ours, console)
             except TimeoutError:

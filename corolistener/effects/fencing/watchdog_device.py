@@ -35,8 +35,8 @@ IPMI, IPMI_PARAMETERS = "IPMI", Path("/sys/module/ipmi_watchdog/parameters")
 """The identity that ipmi_watchdog reports, and the parameters of that module."""
 TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
 """The identities of the watchdogs that may reset the machine only when their timer has run out twice (docs/fencing.md)."""
-IDENTITIES = {"softdog": "Software Watchdog", "xen_wdt": "xen_wdt"}
-"""The identities of the modules whose watchdog does not name its module in sysfs."""
+IDENTITIES = {"softdog": "Software Watchdog"}
+"""The identities of the watchdogs for which sysfs names neither their module, nor an identity that begins like it."""
 USUAL = "/dev/watchdog"
 FIRST = os.makedev(10, 130)
 """Device number of /dev/watchdog, the old name of the first watchdog."""
@@ -241,7 +241,8 @@ def _device_of(module: str) -> str:
         _load(module)
     for each in sorted(SYSFS.glob("watchdog*")):
         driven_by = (each / "device/driver/module").resolve().name
-        if driven_by == module.replace("-", "_") or _text(each / "identity") == IDENTITIES.get(module, module):
+        named = (_text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
+        if named or driven_by == module.replace("-", "_"):
             return f"/dev/{each.name}"
     return ""
 

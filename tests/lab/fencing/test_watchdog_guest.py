@@ -100,6 +100,12 @@ def test_the_watchdog_of_ipmi() -> None:
     assert [name for name, _ in told.events] == ["guest-reset"], told
 
 
+def test_the_watchdog_of_intels_chipset() -> None:
+    told = guest.play("intel", intel=True)
+    in_order(told, r"opened=4000 .*Software Watchdog", r"opened=4000 .*i6300ESB", r"opened=8000 .*iTCO_wdt", r"fed_s=1 ")
+    assert told.bitten, told
+
+
 def test_adoption_feeds_nothing() -> None:
     """The machine is reset, however often the device is adopted. Adoption also arms a stopped but unreleased device."""
     told = guest.play("adopted")
