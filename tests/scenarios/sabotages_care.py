@@ -18,6 +18,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "a blank node names its VMs before it could write anything": [
         (unlisted, "named", lambda s: True),
         (adopted, "unstored", lambda s, node: []),
+        (adopted, "keeps_removed", lambda *_: False),
     ],
     "a new node suspends VMs that no ledger knows": [(unlisted, "unknown", lambda s, name: False)],
     "corosync may run with more than the file says": [(LocalFile, "bump_version", lambda *_: None)],

@@ -28,5 +28,5 @@ DISK: dict[str, list[tuple[Any, str, Any]]] = {
     "a request of an earlier absence is obeyed": [(poison, "current", lambda s, mail: True)],
     "a node with a lease obeys a request": [(poison, "left_behind", lambda s, now: True)],
     "a node that cannot destroy its VMs feeds its watchdog": [(poison, "overdue", lambda s, now: False)],
-    "the disk never shows that no quorum exists": [(beats, "_no_quorum_elsewhere", lambda s, now: False)],
+    "the disk never shows that no quorum exists": [(beats, "_look_for_heirs", lambda s, now: None)],
 }
