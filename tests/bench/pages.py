@@ -52,6 +52,8 @@ GOALS = (
 )
 OTHERS = (
     ("vms/kill", "node killed, token 1000: SIGKILL → its VM runs elsewhere"),
+    ("state", "UEFI and TPM, on the share: SIGKILL → the VM runs elsewhere"),
+    ("state", "UEFI and TPM, copied: SIGKILL → the VM runs elsewhere"),
     ("database", "master killed: quorum callback → database writable"),
     ("list", "corolistener -l with a daemon"),
     ("planner", "plan, mixed, 1000 nodes, 100000 VMs, 1000 lost"),
@@ -141,7 +143,8 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
         "Other figures": listed(runs, OTHERS, targets=False),
         "Measure it yourself": origins(runs),
     }
-    readme = {"In the lab": compared(runs)}
+    recipe = {part: run for part, run in runs.items() if part == "storage/readme"}
+    readme = {"Figures": storages(recipe), "In the lab": compared(runs)}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():
