@@ -419,6 +419,8 @@ class Hypervisor:
             self._sights[name] = inspected
             self._upkeep.notice(self.lines, inspected, was)
             self._compare(inspected)
+            if name not in self._stale and inspected.text:
+                self._upkeep.rules.confirm(name, inspected.text)
         self._announced.definition(name, inspected)
         had = was.observed if was is not None else None
         if inspected is not None and inspected.observed is not None:

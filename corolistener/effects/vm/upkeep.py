@@ -25,9 +25,11 @@ CALL_S = 15.0
 BEHIND_S = 2.0
 """After a pause of this length, the guest's clock is set."""
 REVERTS = {
+    (libvirt.VIR_DOMAIN_EVENT_STOPPED, libvirt.VIR_DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT),
     (libvirt.VIR_DOMAIN_EVENT_DEFINED, libvirt.VIR_DOMAIN_EVENT_DEFINED_FROM_SNAPSHOT),
     (libvirt.VIR_DOMAIN_EVENT_STARTED, libvirt.VIR_DOMAIN_EVENT_STARTED_FROM_SNAPSHOT),
 }
+"""libvirt replaces the definition right after it has stopped the instance. The other events wait for the start of QEMU."""
 
 Tell = Callable[[str, Mapping[str, object]], None]
 
@@ -48,7 +50,7 @@ class Upkeep:
     def hear(self, news: Told) -> None:
         """Take note of an event of libvirt."""
         if news.kind == "lifecycle" and (news.event, news.detail) in REVERTS:
-            self.rules.reverted(VmName(news.name))
+            self.rules.reverted(VmName(news.name), time.monotonic())
 
     def notice(self, lines: Lines | None, inspected: Inspection, was: Inspection | None) -> None:
         """Log each new problem of a VM once, and turn off the autostart of a managed VM."""
@@ -98,7 +100,7 @@ class Upkeep:
         element = rules_of(inspected.text)
         if row is not None and not element and not self.rules.knows(name) and digest(inspected.text) != row.vm.definition:
             self._spawn(self._recall_rules(lines, inspected, row))
-        if lost := self.rules.lost(name, inspected.uuid, element):
+        if lost := self.rules.lost(name, inspected.uuid, element, time.monotonic()):
             self._spawn(self._write_rules(lines, inspected, lost))
 
     async def _recall_rules(self, lines: Lines, inspected: Inspection, row: Placed) -> None:

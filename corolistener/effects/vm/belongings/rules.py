@@ -1,12 +1,12 @@
 """Keeps a VM's rules from `vm set` through a revert, and through a definition that says nothing about them."""
 
-import time
 from dataclasses import dataclass
 
+from corolistener.effects.vm.domain_xml import rules_of
 from corolistener.ids import VmName
 
-REVERT_S = 3.0
-"""libvirt's event about a revert, and the reading of the reverted definition, come within this time, in either order."""
+OVERTAKES_S = 3.0
+"""A read can show the reverted definition this long before libvirt's first event about the revert arrives."""
 
 
 @dataclass(slots=True)
@@ -17,7 +17,8 @@ class Known:
     element: str
     former: str = ""
     changed_at: float = float("-inf")
-    reverted_at: float = float("-inf")
+    reverted: bool = False
+    """True from an event about a revert until the definition has `element` again, however long the revert takes."""
 
 
 class RuleMemory:
@@ -32,29 +33,31 @@ class RuleMemory:
     def forget(self, name: VmName) -> None:
         self._known.pop(name, None)
 
-    def reverted(self, name: VmName) -> None:
-        """Take note that libvirt has reverted the VM to a snapshot."""
-        if (known := self._known.get(name)) is not None:
-            known.reverted_at = time.monotonic()
+    def reverted(self, name: VmName, now: float) -> None:
+        """Take note that libvirt reverts the VM to a snapshot."""
+        if (known := self._known.get(name)) is None:
+            return
+        overtaken = known.former and now < known.changed_at + OVERTAKES_S
+        self._known[name] = Known(known.uuid, known.former if overtaken else known.element, reverted=True)
 
     def set_by_operator(self, name: VmName) -> None:
         """Take note of `vm set`: the next rules count, whatever has happened before."""
         if (known := self._known.get(name)) is not None:
             self._known[name] = Known(known.uuid, "")
 
-    def lost(self, name: VmName, uuid: str, element: str) -> str:
+    def lost(self, name: VmName, uuid: str, element: str, now: float) -> str:
         """Take note of the element in the VM's definition, which may be ''. Return the element that it must get, or ''."""
         known = self._known.get(name)
         if known is None or known.uuid != uuid:
             self._known[name] = Known(uuid, element)
-            return ""
-        if not element:
-            return known.element
-        if element != known.element:
-            known.former = known.element
-            known.element = element
-            known.changed_at = time.monotonic()
-        if known.former and abs(known.changed_at - known.reverted_at) < REVERT_S:
-            self._known[name] = Known(uuid, known.former)
-            return known.former
+        elif element != known.element:
+            if known.element and (known.reverted or not element):
+                return known.element
+            self._known[name] = Known(uuid, element, former=known.element, changed_at=now)
         return ""
+
+    def confirm(self, name: VmName, text: bytes) -> None:
+        """Take note of a definition that was read after the last event. If it has the rules, a revert is over."""
+        known = self._known.get(name)
+        if known is not None and known.reverted and rules_of(text) == known.element:
+            known.reverted = False
