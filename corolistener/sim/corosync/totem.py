@@ -151,6 +151,14 @@ class Totem:
             return False
         return self.parts.get(node, 0) == self.parts.get(other, 0) and frozenset((node, other)) not in self.deaf
 
+    def _links(self, node: NodeId, other: NodeId) -> bool:
+        """Return whether two corosyncs can be in one ring. knet ignores a node that a newer file has removed."""
+        return self.hears(node, other) and not self._ignores(node, other) and not self._ignores(other, node)
+
+    def _ignores(self, node: NodeId, other: NodeId) -> bool:
+        file = self.nodes[node].file
+        return other not in file.listed and file.version > self.nodes[other].file.version
+
     def reconsider(self) -> None:
         """Update the rings after a node or network change: break rings that lost a member, and schedule new rings."""
         components = self._components()
@@ -186,7 +194,7 @@ class Totem:
         found: list[set[NodeId]] = []
         for node in awake[first:] + awake[:first]:
             for component in found:
-                if all(self.hears(node, other) for other in component):
+                if all(self._links(node, other) for other in component):
                     component.add(node)
                     break
             else:
@@ -199,7 +207,7 @@ class Totem:
         if len(component) == 1:
             return False
         outside = [node for node, corosync in self.nodes.items() if node not in component and not corosync.frozen]
-        return any(self.hears(node, other) for node in component for other in outside)
+        return any(self._links(node, other) for node in component for other in outside)
 
     def _break(self, ring: Ring, of: dict[NodeId, frozenset[NodeId]]) -> None:
         """Choose how many of the messages in flight each partition still receives. The number is the same for all its nodes."""

@@ -152,8 +152,8 @@ class Counting:
 
     @staticmethod
     def begin(node: NodeId, file: FileRead) -> "Counting":
-        """Return the state after a start of corosync."""
-        return Counting(node, file, file.expected, half(file.expected), file.wait_for_all)
+        """Return the state after a start of corosync. The only node of a file has seen all nodes."""
+        return Counting(node, file, file.expected, half(file.expected), file.wait_for_all and file.listed != (node,))
 
     @property
     def device(self) -> int:

@@ -1,7 +1,7 @@
 """The simulated local state of a node: its disk, its devices and its programs, with realistic faults."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.protocol.actions import (
@@ -30,7 +30,7 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
-from corolistener.core.protocol.events import HoldingsFound, Outcome, Result, UplinksChanged
+from corolistener.core.protocol.events import HoldingsFound, LedgerRecalled, Outcome, Result, UplinksChanged
 from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.heap import Heap
@@ -102,6 +102,8 @@ class Machine:
     reload_refused: bool = False
     frozen: bool = False
     """True if the whole machine is frozen, so that no process runs."""
+    removed_from: bytes = b""
+    """The corosync.conf whose successor omits this node, if `config pull` has met one (effects/peer/removal)."""
     restarted_at: int | None = None
     """When its daemon last announced a restart."""
     out: bool = False
@@ -171,6 +173,13 @@ class Machine:
             return None, "status: no answer"
         runs = self.service and not ailments.status_mute and now >= ailments.started + ailments.start_ms
         return (True, "") if runs else (False, "it does not run")
+
+    def recalled(self) -> LedgerRecalled:
+        """Return the stored ledger for a starting daemon. A node that knows of its removal distrusts it."""
+        recalled = self.memory.recalled()
+        if self.removed_from == self.disk.text:
+            return replace(recalled, doubt=recalled.doubt or "the other nodes have removed this node")
+        return recalled
 
     def found(self) -> HoldingsFound:
         """Return what a starting daemon finds still active on this machine: the cloud IP, the locks and the service."""

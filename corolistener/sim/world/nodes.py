@@ -359,8 +359,11 @@ class Nodes(ABC):
         there = [n for n, daemon in self.daemons.items() if daemon.responsive and self.totem.hears(machine.id, n)]
         for other in sorted(there):
             cluster, text = self.machines[other].disk.load()
-            listed = cluster.node(machine.id) is not None  # the real command also rejects a file that omits this node
-            if listed and cluster.id.version > machine.disk.load()[0].id.version and not machine.disk.full:
+            if cluster.id.version <= machine.disk.load()[0].id.version or machine.disk.full:
+                continue
+            if cluster.node(machine.id) is None:
+                machine.removed_from = machine.disk.text
+            else:
                 machine.disk.install(cluster.id, text, machine.id)
 
     def read(self, node: NodeId) -> FileRead:
@@ -425,7 +428,7 @@ class Nodes(ABC):
             return
         self._incarnations += 1
         daemon = self.daemons[node] = Daemon(self, machine, f"run-{self._incarnations}")
-        daemon.take(machine.memory.recalled())
+        daemon.take(machine.recalled())
         daemon.take(machine.found())
         self._daemon_started(daemon)
         self.connect_later(node)
