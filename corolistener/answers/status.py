@@ -117,6 +117,16 @@ class Debt(TypedDict):
     proof_ms: NotRequired[Annotated[int, "Time until a timeout is a proof, in milliseconds. Missing if no timeout will be."]]
 
 
+class Verdict(TypedDict):
+    """Whether this node's side of the cluster may run its VMs, and take over those of lost nodes."""
+
+    state: Annotated[str, "acts, waits or needs-operator. A wait ends by itself."]
+    why: Annotated[str | None, "The reason, as a key of the table in safety.md. Null if the side acts."]
+    text: Annotated[str, "The reason as text, with the remedy if the side needs an operator."]
+    nodes: Annotated[list[int], "The absent nodes that the reason is about."]
+    wait_ms: NotRequired[Annotated[int, "For waits: the time that is left, in milliseconds."]]
+
+
 class Proven(TypedDict):
     """A node that runs nothing."""
 
@@ -302,6 +312,7 @@ class Status(TypedDict):
     owed: Annotated[list[Debt], "Lost nodes that may still run VMs."]
     proven: Annotated[list[Proven], "Nodes that are proven to run nothing."]
     alone: Annotated[str | None, "What one of two nodes waits for before it goes on alone, and what to do. Otherwise null."]
+    verdict: NotRequired[Annotated[Verdict, "Whether this side may act. An older daemon does not report it."]]
     foreign: Annotated[str | None, "Why the running corosync does not match corosync.conf, and what to do. Null if it matches."]
     unusable: Annotated[str | None, "Why the settings file cannot be used. The daemon then uses the last good settings."]
     hook: Annotated[

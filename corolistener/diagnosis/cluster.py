@@ -28,19 +28,28 @@ def _disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("no-quorum", ERROR, local=True)
 def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
-    if not answers["quorate"]:
-        info = answers.get("info")
-        votes = f" (votes present: {info['votes']}, needed: {info['quorum']})" if info else ""
-        yield Fault(
-            f"this node has no quorum: it can neither be master nor run VMs{votes}",
-            "start the other nodes, or repair the network",
-        )
+    if answers["quorate"]:
+        return
+    text = "this node has no quorum: it can neither be master nor run VMs"
+    info = answers.get("info")
+    if info and info["votes"] < info["quorum"]:
+        text += f" (votes present: {info['votes']}, needed: {info['quorum']})"
+    left = render.wait_left(answers)
+    yield Fault(text, f"wait for about {left}" if left else "start the other nodes, or repair the network")
 
 
 @rule("cannot-go-on-alone", ERROR, local=True)
 def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
-    for line in render.alone(answers):
-        yield Fault(line, "bring the other nodes back if you can")
+    if render.wait_left(answers) is None:
+        for line in render.alone(answers):
+            yield Fault(line, "bring the other nodes back if you can")
+
+
+@rule("waits-to-go-on", WARNING, local=True)
+def _waits_to_go_on(answers: Answers, names: Names) -> Iterator[Fault]:
+    if render.wait_left(answers) is not None:
+        for line in render.alone(answers):
+            yield Fault(line, "that ends by itself")
 
 
 @rule("corosync-foreign", ERROR, local=True)

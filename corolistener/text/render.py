@@ -154,6 +154,8 @@ GAPS = {
     "file system",
     "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
     "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",
+    "link-dead": "nothing would be taken over, because NODES cannot tell a lost node from its own dead public link: repair "
+    "that link",
     "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: add a fence "
     "agent for NODES (`corolistener fence agent add NODE PROGRAM`), or add a quorum device "
     "(`corolistener config qdevice HOST`)",
@@ -261,7 +263,18 @@ def first_lines(status: Status) -> list[str]:
 
 def alone(status: Status) -> list[str]:
     """Return the line that says what a lone node waits for, if it does."""
-    return [f"this node cannot go on alone: {status['alone']}"] if status["alone"] else []
+    if not status["alone"]:
+        return []
+    if (left := wait_left(status)) is not None:
+        return [f"this node waits for about {left}: {status['alone']}"]
+    return [f"this node cannot go on alone: {status['alone']}"]
+
+
+def wait_left(status: Status) -> str | None:
+    """Return how long this node's side still waits; None if it acts or needs an operator, or the daemon is older."""
+    if "verdict" not in status or "wait_ms" not in status["verdict"]:
+        return None
+    return duration(max(1000, status["verdict"]["wait_ms"]))
 
 
 def version(config: FileVersion) -> str:

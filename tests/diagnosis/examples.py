@@ -43,6 +43,10 @@ EXAMPLES = {
     "disarmed": {"panic": PANIC | {"disarmed_by": "root"}},
     "no-quorum": {"quorate": False},
     "cannot-go-on-alone": {"alone": "the quorum device does not vote"},
+    "waits-to-go-on": {
+        "alone": "no proof yet that n2 runs nothing",
+        "verdict": {"state": "waits", "why": "proof", "text": "no proof yet", "nodes": [2], "wait_ms": 95_000},
+    },
     "corosync-foreign": {"foreign": "it runs as another node"},
     "link-missing": {"missing_links": [{"node": 1, "other": 2, "heard_by": 3}]},
     "corosync-stopped": {"corosync_stopped": True},

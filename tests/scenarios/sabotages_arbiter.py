@@ -4,7 +4,7 @@ from typing import Any
 
 from corolistener.core.disk import arbiter, beats
 from corolistener.core.disk.state import Arbiter
-from corolistener.core.fencing import alone
+from corolistener.core.fencing import side
 from corolistener.core.model.disk import Claim
 from corolistener.core.model.quorum import Quorum
 
@@ -35,5 +35,5 @@ ARBITER: dict[str, list[tuple[Any, str, Any]]] = {
     "the mark is never erased": [(arbiter, "synced", lambda s, in_sync: s.arbiter.claim is None)],
     "the lease relies on votequorum's vote": [(Quorum, "cast", lambda self, nodes: self.device)],
     "a recovery leaves the former winner's mark": [(arbiter, "overrules", lambda s: False)],
-    "a half goes on before it has the disk's vote": [(alone, "voted", lambda s: True)],
+    "a half goes on before it has the disk's vote": [(side, "voted", lambda s: True)],
 }

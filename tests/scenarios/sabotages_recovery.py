@@ -5,7 +5,7 @@ from dataclasses import replace
 from typing import Any
 
 from corolistener.core.ledger import recovered, witnesses
-from corolistener.core.membership import formation, recount
+from corolistener.core.membership import formation, votes
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.rows import EMPTY, Version
 from corolistener.core.operators import lost_majority
@@ -29,6 +29,8 @@ def _oldest_continues(s: State, message: Recover) -> object:
         witnesses.versions = _versions
 
 
+_votes = votes.of
+
 RECOVERY: dict[str, list[tuple[Any, str, Any]]] = {
     "a node with a sign of life is recovered without": [(lost_majority, "_sign_of_life", lambda *_: "")],
     "a recovery continues any member's ledger": [(recovered, "ordered", _oldest_continues)],
@@ -36,11 +38,11 @@ RECOVERY: dict[str, list[tuple[Any, str, Any]]] = {
     "recoveries are only counted": [
         (recovered, "seq", lambda s, base, order: _seq(s, base, order and replace(order, wall_s=0)))
     ],
-    "a recovery gives no quorum": [(recount, "granted", lambda s: s.quorum.said)],
+    "a recovery gives no quorum": [(votes, "of", lambda s, now: replace(_votes(s, now), enough=s.quorum.said))],
     "named nodes keep their votes": [(Quorum, "most", _named_count)],
     "the latest epoch wins over a recovery": [(formation, "_overruled", lambda hellos, last: frozenset())],
-    "named nodes forget a recovery that they have heard of": [(recount, "missed_recovery", lambda s: False)],
-    "a recovered node goes on at once after a boot": [(recount, "_heard_at", lambda s: Instant(0))],
+    "named nodes forget a recovery that they have heard of": [(votes, "missed_recovery", lambda s: False)],
+    "a recovered node goes on at once after a boot": [(votes, "heard_at", lambda s: Instant(0))],
     "a recovery does not raise config_version": [(recovered, "file_version", lambda ledger: 0)],
     "a named node never gets its vote back": [(recovered, "next_rows", lambda s: EMPTY)],
     "a named node gets its vote before it has the ledger": [(recovered, "_up_to_date", lambda s, node: True)],

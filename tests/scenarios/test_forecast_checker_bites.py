@@ -20,7 +20,7 @@ SABOTAGES = {
         "the service is down",
     ),
     "every loss can be proven": (
-        (failover, "_provable", lambda s, node, heir: True),
+        (failover, "_absences", lambda s, nodes, heir, half: []),
         ("nodes 3", "vms watchdog=off", *VMS),
         "runs on \\[\\]",
     ),

@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, proofs, start_grace, vm_witness
+from corolistener.core.fencing import alone, proofs, side, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -56,7 +56,7 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
 
 def _waited(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether the delays are over: after a cluster startup, after a manual reload of corosync, of a slave, of xapi."""
-    at = max(alone.fences_at(s, node), _patient_until(s, node, now))
+    at = max(side.fences_at(s, node), _patient_until(s, node, now))
     return start_grace.over(s, node, now) and now >= at and not s.fencing.spares(node, now)
 
 
@@ -64,7 +64,7 @@ def _patient_until(s: FencingScope, node: NodeId, now: Instant) -> Instant:
     """Return when xapi's timeout ends for a lost host. A slave's delay follows it. xapi mode makes a pass every second."""
     if not s.guard.patience_ms or node not in s.guard.live:
         return now
-    return Instant(max(s.fencing.gone.get(node, now), alone.fences_at(s, node)) + s.guard.patience_ms)
+    return Instant(max(s.fencing.gone.get(node, now), side.fences_at(s, node)) + s.guard.patience_ms)
 
 
 def _to_fence(s: FencingScope) -> list[NodeId]:
@@ -148,11 +148,6 @@ def fenced(s: FencingScope, ticket: Ticket, outcome: Outcome, now: Instant) -> b
 def unfenced(s: FencingScope) -> tuple[tuple[NodeId, str], ...]:
     """Return the lost nodes that this node's agents could not switch off, with the error messages of the agents."""
     return tuple((node, each.why[-WHY_MOST:]) for node, each in sorted(s.fencing.attempts.items()) if each.why)
-
-
-def resisting(s: FencingScope) -> set[NodeId]:
-    """Return the lost nodes that a fence agent of any member could not switch off."""
-    return {lost for peer in s.group.peers.values() for lost, _ in peer.unfenced}
 
 
 def last_words(s: FencingScope, node: NodeId) -> str:

@@ -96,13 +96,26 @@ def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:
     """Return the remaining grace period (ms) of an absent node; 0 if nothing is delayed."""
     if node in s.fencing.requested or s.replica.ledger.proven(node) is not None:
         return 0
-    half = sync.halves(s) and not replication.enough(s, s.group.present)
-    decided = s.uplink.dead and node in s.arbiter.won  # the other half cannot go on, and the link may never return
-    doubted_ms = uplink.doubted_ms(s, now) if half and not decided else 0
+    doubted_ms = uplink.doubted_ms(s, now) if _doubts(s, node) else 0
     if node in s.fencing.met:
         return doubted_ms
     awaited = s.fencing.awaited.get(node)
     return max(doubted_ms, s.config.timing.start_grace_ms if awaited is None else awaited.until - now)
+
+
+def is_half(s: FencingScope) -> bool:
+    """Return whether the members may be quorate without being able to commit."""
+    return sync.halves(s) and not replication.enough(s, s.group.present)
+
+
+def _doubts(s: FencingScope, node: NodeId) -> bool:
+    decided = s.uplink.dead and node in s.arbiter.won  # the other half cannot go on, and the link may never return
+    return is_half(s) and not decided
+
+
+def spares(s: FencingScope, node: NodeId) -> bool:
+    """Return whether the wait for a node lasts as long as this node's public link is dead."""
+    return s.uplink.dead and node not in s.fencing.requested and _doubts(s, node)
 
 
 def expected(s: FencingScope, now: Instant) -> frozenset[NodeId]:

@@ -12,10 +12,9 @@ restart, so the daemon does not depend on it. It lowers the number only for coro
 
 from collections.abc import Collection
 
-from corolistener.core.membership import admission, uplink
+from corolistener.core.membership import votes
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model.quorum import Quorum
-from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import CancelWaitForAll, TellExpected
 from corolistener.core.protocol.events import QuorumChanged
 from corolistener.core.protocol.log_codes import NoteCode
@@ -47,62 +46,6 @@ def asks_too_much(quorum: Quorum, nodes: Collection[NodeId]) -> bool:
 
 def _there(quorum: Quorum, nodes: Collection[NodeId]) -> int:
     return sum(quorum.votes.get(node, 0) for node in nodes) + quorum.device
-
-
-def granted(s: MembershipScope) -> bool:
-    """Return whether the ring may be quorate if it has the votes: by votequorum's report, or by the ledger."""
-    if missed_recovery(s):
-        return False
-    if not s.quorum.without:
-        return s.quorum.said
-    if s.quorum.quorate:
-        return True
-    return s.matched and not listens(s) and not awaits_others(s)
-
-
-def awaits_others(s: MembershipScope) -> bool:
-    """Return whether members that have booted must not go on without the others, however long they have listened.
-
-    The others may have been recovered without them, and have removed them since. No ring would show that. Less than half of
-    the votes takes that risk only by an operator's word, and a half only unless the heartbeat disk speaks against it.
-    """
-    if not s.quorum.without or not _may_be_overruled(s):
-        return False
-    minority = not all(whole.met(s.group.present) for whole in s.quorum.wholes)
-    return s.arbiter.beaten or (minority and not s.replica.overruled)
-
-
-def missed_recovery(s: MembershipScope) -> bool:
-    """Return whether this node has heard of a recovery that its ledger lacks. The member that has it may be gone again."""
-    return Version() < s.replica.version and s.replica.version.recovery < s.group.recovery
-
-
-def listens(s: MembershipScope) -> bool:
-    """Return whether a node that has booted still listens, before it goes on without a majority (safety rule 30).
-
-    While it was off, another node may have been recovered without it. Its switch port may not forward yet.
-    """
-    now = s.pace.last_step
-    return _may_be_overruled(s) and (now < _heard_at(s) or uplink.doubted_ms(s, now) > 0)
-
-
-def _may_be_overruled(s: MembershipScope) -> bool:
-    """Return whether the members are no majority, and all of them that are in sync have booted."""
-    if not admission.booted(s) or (s.quorum.wholes and all(whole.kept(s.group.present) for whole in s.quorum.wholes)):
-        return False
-    known = s.replica.ledger.known
-    in_sync = (node for node in s.group.present if node in known and node not in s.quorum.without[0])
-    return all(known[node].boot != s.group.peers[node].boot for node in in_sync)
-
-
-def listening_ms(s: MembershipScope) -> int:
-    """Return how long a ring must last before a node that has booted goes on in it."""
-    timing = s.config.timing
-    return max(timing.start_grace_ms, timing.lease_ms + timing.grace_ms)
-
-
-def _heard_at(s: MembershipScope) -> Instant:
-    return Instant(s.group.ring_since + listening_ms(s))
 
 
 def _catch_up(s: MembershipScope, now: Instant) -> None:
@@ -141,4 +84,4 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
 def deadline(s: MembershipScope) -> list[Instant]:
     """Return when the wait for votequorum to correct itself ends, and the deadlines while nodes are out of sync."""
     at = [Instant(s.recount.since + ARRIVES_MS)] if s.recount.since is not None else []
-    return [*at, _heard_at(s), s.recount.lower_at] if s.quorum.without else at
+    return [*at, votes.heard_at(s), s.recount.lower_at] if s.quorum.without else at

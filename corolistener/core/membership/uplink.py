@@ -12,17 +12,22 @@ from corolistener.ids import Instant
 
 
 def changed(s: MembershipScope, event: UplinksChanged, now: Instant) -> None:
-    """Record whether the public link is dead: the device of the cloud IP, or without one, all bridges of running VMs."""
-    if s.config.cloud is not None:
-        dead = s.config.cloud.device in dict(event.lost)
-    else:
-        unmet = Health(uplinks=event.lost).cut_off
-        wanted = needs.of_all(row.vm for row in s.replica.ledger.placements.values() if row.on)
-        links = {need for need in wanted if need.startswith(("bridge ", "device "))}
-        dead = bool(links) and links <= unmet.keys()
+    """Record whether the public link is dead."""
+    dead = is_dead(s, event.lost)
     if dead != s.uplink.dead:
         s.uplink.dead = dead
         s.uplink.back_at = None if dead else now
+
+
+def is_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...]) -> bool:
+    """Return whether these lost links include the device of the cloud IP, or without one, all bridges of running VMs."""
+    if not lost:
+        return False
+    if s.config.cloud is not None:
+        return s.config.cloud.device in dict(lost)
+    wanted = needs.of_all(row.vm for row in s.replica.ledger.placements.values() if row.on)
+    links = {need for need in wanted if need.startswith(("bridge ", "device "))}
+    return bool(links) and links <= Health(uplinks=lost).cut_off.keys()
 
 
 def proceed(s: MembershipScope, now: Instant) -> list[Instant]:

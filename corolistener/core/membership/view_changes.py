@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from corolistener.core.membership import admission, cluster_identity, recount
+from corolistener.core.membership import admission, cluster_identity, votes
 from corolistener.core.membership.facts import (
     CorosyncGone,
     Facts,
@@ -21,6 +21,7 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.model import verdict
 from corolistener.core.model.levels import RESIGN_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
@@ -97,17 +98,12 @@ def weigh(s: MembershipScope) -> Facts:
     quorum = s.quorum
     yield from _weigh_all(s)
     _follow_arbiter(s)
-    enough = (
-        not s.matched
-        or not (quorum.needed or quorum.without)
-        or quorum.most(s.group.ring_nodes, quorum.cast(s.group.ring_nodes))
-    )
     if why := cluster_identity.foreign(s):
         s.tell("foreign", NoteCode.FOREIGN_COROSYNC, why=why)
     else:
         s.out.told.pop("foreign", None)
-    was, quorum.quorate = quorum.quorate, not why and _granted(s, enough)
-    if quorum.said and not enough and not quorum.deciding and not quorum.without:
+    was, quorum.quorate = quorum.quorate, not why and _granted(s)
+    if quorum.said and not quorum.deciding and not quorum.without and not votes.most(s):
         here = [f"{whole.of(s.group.ring_nodes)} of {whole.all}" for whole in quorum.wholes]
         s.tell("claim", NoteCode.SMALLER_CLAIM, ring=s.group.ring, needed=quorum.needed, votes=" and ".join(here))
     else:
@@ -121,13 +117,10 @@ def weigh(s: MembershipScope) -> Facts:
             s.group.restart_clocks(s.pace.last_step)  # the members have sent no heartbeats (`confirms`)
 
 
-def _granted(s: MembershipScope, enough: bool) -> bool:
-    """Return whether the ring is quorate. While the arbiter decides, the former answer stays.
-
-    With the arbiter, corosync's flag may be left from a former process. So it gives no quorum before the votes are checked.
-    """
-    quorum = s.quorum
-    if recount.granted(s) and enough and (quorum.quorate or not s.arbitrated or (s.matched and quorum.needed > 0)):
+def _granted(s: MembershipScope) -> bool:
+    """Return whether the ring is quorate. While the arbiter decides, the former answer stays."""
+    quorum, now = s.quorum, s.pace.last_step
+    if verdict.on_quorum(votes.of(s, now), now) == verdict.ACTS:
         return True
     quorum.deciding = not s.replica.overruled and _may_win(s, s.group.ring_nodes)
     return quorum.deciding and quorum.quorate

@@ -7,7 +7,7 @@ operator gets the answer when the ledger change is committed. After `disarm` and
 from collections.abc import Iterable, Sequence
 from typing import assert_never
 
-from corolistener.core.fencing import agents, alone, proofs
+from corolistener.core.fencing import alone, proofs, side, side_text
 from corolistener.core.fencing.kinds import ByOperator
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
@@ -38,9 +38,9 @@ def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
             delay_ms = max(0, s.fencing.gone.get(node, now) + ByOperator().delay_ms(known) - now)
         case AlarmAsked():
             message = _alarm(event)
-            why = _against_arming(s, message) if event.by else _against_panic(s, message)
+            why = _against_arming(s, message, now) if event.by else _against_panic(s, message)
         case LedgerAsked(_, by):
-            why, message = _against_opening(s), OpenLedger(s.group.ring, by)
+            why, message = _against_opening(s, now), OpenLedger(s.group.ring, by)
         case RecoveryAsked():
             why, message = lost_majority.order(s, event, now)
         case _:
@@ -64,12 +64,12 @@ def _against_panic(s: OperatorsScope, alarm: Alarm) -> str:
     return "there is no panic" if alarm.calm else "there is a panic already"
 
 
-def _against_arming(s: OperatorsScope, alarm: Alarm) -> str:
+def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
     """Return why `disarm` or `arm` is refused. Both may be repeated, to wait for the members again."""
     older = ", ".join(presence.called(s, node) for node, peer in s.group.peers.items() if peer.protocol < DISARM_SINCE)
     if s.config.xapi is not None and not alarm.calm:
         return "in xapi mode, xapi restarts the VMs and decides on fencing: use `xe pool-ha-disable`"
-    if why := alone.obstacle(s):
+    if why := side_text.obstacle(s, now):
         return why
     if not s.quorate or s.me not in s.group.peers:
         return "this node has no quorum: ask on another node, or see `corolistener status`"
@@ -92,10 +92,10 @@ def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
     return alone.barred(s)
 
 
-def _against_opening(s: OperatorsScope) -> str:
+def _against_opening(s: OperatorsScope, now: Instant) -> str:
     if not s.quorate or not s.group.settled or s.me not in s.group.peers:
         return "this node is not part of a quorum"
-    if why := alone.obstacle(s):
+    if why := side_text.obstacle(s, now):
         return why
     if s.replica.open:
         return "the ledger is open"
@@ -128,7 +128,7 @@ def _applied(s: OperatorsScope, event: LedgerRequest) -> bool:
     """Return whether this node's ledger already reflects the request."""
     match event:
         case ConfirmAsked(node=node):
-            needed = {*proofs.awaiting_recovery(s), *agents.resisting(s), *s.guard.live}
+            needed = {*proofs.awaiting_recovery(s), *side.resisting(s), *s.guard.live}
             return node not in needed or s.replica.ledger.proven(node) is not None
         case AlarmAsked():
             return not relocation.changes(_alarm(event), s.replica.ledger.panic)

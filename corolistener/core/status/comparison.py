@@ -4,12 +4,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from enum import Enum
 
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import proofs, side
 from corolistener.core.ledger import member_reports
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.status import failover
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
@@ -86,5 +85,5 @@ def _proof(s: StatusScope, node: NodeId) -> str:
     if s.replica.ledger.proven(node) is not None:
         return "proven"
     master = s.elected.master
-    fences = master is not None and master in s.group.peers and node in failover.fences(s, master)
+    fences = master is not None and master in s.group.peers and node in side.fences(s, master)
     return "agent" if fences and ProofKind.AGENT in proofs.accepted(s, node) else "operator"

@@ -1,6 +1,6 @@
 """Whether the other members could take over from nodes that were lost now, for `corolistener plan` and `check`.
 
-The votes, the commits and the proofs are judged by the functions that decide after a real loss.
+The votes, the commits and the proofs are judged by core/model/verdict, which also decides after a real loss.
 """
 
 from collections import defaultdict
@@ -11,18 +11,20 @@ from enum import Enum
 from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
-from corolistener.core.fencing import evidence, proofs
+from corolistener.core.fencing import proofs, side
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
-from corolistener.core.model import arming, databases, needs
+from corolistener.core.membership import uplink
+from corolistener.core.model import arming, databases, needs, verdict
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
+from corolistener.core.model.verdict import Absence, Members, Need, NeedsOperator, Verdict, Votes
 from corolistener.core.model.vm import Vm
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
-from corolistener.ids import Instant, NodeId
+from corolistener.ids import NodeId
 
 WORK_MOST = 2000
 """The limit of `bearable`: the number of losses that it judges, times the number of members."""
@@ -43,6 +45,7 @@ class Lack(Enum):
     STATE_DISK = "state-disk"
     LEVEL = "old-release"
     SYNC = "not-in-sync"
+    LINK = "link-dead"
     AGENT = "no-agent"
     PROOF = "no-proof"
     REPLICA = "no-replica"
@@ -88,10 +91,10 @@ def bearable(s: StatusScope, most: int, judge: Judge) -> Bearable:
 
 def _provable_by_all(s: StatusScope) -> dict[NodeId, bool] | None:
     """Return for each node whether a proof about it would come; None if that depends on which member is master."""
-    sure = {node: _provable(s, node, None) for node in (*s.group.present, *sync.missing(s))}
+    sure = {node: _provable(s, node) for node in (*s.group.present, *sync.missing(s))}
     by_agent = [node for node in sure if not sure[node] and ProofKind.AGENT in proofs.accepted(s, node)]
     for node in by_agent:
-        able = {node in fences(s, heir) for heir in s.group.present if heir != node}
+        able = {node in side.fences(s, heir) for heir in s.group.present if heir != node}
         if len(able) > 1:
             return None
         sure[node] = True in able
@@ -109,6 +112,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     }
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
     sets += frozenset(state_disk.unwritable(s)), _with_replica(s), _fit(s), _broken_standbys(database)
+    sets += (frozenset(node for node in present if s.group.peers[node].health.uplinks),)
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
@@ -181,20 +185,62 @@ def basic_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) 
     rest = frozenset(s.group.present) - lost
     if arming.order_of(s.replica.ledger.panic) is not None:
         return [_gap(Lack.DISARMED)]
-    if not keeps_quorum(s, lost):
-        return [_without_quorum(s, rest)]
+    found = verdict_after(s, lost, any_time)
+    if not isinstance(found, NeedsOperator):
+        return _standbys(s, rest)
+    gap = _gap_of(s, found, rest)
+    return [gap, *_standbys(s, rest)] if found.why is Need.NO_PROOF else [gap]
+
+
+def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Verdict:
+    """Return the verdict that the other members would have after the loss of these nodes."""
+    rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
-    unwritable = rest.intersection(state_disk.unwritable(s))
-    if awaited and unwritable and not replication.enough(s, rest - unwritable):
-        return [_gap(Lack.STATE_DISK, unwritable)]
-    if awaited and not replication.enough(s, rest):
-        if gap := _against_half(s, rest):
-            return [gap]
+    half = bool(awaited) and not replication.enough(s, rest)
+    if half:
         awaited = {*lost, *sync.missing(s)}
-    heir = _heir(s, rest)
-    unproven = tuple(sorted(node for node in awaited if not _provable(s, node, heir)))
-    found = [_gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, unproven)] if unproven else []
-    return [*found, *_standbys(s, rest)]
+    absent = tuple(sorted(awaited))
+    unwritable = rest.intersection(state_disk.unwritable(s))
+    votes = Votes(absent=absent, enough=keeps_quorum(s, lost), half=_device_helps(s, rest))
+    members = Members(
+        missing=absent,
+        voted=True,
+        stores=not (awaited and unwritable) or replication.enough(s, rest - unwritable),
+        commits=not half,
+        complete=not half or (sync.halves(s) and replication.told(s, rest)),
+        current=not half or not _behind(s, rest),
+    )
+    return verdict.of(votes, members, _absences(s, absent, _heir(s, rest), half), s.pace.last_step)
+
+
+def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half: bool) -> list[Absence]:
+    """Return the facts about those nodes that have no proof. A half with a dead public link needs the disk's vote."""
+    lost_links = s.group.peers[heir].health.uplinks if heir is not None else ()
+    spared = half and not s.arbitrated and uplink.is_dead(s, lost_links)
+    unproven = (node for node in nodes if s.replica.ledger.proven(node) is None)
+    return [replace(side.absence(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
+
+
+def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Gap:
+    match found.why:
+        case Need.NO_VOTE if s.arbitrated:
+            return _gap(Lack.ARBITER)
+        case Need.NO_VOTE:
+            return _gap(Lack.DEVICE, rest.intersection(s.quorum.unserved) or rest)
+        case Need.STATE_DISK:
+            return _gap(Lack.STATE_DISK, rest.intersection(state_disk.unwritable(s)))
+        case Need.INCOMPLETE:
+            return _gap(Lack.LEDGER)
+        case Need.OUTDATED if old := [node for node in s.group.present if s.group.peers[node].protocol < ALONE_SINCE]:
+            return _gap(Lack.LEVEL, old)
+        case Need.OUTDATED:
+            return _gap(Lack.SYNC, _behind(s, rest))
+        case Need.LINK_DEAD:
+            return _gap(Lack.LINK, rest)
+        case Need.NO_PROOF:
+            return _gap(Lack.PROOF if s.quorum.exclusive else Lack.AGENT, found.nodes)
+        case _:
+            return _gap(Lack.QUORUM)
 
 
 def unanswered(s: StatusScope) -> frozenset[NodeId]:
@@ -217,11 +263,8 @@ def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent
     return found
 
 
-def _without_quorum(s: StatusScope, rest: frozenset[NodeId]) -> Gap:
-    helps = replace(s.quorum, device=_device_votes(s), left_out=None).holds(rest)
-    if helps and s.arbitrated:
-        return _gap(Lack.ARBITER)
-    return _gap(Lack.DEVICE, rest.intersection(s.quorum.unserved) or rest) if helps else _gap(Lack.QUORUM)
+def _device_helps(s: StatusScope, rest: frozenset[NodeId]) -> bool:
+    return replace(s.quorum, device=_device_votes(s), left_out=None).holds(rest)
 
 
 def _device_votes(s: StatusScope) -> int:
@@ -236,13 +279,10 @@ def _needs_proof(s: StatusScope, node: NodeId, any_time: bool) -> bool:
     return hosts or (serves and (s.config.serving.promotes or database_hosts.known(s) or not s.quorum.exclusive))
 
 
-def _against_half(s: StatusScope, rest: frozenset[NodeId]) -> Gap | None:
-    """Return why members that are too few to commit could not go on alone even with proofs (core/fencing/alone)."""
-    if not sync.halves(s) or not replication.told(s, rest):
-        return _gap(Lack.LEDGER)
-    old = tuple(node for node in s.group.present if s.group.peers[node].protocol < ALONE_SINCE)
-    behind = tuple(sorted(node for node in rest if node in old or not sync.listed(s, node, s.group.peers[node].boot)))
-    return None if not behind else _gap(Lack.LEVEL, old) if old else _gap(Lack.SYNC, behind)
+def _behind(s: StatusScope, rest: frozenset[NodeId]) -> list[NodeId]:
+    """Return the members that could not know whether the lost nodes have gone on alone (core/ledger/sync)."""
+    peers = s.group.peers
+    return [node for node in rest if peers[node].protocol < ALONE_SINCE or not sync.listed(s, node, peers[node].boot)]
 
 
 def _heir(s: StatusScope, rest: frozenset[NodeId]) -> NodeId | None:
@@ -265,25 +305,9 @@ def _fit(s: StatusScope) -> frozenset[NodeId]:
     return frozenset(node for node in s.group.present if not s.group.peers[node].unable).difference(state_disk.unwritable(s))
 
 
-def _provable(s: StatusScope, node: NodeId, heir: NodeId | None) -> bool:
-    """Return whether a proof about the node would come without an operator."""
-    accepted = proofs.accepted(s, node)
-    if ProofKind.AGENT in accepted and heir is not None and node in fences(s, heir):
-        return True
-    supposed = evidence.Fencing(gone={node: Instant(0)}, alive={node})
-    due = evidence.proof_due(node, proofs.announced(s, node), supposed, accepted, s.quorum.exclusive, s.config.timing)
-    return due is not None or s.replica.ledger.proven(node) is not None
-
-
-def fences(s: StatusScope, member: NodeId) -> Sequence[NodeId]:
-    """Return the nodes that a member can fence.
-
-    An earlier release does not report its agents. It is taken to have those of this node, and one for this node in return.
-    """
-    told, own = s.group.peers[member].fences, s.config.vms.agents
-    if told is not None:
-        return told
-    return (*own, s.me) if member in own else own
+def _provable(s: StatusScope, node: NodeId) -> bool:
+    """Return whether a proof about the node would come without an agent or an operator."""
+    return not isinstance(verdict.on_proofs(_absences(s, (node,), None, half=False)), NeedsOperator)
 
 
 def _with_replica(s: StatusScope) -> frozenset[NodeId]:

@@ -1,8 +1,8 @@
 """Builds the answer to `status`: this node, and what it knows about the other nodes."""
 
 import corolistener
-from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status
-from corolistener.core.fencing import agents, alone, proofs, start_grace, vm_witness
+from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
+from corolistener.core.fencing import agents, proofs, side, side_text, start_grace, vm_witness
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, waiver
@@ -11,6 +11,7 @@ from corolistener.core.model import arming
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.model.verdict import Acts, Waits
 from corolistener.core.model.view import NO_RING
 from corolistener.core.status import disk
 from corolistener.core.status.database import database_of
@@ -55,9 +56,10 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "locks": {"service": had["service-lock"] is True, "relocated": had["relocated-lock"] is True},
         "bad_messages": sum(s.bad.values()),
         "ledger": _ledger(s),
-        "owed": [_debt(s, node, now) for node in sorted({*proofs.awaiting_recovery(s), *agents.resisting(s)})],
+        "owed": [_debt(s, node, now) for node in sorted({*proofs.awaiting_recovery(s), *side.resisting(s)})],
         "proven": [{"node": node, "proof": proof.kind.value} for node, proof in sorted(s.replica.ledger.proofs.items())],
-        "alone": alone.obstacle(s) or None,
+        "alone": side_text.obstacle(s, now) or None,
+        "verdict": _verdict(s, now),
         "foreign": cluster_identity.foreign(s) or None,
         "unusable": None,
         "hook": None,
@@ -174,6 +176,22 @@ def _panic(s: StatusScope) -> Panic | None:
     if (order := arming.order_of(row)) is not None:
         panic["disarmed_by"] = order.by
     return panic
+
+
+def _verdict(s: StatusScope, now: Instant) -> Verdict:
+    found = side.verdict_of(s, now)
+    if isinstance(found, Acts):
+        return {"state": "acts", "why": None, "text": "", "nodes": []}
+    told: Verdict = {
+        "state": "needs-operator",
+        "why": found.why.value,
+        "text": side_text.sentence(s, found),
+        "nodes": list(found.nodes),
+    }
+    if isinstance(found, Waits):
+        told["state"] = "waits"
+        told["wait_ms"] = max(0, found.until - now)
+    return told
 
 
 def _ledger(s: StatusScope) -> Ledger:

@@ -3,9 +3,8 @@
 from collections.abc import Collection
 
 from corolistener.answers.vms import Endurance
-from corolistener.core.fencing import endurance, kinds
+from corolistener.core.fencing import endurance, kinds, side
 from corolistener.core.model.config import ProofKind
-from corolistener.core.status.failover import fences
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
@@ -31,7 +30,7 @@ def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endur
 def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
     vms, known = s.config.vms, s.replica.ledger.known[node]
     accepted = kinds.accepted(vms, known.weak)
-    agent = ProofKind.AGENT in accepted and all(node in fences(s, other) for other in s.group.present if other != node)
+    agent = ProofKind.AGENT in accepted and all(node in side.fences(s, other) for other in s.group.present if other != node)
     return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, locks, s.has_disk)
 
 

@@ -15,7 +15,7 @@ EVERY_MS = 5000
 NOTICED_MS, SLOW_MS = 30_000, RECOVERY_MS + 30_000
 """The deadlines: for a cause that the machines show, and for any other. An action may hang until its timeout."""
 SERVICE = "the service"
-CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "ledger-closed", "daemon-broken"}
+CUT_OFF = {"no-quorum", "no-lease", "cannot-go-on-alone", "waits-to-go-on", "ledger-closed", "daemon-broken"}
 """A node that shows one of these cannot know more."""
 OF_VMS = {"vms-down", "vms-held-up", "vms-suspended", "vms-in-doubt", "vms-troubled"}
 OF_SERVICE = {"no-master", "duty-waits", "duty-failed", "duty-doubtful", "cannot-be-master", "proof-missing"}

@@ -1,0 +1,145 @@
+"""Gathers the facts about this node's side of the cluster, and returns their verdict (core/model/verdict)."""
+
+from dataclasses import replace
+
+from corolistener.core.disk import arbiter, beats
+from corolistener.core.fencing import evidence, proofs, start_grace, vm_witness
+from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication, state_disk, sync, witnesses
+from corolistener.core.membership import presence, uplink, votes
+from corolistener.core.model import verdict
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.levels import ALONE_SINCE
+from corolistener.core.model.verdict import Absence, Members, Verdict, Votes, Wait, Waits
+from corolistener.ids import Instant, NodeId
+
+
+def verdict_of(s: FencingScope, now: Instant) -> Verdict:
+    """Return whether this node's side may act. A view that is still forming has no verdict of its own."""
+    counted = votes_of(s, now)
+    restarting = any(presence.here(s, node) for node in sync.missing(s))
+    if s.group.joined and counted.corosync and (restarting or not s.group.settled or s.me not in s.group.peers):
+        if not s.quorate or replication.stranded(s) or not s.lease.valid(now):
+            return Waits(Wait.RING, Instant(now + s.config.timing.restart_ms))
+        return verdict.ACTS
+    lost = sorted(node for node in proofs.waited_for(s) if s.replica.ledger.proven(node) is None)
+    half = start_grace.is_half(s)
+    return verdict.of(counted, members_of(s), [absence(s, node, s.elected.master, half, now) for node in lost], now)
+
+
+def votes_of(s: FencingScope, now: Instant) -> Votes:
+    found, quorum = votes.of(s, now), s.quorum
+    ahead = (node for node in found.absent if quorum.without and node not in quorum.without[-1])
+    return replace(
+        found,
+        corosync=found.corosync and s.group.joined,
+        half=sync.halves(s) and all(2 * whole.of(s.group.present) == whole.all for whole in quorum.wholes),
+        ballot_ends=_ballot_ends(s, now),
+        left_out=tuple(ahead),
+    )
+
+
+def _ballot_ends(s: FencingScope, now: Instant) -> Instant | None:
+    """Return when the disk will have decided between the halves; None if this half does not bid, or may never."""
+    if s.config.disk is None or not s.arbitrated or not s.arbiter.undecided or s.arbiter.refusal:
+        return None
+    bids_at = max(now, s.arbiter.bid_at)
+    if arbiter.holds_back(s, now):
+        watched_at = s.group.ring_since + s.config.disk.stale_ms
+        if s.uplink.dead and now >= watched_at:
+            return None
+        bids_at = Instant(watched_at if s.uplink.dead else now + uplink.doubted_ms(s, now))
+    return Instant(bids_at + beats.late_ms(s))
+
+
+def members_of(s: FencingScope) -> Members:
+    """Return the facts about the members. Only their master must be current."""
+    missing = tuple(sync.missing(s))
+    if not replication.stranded(s):
+        writing = set(s.group.present).difference(state_disk.unwritable(s))
+        stores = not proofs.awaiting_recovery(s) or writing == set(s.group.present) or replication.enough(s, writing)
+        return Members(missing=missing, voted=voted(s), stores=stores, commits=True)
+    intact = [node for node, version in witnesses.versions(s).items() if version != witnesses.NOTHING]
+    leading = s.elected.master == s.me
+    return Members(
+        missing=missing,
+        voted=voted(s),
+        stores=not (leading and state_disk.failing(s)),
+        commits=False,
+        joined=not newcomers(s),
+        complete=s.group.level >= ALONE_SINCE and replication.told(s, intact),
+        current=not leading or sync.current(s),
+    )
+
+
+def voted(s: FencingScope) -> bool:
+    """Return whether the members have a quorum by themselves. The ring may owe its quorum to a node without a daemon."""
+    return s.quorum.holds(s.group.present)
+
+
+def newcomers(s: FencingScope) -> bool:
+    """Return whether all missing nodes have only just been listed. That is the normal course of a `join`."""
+    return s.me in s.replica.ledger.known and s.replica.ledger.known.keys().isdisjoint(sync.missing(s))
+
+
+def absence(s: FencingScope, node: NodeId, master: NodeId | None, half: bool, now: Instant) -> Absence:
+    """Return when this master would have a proof about a node. A node that is not lost is taken to be lost now."""
+    if node not in s.fencing.gone:
+        supposed = evidence.Fencing(gone={node: now}, alive={node})
+        known, accepted = proofs.announced(s, node), proofs.accepted(s, node)
+        proof_at = evidence.proof_due(node, known, supposed, accepted, s.quorum.exclusive, s.config.timing)
+        return Absence(node, False, proof_at, _agent_at(s, node, master, now))
+    proof_at = proofs.due(s, node)
+    if s.fencing.about(node, proofs.announced(s, node).boot, proofs.accepted(s, node)):
+        return Absence(node, False, proof_at, None)
+    graced_at = Instant(now + start_grace.left_ms(s, node, now))
+    if proof_at is not None:
+        proof_at = max(proof_at, graced_at, given_up_at(s, node) or now) if half else max(proof_at, graced_at)
+    return Absence(node, start_grace.spares(s, node), proof_at, _agent_at(s, node, master, graced_at))
+
+
+def _agent_at(s: FencingScope, node: NodeId, master: NodeId | None, earliest: Instant) -> Instant | None:
+    if master is None or master not in s.group.peers or node not in fences(s, master):
+        return None
+    if ProofKind.AGENT not in proofs.accepted(s, node) or node in resisting(s):
+        return None
+    fencing = s.fencing
+    waits = (fencing.grace_until, fencing.spared_until, fencing.restarts_until)
+    runs_at = max(earliest, fences_at(s, node), *(each.get(node, earliest) for each in waits))
+    return Instant(runs_at + vm_witness.left_ms(s, node, runs_at) + s.config.timing.agent_ms)
+
+
+def fences(s: FencingScope, member: NodeId) -> tuple[NodeId, ...]:
+    """Return the nodes that a member can fence.
+
+    An earlier release does not report its agents. It is taken to have those of this node, and one for this node in return.
+    """
+    told, own = s.group.peers[member].fences, s.config.vms.agents
+    if told is not None:
+        return told
+    return (*own, s.me) if member in own else own
+
+
+def resisting(s: FencingScope) -> set[NodeId]:
+    """Return the lost nodes that a fence agent of any member could not switch off."""
+    return {lost for peer in s.group.peers.values() for lost, _ in peer.unfenced}
+
+
+def given_up_at(s: FencingScope, node: NodeId) -> Instant | None:
+    """Return the time by which a lost node has stopped counting itself as current (`sync.watch`), whatever its settings."""
+    known, since = proofs.announced(s, node), s.fencing.gone.get(node)
+    waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
+    return Instant(since + waits_ms) if since is not None else None
+
+
+def fences_at(s: FencingScope, node: NodeId) -> Instant:
+    """Return when a lost node may be fenced. With two_node, it may be fencing this node too, so the former master is first.
+
+    A node whose storage has failed is last.
+    """
+    if s.quorum.exclusive or node not in s.fencing.gone:
+        return Instant(0)
+    turn = 1 if node in s.holders.possible else 0
+    if presence.lacks_storage(s):
+        turn += 2
+    return Instant(s.fencing.gone[node] + turn * s.config.timing.slave_delay_ms)
