@@ -26,6 +26,8 @@ class EventSource:
         self.hidden: set[VmName] = set()  # the VMs that this node's settings exclude from adoption
         self.defined: dict[VmName, str] = {}
         self.jobs: dict[VmName, deque[Job]] = {}
+        self.cause_due: dict[VmName, int] = {}
+        """When the late event with the cause of each VM's last stop is sent."""
         self.guests: dict[VmName, Guest] | None = None
         """How the guests behave in a migration; None if the hypervisor reports no progress."""
         self.answers = True  # False while libvirtd is down; the VMs keep running
@@ -77,8 +79,10 @@ class EventSource:
     def changed(self, name: VmName, by_user: bool = False) -> None:
         instance = self.instances.get(name)
         if instance is None:
-            self._ended(name, by_user)
+            if self.heap.now >= self.cause_due.get(name, 0):  # a read of the VM invents no cause while the event is on its way
+                self._ended(name, by_user)
             return
+        self.cause_due.pop(name, None)
         told = self.observed(instance)
         if told.vm.definition:
             text = defined(instance.vm)
@@ -99,7 +103,8 @@ class EventSource:
 
         if late_ms is not None or self.chance.happens(times.LATE_SHARE):
             self._tell(lambda: InstanceChanged(name, None, None) if self.turns.get(name, 0) == turn else None)
-            self.heap.after(late_ms or self.chance.vary(*times.CAUSE_MS), lambda: self._tell(cause))
+            self.cause_due[name] = self.heap.now + (late_ms or self.chance.vary(*times.CAUSE_MS))
+            self.heap.at(self.cause_due[name], lambda: self._tell(cause))
         else:
             self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
 

@@ -182,7 +182,11 @@ def outvoted(world: Nodes, nodes: Collection[NodeId]) -> bool:
     minority = 2 * every.votes(nodes) < every.votes(every.nodes)
     if behind and minority and not sync.named(ledger) and all(_has_booted(world, ledger, node) for node in in_sync):
         return True
-    return bool(behind) and not in_sync <= set(nodes) and 2 * every.votes(in_sync & set(nodes)) < every.votes(every.nodes)
+    here = tuple(sorted(in_sync & set(nodes)))
+    if not behind or in_sync <= set(nodes) or 2 * every.votes(here) >= every.votes(every.nodes):
+        return False
+    corosync = world.totem.nodes.get(here[0]) if here else None
+    return corosync is None or not most(here, world.totem.arbiter.votes_for(corosync.ring), every)
 
 
 def _has_booted(world: Nodes, ledger: Ledger, node: NodeId) -> bool:
