@@ -141,16 +141,19 @@ def looked_at(s: State) -> tuple[int, ...]:
     """
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     awaited = s.arbiter.unerased or holders or s.requests.uncommitted or s.shared.unsure or s.arming.notice
-    awaited = awaited or s.mode is Mode.LEAVING or bool(s.belongings.departed)
+    awaited = awaited or bool(s.belongings.departed)
     mattering = upto if _reads_every_change(s) or awaited or _awaits_start_order(s) else min(upto, s.instances.upto)
     return mattering, s.instances.turn, s.replica.concerned, s.disk.turn
 
 
 def at_rest(s: State, now: Instant) -> bool:
-    """Return whether a full pass can be skipped: this node has a lease, nothing is due, and the last pass left no work."""
+    """Return whether a full pass can be skipped: this node has a lease, nothing is due, and the last pass left no work.
+
+    A leaving node skips none: each of its last steps waits for the one before, whatever event completes that.
+    """
     if not s.pace.last_pass_was_idle or s.out.hello or s.pace.due is None or now >= s.pace.due or s.lease.ends is None:
         return False
-    return s.quorate and not s.group.open and s.role.farewell_at is None
+    return s.quorate and not s.group.open and s.mode is not Mode.LEAVING and s.role.farewell_at is None
 
 
 def can_wait(s: State, event: Event, now: Instant) -> bool:
