@@ -1,15 +1,20 @@
 """Paused VMs on real libvirt: paused by their user, by work of the hypervisor, or by full storage."""
 
 import subprocess
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
 
+from corolistener.effects.vm.storage_watch import EVERY_S
+from corolistener.effects.vm.upkeep import BEHIND_S
+from lab import guest_agent
+from lab.cluster import Cluster
 from lab.hypervisor import domain_xml
 from lab.machine import SHARED
 from lab.node import Node
-from lab.stories import noted
+from lab.stories import noted, status
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
@@ -66,6 +71,51 @@ def test_a_full_storage_pauses_a_vm_until_there_is_room() -> None:
             n3.run(["rm", ballast, f"{SMALL}/rest"])
             wait_for(lambda: "running" in reason(n3, "web"), "there is room, and it goes on", 120)
             assert not noted(n3, "vm-started", vm="web"), "it did not boot anew"
+
+
+def test_every_node_warns_before_a_share_is_full() -> None:
+    def mount(cluster: Cluster) -> None:
+        (cluster.storage.directory / "small").mkdir()
+        for node in cluster.nodes:
+            node.run(["mount", "-t", "tmpfs", "-o", "size=100m", "small", SMALL])
+
+    with vms(nodes=2, before=mount, fencing=NO_AGENT, vms={"shared_storage": [SHARED, SMALL]}) as made:
+        n1, n2 = made.cluster.nodes
+
+        def warned() -> list[bool]:
+            return [f"{SMALL} is nearly full" in node.cli("status", check=False).stdout for node in (n1, n2)]
+
+        n2.run(["fallocate", "--length", "90M", f"{SMALL}/ballast"])
+        stays(lambda: not any(warned()), "a tenth is free", EVERY_S + 1)
+        n2.run(["fallocate", "--length", "7M", f"{SMALL}/more"])
+        wait_for(lambda: all(warned()), "both nodes warn")
+        health = status(n1)["health"]
+        assert (health["full"], health["storages"]) == ([SMALL], [])
+        n2.run(["rm", f"{SMALL}/more"])
+        wait_for(lambda: not any(warned()), "the warning ends")
+
+
+def test_the_clock_of_a_guest_with_an_agent_is_set_after_a_suspension() -> None:
+    with vms(nodes=1, fencing=NO_AGENT) as made:
+        node = made.node(1)
+        made.cluster.storage.create_image("web")
+        node.hypervisor.define("web", guest_agent.with_agent("web", domain_xml("web")))
+        node.hypervisor.virsh("start", "web")
+        made.cared_for("web")
+        guest_agent.start(node, "web")
+        wait_for(lambda: node.output(f"{guest_agent.UNIT}-web"), "the agent listens")
+        node.hypervisor.restart()
+        wait_for(lambda: len(noted(node, "hypervisor-connected")) >= 2, "the daemon is connected again")
+        node.hypervisor.virsh("qemu-agent-command", "web", '{"execute": "guest-ping"}')
+
+        node.stop_corosync()
+        wait_for(lambda: "paused" in reason(node, "web"), "the node has suspended it")
+        stays(lambda: not guest_agent.times_set(node, "web"), "its clock falls behind", BEHIND_S + 1)
+        suspended = time.time_ns()
+        node.start_corosync()
+        (told,) = wait_for(lambda: guest_agent.times_set(node, "web"), "its clock is set")
+        assert suspended < told < time.time_ns()
+        assert "running" in reason(node, "web")
 
 
 def test_its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it() -> None:

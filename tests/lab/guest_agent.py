@@ -1,0 +1,61 @@
+"""Stands in for QEMU's guest agent, because the lab's guest is a boot sector. libvirt and QEMU are real.
+
+As a program, it answers on the socket that its argument names, and prints each time that it is told to set (ns).
+"""
+
+import json
+import os
+import socket
+import sys
+
+UNIT = "guest-agent"
+CHANNEL = """<channel type='unix'>
+  <source mode='bind' path='{path}'/><target type='virtio' name='org.qemu.guest_agent.0'/><alias name='ua-agent'/>
+</channel></devices>
+<qemu:override><qemu:device alias='ua-agent'><qemu:frontend>
+  <qemu:property name='driver' type='string' value='virtconsole'/>
+</qemu:frontend></qemu:device></qemu:override>"""
+"""QEMU reports a console as open without a driver in the guest. libvirt asks for that when it starts."""
+
+
+def _socket_of(name: str) -> str:
+    return f"/run/vm/{name}.agent"
+
+
+def with_agent(name: str, xml: str) -> str:
+    """Return a definition of the lab with the agent's channel."""
+    return xml.replace("</devices>", CHANNEL.format(path=_socket_of(name)))
+
+
+def start(node, name: str) -> None:
+    """Take the place of a running VM's agent. libvirtd connects to it after its next start."""
+    node.start(f"{UNIT}-{name}", [sys.executable, "-I", __file__, _socket_of(name)])
+
+
+def times_set(node, name: str) -> list[int]:
+    """Return the times to which the guest's clock was set."""
+    return [int(line) for line in node.output(f"{UNIT}-{name}").splitlines() if line.isdecimal()]
+
+
+def _answer(request: dict) -> object:
+    if request["execute"] == "guest-sync":
+        return request["arguments"]["id"]
+    if request["execute"] == "guest-set-time":
+        print(request["arguments"]["time"], flush=True)
+    return {}
+
+
+def main(path: str) -> None:
+    with socket.socket(socket.AF_UNIX) as server:
+        server.bind(f"{path}.new")
+        server.listen()
+        os.rename(f"{path}.new", path)
+        print("listening", flush=True)
+        while True:
+            with server.accept()[0] as client, client.makefile() as lines:
+                for line in lines:
+                    client.sendall(json.dumps({"return": _answer(json.loads(line))}).encode() + b"\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
