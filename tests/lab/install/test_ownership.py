@@ -7,10 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.cli.common.libvirt_defaults import LINES, QEMU_CONF
 from lab import disk, guest
 from lab.hypervisor import QEMU_UID, domain_xml, give
 from lab.machine import SHARED
 from lab.node import Node
+from lab.stories import noted
 from lab.vm_stories import checked, vms
 from lab.waiting import wait_for
 
@@ -56,6 +58,37 @@ def test_a_protection_that_libvirtd_has_left_behind_ends_at_the_next_start():
         assert "Read-only" in n1.run(["chown", "0", f"{SHARED}/web.img"], check=False).stderr
         n1.cli("vm", "start", "web")
         made.runs_on("web", n1)
+
+
+def test_a_host_of_an_earlier_init_works_beside_hosts_with_the_default():
+    """That host gives no image to QEMU's user, so the others must never leave one to root."""
+
+    def as_earlier(cluster):
+        with cluster.node(3).path(QEMU_CONF).open("ab") as file:
+            file.write(LINES)
+        for node in cluster.nodes:
+            node.cli("hooks", "install")
+
+    with vms(before=as_earlier, timers={"token": 3000, "coefficient": 0}) as made:
+        n1, n2, old = made.cluster.nodes
+        made.start("web", n1)
+        advised = [
+            node for node in made.on if any("`corolistener hooks restore-libvirt` restores" in each for each in checked(node))
+        ]
+        assert advised == [old]
+        for node in (old, n2):
+            n1.cli("vm", "migrate", "web", "--to", node.name)
+            made.runs_on("web", node)
+        for node in (old, n2):
+            n1.cli("vm", "stop", "web", "--force")
+            n1.cli("vm", "start", "web", "--on", node.name)
+            made.runs_on("web", node)
+        n2.hypervisor.snapshot("web", "top", "--no-metadata")
+        n1.cli("vm", "migrate", "web", "--to", "n1")
+        n2.cli("maintenance", "n2", "on")
+        n1.power_off()
+        wait_for(lambda: "web" in old.hypervisor.running(), "it has failed over to the old host")
+        assert not noted(old, "vm-failed", vm="web")
 
 
 LUN, HOOK = "/dev/shm/lun", "/etc/libvirt/hooks/qemu.d/corolistener"
