@@ -8,7 +8,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.model import origin, preferences
-from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, VOLUME, extended, stored
+from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, TPM_STATE, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
@@ -16,7 +16,7 @@ from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.protocol.requests import Policy
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.belongings.kinds import Kind, Place
-from corolistener.effects.vm.belongings.local_files import has_shared_tpm, is_local
+from corolistener.effects.vm.belongings.local_files import is_local
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
 from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -193,7 +193,8 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     pause = paused(domain, state, reason, live)
     observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, "", job == jobs.MIGRATION)
     if active:
-        observed = replace(observed, immovable=immovable(domain, live, job), snapshots=_snapshots(domain, rules.driver))
+        obstacle = immovable(domain, live, job, rules)
+        observed = replace(observed, immovable=obstacle, snapshots=_snapshots(domain, rules.driver))
     return Inspection(
         name=name,
         uuid=written.uuid,
@@ -256,16 +257,25 @@ def _snapshots(domain: Domain, driver: Qemu) -> str:
     return f"libvirt cannot migrate a VM with snapshots, and this VM has {some}: `{mend}`"
 
 
-def immovable(domain: Domain, live: Content, job: str) -> str:
+def immovable(domain: Domain, live: Content, job: str, rules: Rules) -> str:
     """Return why libvirt would refuse to migrate the VM, and the command that fixes this. Returns '' if the VM can migrate."""
     if live.copying:
         mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"
     if live.directories and domain.connect().getLibVersion() < VIRTIOFS_MIGRATES:
         return "libvirt before 10.5 cannot migrate a VM with virtiofs"
-    if has_shared_tpm(live.belongings) and not jobs.hands_tpm_over(domain.name()):
-        return "its TPM state is on a share, which needs swtpm 0.8; on a local disk, the cluster copies it"
+    if _shares_tpm(live, rules) and not jobs.hands_tpm_over(domain.name()):
+        needed = "swtpm 0.8 and a file system that libvirt knows as shared"
+        return f"its TPM state is on a share, which needs {needed}; on a local disk, the cluster copies it"
     return jobs.obstacle(domain.name(), job)
+
+
+def _shares_tpm(live: Content, rules: Rules) -> bool:
+    """Return whether other nodes have the very files of the TPM.
+
+    The declared storage counts whatever its file system is: if libvirt takes it for local, a migration deletes the state.
+    """
+    return any(kind.need == TPM_STATE and not _is_private(place, rules) for kind, place in live.belongings)
 
 
 def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
