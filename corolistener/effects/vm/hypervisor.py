@@ -381,6 +381,7 @@ class Hypervisor:
                     await self._follow_rename(name, lines, life)
                 if life == self._life and turn == self._turns[name]:
                     self._tell(name, inspected)
+                    self._upkeep.confirm(inspected, overtaken=name in self._stale)
                 else:
                     self._stale.add(name)
         except (Fault, TimeoutError) as error:
@@ -419,8 +420,6 @@ class Hypervisor:
             self._sights[name] = inspected
             self._upkeep.notice(self.lines, inspected, was)
             self._compare(inspected)
-            if name not in self._stale and inspected.text:
-                self._upkeep.rules.confirm(name, inspected.text)
         self._announced.definition(name, inspected)
         had = was.observed if was is not None else None
         if inspected is not None and inspected.observed is not None:

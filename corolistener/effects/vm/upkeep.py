@@ -92,6 +92,11 @@ class Upkeep:
             self._discarding.add(inspected.name)
             self._spawn(self._discard(lines, inspected.name, row.generation))
 
+    def confirm(self, inspected: Inspection | None, overtaken: bool) -> None:
+        """Take note of a read. `overtaken`: an event about the VM has come since the read began."""
+        if inspected is not None and inspected.text and not overtaken:
+            self.rules.confirm(inspected.name, rules_of(inspected.text))
+
     def _keep_rules(self, lines: Lines, inspected: Inspection, row: Placed | None) -> None:
         name = inspected.name
         if row is not None and (row.node != self._me or origin.is_elsewhere(row.vm, self._me)):

@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 
-from corolistener.effects.vm.domain_xml import rules_of
 from corolistener.ids import VmName
 
 OVERTAKES_S = 3.0
@@ -56,8 +55,8 @@ class RuleMemory:
             self._known[name] = Known(uuid, element, former=known.element, changed_at=now)
         return ""
 
-    def confirm(self, name: VmName, text: bytes) -> None:
+    def confirm(self, name: VmName, element: str) -> None:
         """Take note of a definition that was read after the last event. If it has the rules, a revert is over."""
         known = self._known.get(name)
-        if known is not None and known.reverted and rules_of(text) == known.element:
+        if known is not None and known.reverted and element == known.element:
             known.reverted = False

@@ -24,7 +24,7 @@ def test_a_slow_revert_keeps_the_rules(memory):
     memory.reverted("db", 100)
     assert not memory.lost("db", "uuid", SET, 100)  # a read that began before the event
     assert memory.lost("db", "uuid", SNAPSHOT, 160) == SET
-    memory.confirm("db", definition(3))
+    memory.confirm("db", SNAPSHOT)
     memory.reverted("db", 200)
     assert memory.lost("db", "uuid", SNAPSHOT, 260) == SET
 
@@ -39,6 +39,6 @@ def test_an_edit_counts_before_and_after_a_revert(memory):
     assert not memory.lost("db", "uuid", EDITED, 50)
     memory.reverted("db", 100)
     assert memory.lost("db", "uuid", SNAPSHOT, 100) == EDITED
-    memory.confirm("db", definition(5))
+    memory.confirm("db", EDITED)
     assert not memory.lost("db", "uuid", SET, 101)
     assert memory.lost("db", "uuid", "", 102) == SET
