@@ -81,7 +81,7 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     if attempt.done_at is not None:
         _judge(s, node, attempt, now)
     elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
-        if vm_witness.holds(s, node, now):
+        if proofs.needless(s, node) or vm_witness.holds(s, node, now):
             return
         attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
         s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)

@@ -45,7 +45,8 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
     lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
     new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
     due = [node for node in new if now >= fencing.grace_until.get(node, now) and not fencing.spares(node, now)]
-    return [node for node in due if ProofKind.DISK in proofs.accepted(s, node) and start_grace.over(s, node, now)]
+    ready = [node for node in due if ProofKind.DISK in proofs.accepted(s, node) and start_grace.over(s, node, now)]
+    return [node for node in ready if not proofs.needless(s, node)]
 
 
 def new_token(s: FencingScope) -> str:

@@ -8,8 +8,9 @@ from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Inventory, VmState
-from corolistener.core.model.rows import Known, Proven
+from corolistener.core.model.rows import Known, Placed, Proven
 from corolistener.core.model.view import Epoch
+from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Confirm
 from corolistener.ids import Instant, NodeId
@@ -90,6 +91,31 @@ def valid(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
 def due(s: FencingScope, node: NodeId) -> Instant | None:
     """Return when this node's evidence and timeouts will give a proof about a lost node; None if they never will."""
     return evidence.proof_due(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing)
+
+
+def needless(s: FencingScope, node: NodeId) -> bool:
+    """Return whether a fence or a poison request would destroy the VMs of a lost node, and let nothing else run.
+
+    That is so if no member can take one of them, and no VM of a half waits for its ledger. A timeout then gives
+    the proof.
+    """
+    if node in s.fencing.requested or node in s.holders.unattended or s.config.xapi is not None or due(s, node) is None:
+        return False
+    rows = _to_run_on(s, node)
+    smallest = sorted(rows, key=lambda row: row.vm.memory_kib)[:1]  # it usually fits, which saves the plan of all
+    if not rows or inputs.choose(s, smallest).placements or inputs.choose(s, rows).placements:
+        return False
+    own = (row for member in s.group.present for row in _to_run_on(s, member))
+    return not replication.stranded(s) or all(_runs(s, row) for row in own)
+
+
+def _to_run_on(s: FencingScope, node: NodeId) -> list[Placed]:
+    return [row for row in s.replica.ledger.on(node) if row.on and row.node == node]
+
+
+def _runs(s: FencingScope, row: Placed) -> bool:
+    report = s.group.peers[row.node].inventory.instance_of(row.vm)
+    return report is not None and report.state is VmState.RUNNING
 
 
 def log(s: FencingScope, proof: Proven) -> None:
