@@ -24,6 +24,8 @@ from corolistener.ids import Instant, NodeId
 NOBODY = frozenset[NodeId]()
 YIELD_MS = 1500
 """How long a half leaves the first ballot to the preferred half. It covers the difference between their ring changes."""
+LEAVING_YIELD_MS = 2000
+"""The same for a node that prepares to leave, preferred or not: it would take the vote with it. Its lease outlasts this."""
 RETRY_MS = 100
 """The first back-off of a node that was outbid, for each node with a lower id."""
 
@@ -78,6 +80,8 @@ def _enter(s: DiskScope, absent: frozenset[NodeId], now: Instant) -> None:
         arbiter.absent, arbiter.bid, arbiter.tries, arbiter.refusal = absent, NOBODY, 0, ""
         arbiter.beaten = False
         arbiter.bid_at = Instant(now + YIELD_MS * yields(s, absent))
+        if s.departure.emptying is not None:
+            arbiter.bid_at = Instant(now + LEAVING_YIELD_MS)
         if presence.lacks_storage(s):
             arbiter.bid_at = Instant(arbiter.bid_at + 2 * YIELD_MS)
         if arbiter.undecided:

@@ -89,6 +89,7 @@ class MembershipScope:
     arbiter: inputs.ArbiterInput
     instances: inputs.InstancesInput
     watchdog: inputs.WatchdogInput
+    departure: inputs.DepartureInput
     elected: inputs.ElectedInput
     holders: inputs.HoldersInput
     role: inputs.RoleInput

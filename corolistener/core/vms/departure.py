@@ -70,7 +70,20 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
     ours = _ours(s)
     moving = member_reports.incoming(s, s.me) or _handing_over(s, now) or standing.unfinished(s)
     some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
-    return some and s.config.vms.hypervisor and admission.may_run_vms(s, now) and s.replica.ledger.panic is None
+    returns_by = _lease_awaited_until(s)
+    able = admission.may_run_vms(s, now) or (returns_by is not None and now < returns_by)
+    return some and s.config.vms.hypervisor and able and s.replica.ledger.panic is None
+
+
+def _lease_awaited_until(s: VmsScope) -> Instant | None:
+    """Return until when a leaving node waits for its lost lease, because its guests would lose their memory without it.
+
+    A daemon that is stopped without a lease leaves at once, unless its host stops too: the suspended instances stay.
+    """
+    ended_at = s.lease.ends or s.lease.ended_at
+    if ended_at is None or not (s.departure.host_stops or s.departure.emptying is not None):
+        return None
+    return Instant(ended_at + s.config.timing.start_grace_ms)
 
 
 def _ours(s: VmsScope) -> list[Instance]:
@@ -188,6 +201,7 @@ def _others_leaving(s: VmsScope) -> list[NodeId]:
     return [node for node in s.group.present if node in maintenance and maintenance[node].incarnation and node != s.me]
 
 
-def deadline(s: VmsScope) -> list[Instant]:
-    """Return the time at which this node stops waiting for other leaving nodes that need its vote."""
-    return [Instant(s.departure.staying + STAY_MS)] if s.departure.staying is not None else []
+def deadline(s: VmsScope) -> list[Instant | None]:
+    """Return when this node stops waiting for its lease, and for other leaving nodes that need its vote."""
+    stays_until = Instant(s.departure.staying + STAY_MS) if s.departure.staying is not None else None
+    return [stays_until, _lease_awaited_until(s) if s.lease.ends is None else None]

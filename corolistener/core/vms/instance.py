@@ -196,6 +196,11 @@ class Instance:
         return self.asked_at is not None or now < self.former or destroying
 
     @property
+    def resumable(self) -> bool:
+        """True if the cluster has suspended the instance, so that it runs again when its placement is confirmed."""
+        return self.state is VmState.SUSPENDED and self.pause in (Pause.OTHER, Pause.CALL, Pause.NODE) and not self.rogue
+
+    @property
     def ran(self) -> bool:
         """True if the instance is running, or this node has just started or resumed it. An unexpected stop is then a crash."""
         return self.state is VmState.RUNNING or (

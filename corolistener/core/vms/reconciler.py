@@ -310,7 +310,9 @@ def _by_departure(
         return Target.DESTROY if instance.quiet else Target.SUSPEND
     if instance.quiet and ((_given_up(s, instance, given) and not kept) or image_locks.locks(s, name, instance)):
         return Target.DESTROY
-    return Target.END if given.ending and not kept and target not in (Target.SUSPEND, Target.DESTROY) else target
+    if kept or instance.resumable or target in (Target.SUSPEND, Target.DESTROY):
+        return target  # only a guest that runs can shut down
+    return Target.END if given.ending else target
 
 
 def _due(instances: Instances) -> list[Instant]:

@@ -279,9 +279,13 @@ class Hypervisor(StorageClient):
         self._stopped(action.name)
 
     def _guest_ends(self, name: VmName, instance: Instance) -> None:
-        """Complete a guest's shutdown by removing its instance. Do nothing if the instance is no longer running."""
-        if self.instances.get(name) is instance and instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
+        """Complete a guest's shutdown by removing its instance. A guest that is held up goes on with it later."""
+        if self.instances.get(name) is not instance:
+            return
+        if instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
             self.end_by_hand(name)
+        else:
+            self.heap.after(times.GUEST_ENDS_MS[0], lambda: self._guest_ends(name, instance))
 
     # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
 
