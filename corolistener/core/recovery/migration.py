@@ -85,7 +85,7 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
     """Record a failed move, and return the row that keeps the VM on the source node. `here` is the source's report."""
     why = moves.cancelled(row) or here.stuck or f"{presence.called(s, row.to)} is lost"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
-    if moves.is_final(why) and not _is_current(s, row, here):
+    if row.live and not _is_current(s, row, here):
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
     elif moves.is_final(why):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)
