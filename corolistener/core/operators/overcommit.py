@@ -6,15 +6,17 @@ A request that brings a VM back or empties a failing node is never checked: the 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from corolistener.core.fencing import proofs
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.operators.pending import Objection, Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import storage
+from corolistener.core.placement.layout import Layout, layout_of
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
 from corolistener.core.protocol.requests import MaintenanceRequest, MoveRequest, StartRequest
-from corolistener.ids import NodeId
+from corolistener.ids import NodeId, VmName
 
 Judge = Callable[[Rows], Objection | None]
 
@@ -35,7 +37,8 @@ class Admission:
         """Check a move, unless the VM's storage has failed or its node shuts down."""
         closed = self._s.replica.ledger.maintenance.get(row.node)
         if not storage.lost(self._s, row.vm, row.node) and not (closed is not None and closed.incarnation):
-            self._check(Rows(placed=tuple(replace(each, to=to) for each in (row, *companions))), f"{row.vm.name} is not moved")
+            change = Rows(placed=tuple(replace(each, to=to) for each in (row, *companions)))
+            self._object(_against_crowding(self._s, change) or self._judge(change), f"{row.vm.name} is not moved")
 
     def maintenance(self, request: MaintenanceRequest) -> None:
         """Check the start of a maintenance, unless the node shuts down or a storage of its VMs has failed."""
@@ -44,10 +47,29 @@ class Admission:
             self._check(Rows(maintenance=(closed,)), f"{presence.called(self._s, request.node)} is not put into maintenance")
 
     def _check(self, change: Rows, refused: str) -> None:
-        request, found = self._message.body, self._judge(change)
+        self._object(self._judge(change), refused)
+
+    def _object(self, found: Objection | None, refused: str) -> None:
+        request = self._message.body
         if found is None:
             return
         self.warning = found.why
         if found.binding and not (isinstance(request, StartRequest | MoveRequest | MaintenanceRequest) and request.overcommit):
             raise Refusal("overcommit", f"{refused}: {found.why}; --overcommit does it anyway")
         self._s.out.note(NoteCode.OVERCOMMITTED, why=found.why, by=self._message.by)
+
+
+def _against_crowding(s: OperatorsScope, change: Rows) -> Objection | None:
+    """Return an objection if the change takes the only room of a VM whose node is lost."""
+    if not proofs.awaiting_recovery(s):
+        return None
+    crowded = sorted(_without_room(layout_of(s, change)) - _without_room(layout_of(s)))
+    if not crowded:
+        return None
+    why = f"it would take the only room of {crowded[0]}, whose node is lost"
+    return Objection(why, s.config.vms.refuses_overcommit, caused=True)
+
+
+def _without_room(layout: Layout) -> set[VmName]:
+    _, plan = layout.relocated(vm for vm, node in layout.vms if node in layout.absent)
+    return {each.vm.name for each in plan.owed}
