@@ -7,11 +7,10 @@ nodes, and opens a term that holds them. It does so only if it knows that the ot
 from corolistener.core.fencing import kinds, proofs, side, side_text, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync, witnesses
-from corolistener.core.membership import presence
-from corolistener.core.model import verdict
+from corolistener.core.membership import presence, verdict
+from corolistener.core.membership.verdict import Need, NeedsOperator
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
-from corolistener.core.model.verdict import Need, NeedsOperator
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 

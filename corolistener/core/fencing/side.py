@@ -1,4 +1,4 @@
-"""Gathers the facts about this node's side of the cluster, and returns their verdict (core/model/verdict)."""
+"""Gathers the facts about this node's side of the cluster, and returns their verdict (core/membership/verdict)."""
 
 from dataclasses import replace
 
@@ -6,11 +6,10 @@ from corolistener.core.disk import arbiter, beats
 from corolistener.core.fencing import evidence, proofs, start_grace, vm_witness
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, state_disk, sync, witnesses
-from corolistener.core.membership import presence, uplink, votes
-from corolistener.core.model import verdict
+from corolistener.core.membership import presence, uplink, verdict, votes
+from corolistener.core.membership.verdict import Absence, Members, Verdict, Votes, Wait, Waits
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import ALONE_SINCE
-from corolistener.core.model.verdict import Absence, Members, Verdict, Votes, Wait, Waits
 from corolistener.ids import Instant, NodeId
 
 
@@ -46,9 +45,12 @@ def _ballot_ends(s: FencingScope, now: Instant) -> Instant | None:
     bids_at = max(now, s.arbiter.bid_at)
     if arbiter.holds_back(s, now):
         watched_at = s.group.ring_since + s.config.disk.stale_ms
-        if s.uplink.dead and now >= watched_at:
+        if now < watched_at:
+            bids_at = Instant(watched_at)
+        elif s.uplink.dead:
             return None
-        bids_at = Instant(watched_at if s.uplink.dead else now + uplink.doubted_ms(s, now))
+        else:
+            bids_at = Instant(now + uplink.doubted_ms(s, now))
     return Instant(bids_at + beats.late_ms(s))
 
 
@@ -101,7 +103,7 @@ def absence(s: FencingScope, node: NodeId, master: NodeId | None, half: bool, no
 def _agent_at(s: FencingScope, node: NodeId, master: NodeId | None, earliest: Instant) -> Instant | None:
     if master is None or master not in s.group.peers or node not in fences(s, master):
         return None
-    if ProofKind.AGENT not in proofs.accepted(s, node) or node in resisting(s):
+    if ProofKind.AGENT not in proofs.accepted(s, node) or node in resisting(s) or proofs.needless(s, node):
         return None
     fencing = s.fencing
     waits = (fencing.grace_until, fencing.spared_until, fencing.restarts_until)

@@ -4,7 +4,7 @@ from corolistener.core.fencing import side
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence, votes
-from corolistener.core.model.verdict import Acts, Need, NeedsOperator, Verdict, Wait, Waits
+from corolistener.core.membership.verdict import Acts, Need, NeedsOperator, Verdict, Wait, Waits
 from corolistener.ids import Instant
 
 
@@ -48,6 +48,7 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
     unvoted = s.quorum.exclusive and not s.quorum.device
     return {
         Need.COROSYNC: "corosync does not run with this cluster's corosync.conf; run `corolistener check`",
+        Need.REMOVED: "the other nodes have removed this node; run `corolistener leave --forget`, and join again",
         Need.TOO_FEW: f"too few nodes are present; start {names}, or repair the network",
         Need.NO_VOTE: f"the quorum device does not vote for this node, and {unknown}" if unvoted else unknown,
         Need.OUTDATED: unknown,

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from corolistener.core.model.config import ConfigId
 from corolistener.core.model.rows import Ledger, Placed, Rows, Version
 from corolistener.core.model.view import Epoch
 from corolistener.core.protocol.messages import Recover
@@ -56,6 +57,8 @@ class Replica:
     """The newest version that each other node has reported as stored on its disk."""
     doubt: str = ""
     """Why this replica does not count as a witness of committed changes (core/ledger/witnesses); '' if it counts."""
+    removed_from: ConfigId | None = None
+    """The corosync.conf whose successor omits this node, until this node receives a ledger again."""
     trusted: bool = False
     """True if an operator has forced the ledger open, even though an absent node may have a newer replica."""
     recovery: Recover | None = None

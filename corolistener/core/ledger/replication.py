@@ -33,6 +33,7 @@ def recalled(s: LedgerScope, event: LedgerRecalled) -> None:
     s.replica.version = s.replica.stored = event.version
     s.replica.blank = event.version == Version()
     s.replica.heard, s.replica.doubt = dict(event.heard), event.doubt
+    s.replica.removed_from = s.local_file.file if event.removed else None
     s.replica.abstention.binds = s.replica.abstention.noted = event.abstains
     sync.track(s)
     if event.doubt:
@@ -179,6 +180,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     sync.track(s)
     if replica.doubt:
         replica.doubt, replica.whole = "", True
+        replica.removed_from = None
         replica.nothing_unwritten()
         replica.to_write(replica.ledger.rows())
     replica.open = True

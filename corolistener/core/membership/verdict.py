@@ -25,6 +25,7 @@ class Need(Enum):
     """What only an operator or the return of a node ends. The values are keys of `status`."""
 
     COROSYNC = "corosync"
+    REMOVED = "removed"
     TOO_FEW = "too-few"
     NO_VOTE = "no-vote"
     OUTDATED = "outdated"
@@ -93,6 +94,7 @@ class Votes:
     absent: Nodes
     enough: bool
     corosync: bool = True
+    removed: bool = False
     missed_recovery: bool = False
     counted: bool = True
     counted_at: Instant = Instant(0)
@@ -155,6 +157,8 @@ def on_quorum(votes: Votes, now: Instant) -> Verdict:
     """Return whether the side has a quorum, so that its nodes get leases and run their own VMs."""
     if not votes.corosync:
         return NeedsOperator(Need.COROSYNC)
+    if votes.removed:
+        return NeedsOperator(Need.REMOVED, votes.absent)
     if votes.missed_recovery:
         return NeedsOperator(Need.OUTDATED, votes.absent)
     if not votes.counted:

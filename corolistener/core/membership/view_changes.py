@@ -3,7 +3,7 @@
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 
-from corolistener.core.membership import admission, cluster_identity, votes
+from corolistener.core.membership import admission, cluster_identity, verdict, votes
 from corolistener.core.membership.facts import (
     CorosyncGone,
     Facts,
@@ -21,7 +21,6 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
-from corolistener.core.model import verdict
 from corolistener.core.model.levels import RESIGN_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
@@ -348,7 +347,10 @@ def confirms(s: MembershipScope) -> bool:
     """Return whether this node may send heartbeats, which confirm the leases of others.
 
     Absent nodes may be a quorum by this node's ledger. A member whose ledger is older must then get no lease (safety rule 42).
+    Neither must a member that was removed together with this node, and does not know it.
     """
+    if votes.removed(s):
+        return False
     return not s.quorum.without or (s.quorate and s.quorum.holds(s.group.present))
 
 

@@ -1,12 +1,12 @@
-"""Gathers the facts about the quorum, for core/model/verdict.
+"""Gathers the facts about the quorum, for core/membership/verdict.
 
 While nodes are out of sync, the ledger says which nodes are a quorum. votequorum's own answer then does not count.
 """
 
 from corolistener.core.membership import admission, cluster_identity, uplink
 from corolistener.core.membership.scope import MembershipScope
+from corolistener.core.membership.verdict import Boot, Votes
 from corolistener.core.model.rows import Version
-from corolistener.core.model.verdict import Boot, Votes
 from corolistener.ids import Instant
 
 
@@ -17,6 +17,7 @@ def of(s: MembershipScope, now: Instant) -> Votes:
         absent=tuple(sorted(entry.id for entry in s.in_force.nodes if entry.id not in s.group.present)),
         enough=most(s) and (quorum.said or bool(quorum.without)),
         corosync=not cluster_identity.foreign(s),
+        removed=removed(s),
         missed_recovery=missed_recovery(s),
         counted=quorum.quorate or _counted(s),
         counted_at=Instant(now + s.config.timing.hello_ms),
@@ -39,6 +40,11 @@ def most(s: MembershipScope) -> bool:
     """Return False if the ring is known to lack a majority of all votes (safety rule 3)."""
     quorum, nodes = s.quorum, s.group.ring_nodes
     return not _reported(s) or not (quorum.needed or quorum.without) or quorum.most(nodes, quorum.cast(nodes))
+
+
+def removed(s: MembershipScope) -> bool:
+    """Return whether this node knows that the others have removed it. With other such nodes, it could be a majority."""
+    return s.replica.removed_from is not None and s.replica.removed_from == s.local_file.file
 
 
 def missed_recovery(s: MembershipScope) -> bool:

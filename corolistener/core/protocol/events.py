@@ -318,6 +318,7 @@ class LedgerRecalled:
     - `heard`: for each other node, the newest ledger version that the node had reported as stored.
     - `doubt`: why the file is not what this node last wrote (it was restored, or copied from another machine), or ''.
     - `abstains`: True if an earlier daemon of this boot has left the note of `NoteAbstention`.
+    - `removed`: True if `config pull` has found that the successor of this corosync.conf omits this node.
     """
 
     version: Version = Version()
@@ -325,6 +326,7 @@ class LedgerRecalled:
     heard: tuple[tuple[NodeId, Version], ...] = ()
     doubt: str = ""
     abstains: bool = False
+    removed: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """Whether the other members could take over from nodes that were lost now, for `corolistener plan` and `check`.
 
-The votes, the commits and the proofs are judged by core/model/verdict, which also decides after a real loss.
+The votes, the commits and the proofs are judged by core/membership/verdict, which also decides after a real loss.
 """
 
 from collections import defaultdict
@@ -15,11 +15,11 @@ from corolistener.core.fencing import proofs, side
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
-from corolistener.core.membership import uplink
-from corolistener.core.model import arming, databases, needs, verdict
+from corolistener.core.membership import uplink, verdict
+from corolistener.core.membership.verdict import Absence, Members, Need, NeedsOperator, Verdict, Votes
+from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
-from corolistener.core.model.verdict import Absence, Members, Need, NeedsOperator, Verdict, Votes
 from corolistener.core.model.vm import Vm
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope

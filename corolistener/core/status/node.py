@@ -7,11 +7,11 @@ from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, waiver
 from corolistener.core.membership.links import broken_pairs
+from corolistener.core.membership.verdict import Acts, Waits
 from corolistener.core.model import arming
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.core.model.verdict import Acts, Waits
 from corolistener.core.model.view import NO_RING
 from corolistener.core.status import disk
 from corolistener.core.status.database import database_of

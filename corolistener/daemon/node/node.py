@@ -157,7 +157,8 @@ class Node:
         """
         deadline = self.keeper.open()
         recalled = await self.memory.recall()
-        recalled = replace(recalled, doubt=recalled.doubt or removal.doubt(Path(self.settings.cluster.corosync_conf)))
+        if why := removal.doubt(Path(self.settings.cluster.corosync_conf)):
+            recalled = replace(recalled, doubt=recalled.doubt or why, removed=True)
         await self.addresses.open()
         await self.locks.open()
         await self.service.open()

@@ -152,12 +152,8 @@ class Totem:
         return self.parts.get(node, 0) == self.parts.get(other, 0) and frozenset((node, other)) not in self.deaf
 
     def _links(self, node: NodeId, other: NodeId) -> bool:
-        """Return whether two corosyncs can be in one ring. knet ignores a node that a newer file has removed."""
-        return self.hears(node, other) and not self._ignores(node, other) and not self._ignores(other, node)
-
-    def _ignores(self, node: NodeId, other: NodeId) -> bool:
-        file = self.nodes[node].file
-        return other not in file.listed and file.version > self.nodes[other].file.version
+        mine, its = self.nodes[node].file, self.nodes[other].file
+        return self.hears(node, other) and not mine.removes(other, its) and not its.removes(node, mine)
 
     def reconsider(self) -> None:
         """Update the rings after a node or network change: break rings that lost a member, and schedule new rings."""

@@ -99,6 +99,10 @@ class FileRead(NamedTuple):
     def listed(self) -> tuple[NodeId, ...]:
         return tuple(node for node, _ in self.votes)
 
+    def removes(self, node: NodeId, older: "FileRead") -> bool:
+        """Return whether this file omits a node that runs with an older one. knet then ignores that node."""
+        return self.version > older.version and node not in self.listed
+
 
 def file_read(text: bytes, path: str) -> FileRead:
     """Read the votes from a file's bytes. Raises ConfigError if the file is invalid."""

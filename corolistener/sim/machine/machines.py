@@ -178,7 +178,7 @@ class Machine:
         """Return the stored ledger for a starting daemon. A node that knows of its removal distrusts it."""
         recalled = self.memory.recalled()
         if self.removed_from == self.disk.text:
-            return replace(recalled, doubt=recalled.doubt or "the other nodes have removed this node")
+            return replace(recalled, doubt=recalled.doubt or "the other nodes have removed this node", removed=True)
         return recalled
 
     def found(self) -> HoldingsFound:

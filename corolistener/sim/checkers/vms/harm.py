@@ -44,7 +44,7 @@ class HarmChecker(VmRule):
     - `fenced`: the nodes whose last fence was justified when its agent was started.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
-    - `unbeaten_at`: the last time at which some node did not write to a heartbeat disk.
+    - `unbeaten_at`: for each node, the last time at which it did not write to a heartbeat disk.
     - `daemons`: the last daemon of each node.
     - `served`: the node that last ran the service.
     """
@@ -63,7 +63,7 @@ class HarmChecker(VmRule):
         self.forfeit: set[Instance] = set()
         self.moving: set[VmName] = set()
         self.served: NodeId | None = None
-        self.unbeaten_at = 0
+        self.unbeaten_at: dict[NodeId, int] = {}
         self.daemons = dict(self.world.daemons)
 
     def look(self, able: dict[NodeId, State]) -> str | None:
@@ -81,8 +81,7 @@ class HarmChecker(VmRule):
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
         self.moving = {name for name in self.moving if not self._arrived(name)}
-        if not all(map(self._beats, world.machines)):
-            self.unbeaten_at = now
+        self.unbeaten_at |= {node: now for node in world.machines if not self._beats(node)}
         for node, machine in world.machines.items():
             if machine.service:
                 self.served = node
@@ -219,7 +218,7 @@ class HarmChecker(VmRule):
         return survived_ms is not None and self.sides.outage_ms(node) > survived_ms
 
     def _means(self, node: NodeId) -> Means:
-        """Return the facts from which `check` calculates its times. The heartbeat counts if all nodes have beaten lately."""
+        """Return the facts from which `check` calculates its times. The heartbeat counts if this node has beaten lately."""
         world, options, vms = self.world, self.vm_world.options, self.vm_world.vm_config_of(node)
         timing = world.options.timing
         return Means(
@@ -229,7 +228,7 @@ class HarmChecker(VmRule):
             exclusive=not world.options.two_node,
             agent=bool(vms.fences),
             locks=options.locks,
-            heartbeat=self.unbeaten_at < world.heap.now - self.sides.outage_ms(node),
+            heartbeat=self.unbeaten_at.get(node, 0) < world.heap.now - self.sides.outage_ms(node),
         )
 
     # Machines

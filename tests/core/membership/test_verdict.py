@@ -1,0 +1,112 @@
+"""The verdict's table, and that `status`, its problems and `plan` follow it in simulated clusters."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from corolistener.core.membership import verdict
+from corolistener.core.membership.verdict import ACTS, Absence, Boot, Members, Need, NeedsOperator, Votes, Wait, Waits
+from corolistener.core.status import failover
+from corolistener.diagnosis.problems import problems
+from corolistener.sim.runs.script import Teller
+
+NOW = 1000
+VOTES = Votes(absent=(2,), enough=True)
+BOOT = Boot(beaten=False, minority=False, link_dead=False, heard_at=NOW)
+HALF = Members(missing=(2,), voted=True, stores=True, commits=False)
+PAIR = "nodes 2 device=1 disk arbiter lease_ms=7130 no-cloud"
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        ({"boot": BOOT}, ACTS),
+        ({"corosync": False}, NeedsOperator(Need.COROSYNC)),
+        ({"removed": True}, NeedsOperator(Need.REMOVED, (2,))),
+        ({"missed_recovery": True}, NeedsOperator(Need.OUTDATED, (2,))),
+        ({"counted": False, "counted_at": 5}, Waits(Wait.RING, 5)),
+        ({"enough": False}, NeedsOperator(Need.TOO_FEW, (2,))),
+        ({"enough": False, "half": True}, NeedsOperator(Need.NO_VOTE, (2,))),
+        ({"enough": False, "half": True, "ballot_ends": 7}, Waits(Wait.BALLOT, 7, (2,))),
+        ({"enough": False, "ballot_ends": 7, "left_out": (2,)}, NeedsOperator(Need.OUTDATED, (2,))),
+        ({"boot": replace(BOOT, heard_at=NOW + 1)}, Waits(Wait.LISTENING, NOW + 1, (2,))),
+        ({"boot": replace(BOOT, link_dead=True)}, NeedsOperator(Need.NO_NETWORK, (2,))),
+        ({"boot": replace(BOOT, beaten=True)}, NeedsOperator(Need.OUTDATED, (2,))),
+        ({"boot": replace(BOOT, minority=True)}, NeedsOperator(Need.OUTDATED, (2,))),
+    ],
+)
+def test_the_quorum(facts, expected):
+    assert verdict.of(replace(VOTES, **facts), HALF, [], NOW) == expected
+
+
+@pytest.mark.parametrize(
+    ("lacking", "why"),
+    [
+        ("joined", Need.NOT_JOINED),
+        ("stores", Need.STATE_DISK),
+        ("complete", Need.INCOMPLETE),
+        ("current", Need.OUTDATED),
+        ("voted", Need.NO_DAEMON),
+    ],
+)
+def test_a_half_needs_every_fact(lacking, why):
+    assert verdict.of(VOTES, replace(HALF, **{lacking: False}), [], NOW) == NeedsOperator(why, (2,))
+
+
+def test_the_first_proof_about_each_node_counts():
+    by_agent = Absence(2, spared=False, proof_at=9000, agent_at=2000)
+    by_timeout = Absence(3, spared=False, proof_at=5000, agent_at=None)
+    assert verdict.on_proofs([by_agent, by_timeout]) == Waits(Wait.PROOF, 5000, (2, 3))
+    assert verdict.on_proofs([by_agent, replace(by_timeout, proof_at=None)]) == NeedsOperator(Need.NO_PROOF, (3,))
+    assert verdict.on_proofs([replace(by_agent, spared=True)]) == NeedsOperator(Need.LINK_DEAD, (2,))
+
+
+def test_the_manual_has_every_reason():
+    table = (Path(__file__).parents[3] / "docs/safety.md").read_text().partition("## The verdict")[2].partition("\n## ")[0]
+    assert set(re.findall(r"^\| `([a-z-]+)` \|", table, re.MULTILINE)) == {each.value for each in (*Wait, *Need)}
+
+
+def cluster(nodes, vms):
+    teller = Teller()
+    teller.play([nodes, f"vms boots=never {vms}", "boot", "advance 5s", "vm create a on n1", "advance 5s"])
+    return teller
+
+
+def status(teller, node):
+    return teller.w.daemons[node].pump.core.status(teller.w.clock(node))
+
+
+def test_a_failover_ends_when_the_verdict_says_and_advises_nothing():
+    teller = cluster(PAIR, "watchdog=30s")
+    teller.play(["kill n1", "advance 4s"])
+    assert status(teller, 2)["verdict"]["why"] == "ballot"
+    teller.play(["advance 6s"])
+    waiting = status(teller, 2)
+    assert (waiting["verdict"]["state"], waiting["verdict"]["why"]) == ("waits", "proof")
+    assert "waits-to-go-on" in [each["code"] for each in problems(waiting)]
+    assert not [each for each in problems(waiting) if "corolistener fence" in each["text"] + each["remedy"]]
+    teller.play([f"advance {waiting['verdict']['wait_ms'] - 100}ms"])
+    assert status(teller, 2)["verdict"]["state"] == "waits"
+    teller.play(["advance 300ms"])
+    assert status(teller, 2)["verdict"]["state"] == "acts"
+
+
+@pytest.mark.parametrize(
+    ("nodes", "vms", "fault", "gap", "why"),
+    [
+        ("nodes 3", "watchdog=off", "advance 1s", "no-proof", "no-proof"),
+        ("nodes 2 two_node", "", "advance 1s", "no-agent", "no-proof"),
+        ("nodes 2 two_node", "agents", "fault uplink-lost n2", "link-dead", "link-dead"),
+        ("nodes 3", "", "kill n3", "no-quorum", "too-few"),
+    ],
+)
+def test_plan_foretells_the_verdict(nodes, vms, fault, gap, why):
+    teller = cluster(nodes, vms)
+    teller.play([fault, "advance 5s"])
+    assert [each["why"] for each in failover.gaps(teller.w.daemons[2].pump.core.state, frozenset({1}))] == [gap]
+    teller.play(["kill n1", "advance 15s"])
+    found = status(teller, 2)
+    assert (found["verdict"]["state"], found["verdict"]["why"]) == ("needs-operator", why)
+    assert "error" in [each["level"] for each in problems(found)]
