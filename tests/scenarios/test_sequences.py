@@ -97,3 +97,41 @@ def test_a_drain_leaves_a_lost_vm_its_room():
     hosts.play("vm create drained on n2 memory=6G", "vm create lost on n3 memory=6G", "advance 5s")
     hosts.play("kill n3", "advance 10s", "order n1 maintenance n2 drain", "advance 160s")
     assert {"drained", "lost"} <= hosts.running().keys()
+
+
+def test_a_migration_leaves_a_lost_vm_its_room():
+    hosts = Hosts(THREE, "memory=10G,14G,10G")
+    hosts.play("vm create lost on n3 memory=6G nodes=n1,n3", "advance 5s", "kill n3", "advance 5s")
+    (answer,) = [line for line in hosts.teller.play(["order n1 move v2 n1", "advance 1s"]) if "answers" in line]
+    assert "the only room of lost" in answer
+    hosts.play("advance 60s")
+    assert "lost" in hosts.running()
+
+
+def test_votes_are_not_handed_to_a_node_that_cannot_write():
+    hosts = Hosts(THREE)
+    hosts.play("memory n1 full", "advance 15s")
+    hosts.shut_down("n3")
+    hosts.play("host-stops n2", "advance 300s", "corosync-stop n2", "kill n2", "power n2", "power n3", "advance 60s")
+    assert hosts.all_run()
+
+
+def test_a_master_that_leaves_does_not_take_the_vote_with_it():
+    hosts = Hosts(PAIR, "progress")
+    hosts.play("fault guest-works n1 v1 500", "host-stops n1", "advance 1s", "cut n1", "advance 60s")
+    assert "v2" in hosts.kept()
+    assert hosts.all_run()
+
+
+def test_a_vm_that_a_failed_move_has_cost_its_memory_starts_at_once():
+    hosts = Hosts(THREE, "progress")
+    hosts.play("fault guest-works n3 v3 200000", "order n1 maintenance n3 drain", "advance 5s", "cut n1 | n2 | n3")
+    hosts.play("advance 5s", "daemon-kill n1 n2", "daemon-start n1 n2", "advance 3s", "heal", "advance 30s")
+    assert hosts.all_run()
+
+
+def test_a_name_is_not_reused_before_its_node_has_stored_the_removal_even_in_a_new_view():
+    hosts = Hosts(THREE)
+    hosts.play("memory n3 full", "fault vm-recreated n3 v3 4000", "advance 15s", "daemon-kill n2", "daemon-start n2")
+    hosts.play("advance 8s")
+    assert "v3" not in hosts.teller.w.vm_world.newest().placements

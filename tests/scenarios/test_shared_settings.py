@@ -50,3 +50,17 @@ def test_settings_are_in_doubt_until_a_newer_ledger_has_arrived():
     assert not settings_row.outdated(s)
     s.group.peers[2] = replace(s.group.peers[2], ledger=replace(s.replica.version, seq=s.replica.version.seq + 4))
     assert settings_row.outdated(s)
+
+
+@pytest.mark.parametrize("later_ms", range(2, 6))
+def test_a_setting_that_changes_during_a_state_exchange_is_announced(later_ms):
+    teller = Teller()
+    teller.play(["nodes 3", "boot", "settle"])
+    world = teller.w
+    changed = (("[vms] hold_off_s", "101"),)
+    world.configure(1, relied_on=changed)
+    world.configure(2, relied_on=changed)
+    world.pass_time(later_ms)
+    world.configure(3, relied_on=changed)
+    world.pass_time(5000)
+    assert [peer.relied_on for peer in world.daemons[1].pump.core.state.group.peers.values()] == [changed] * 3

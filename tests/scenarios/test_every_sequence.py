@@ -1,0 +1,73 @@
+"""Every short sequence of ordinary events ends well (testing.md#sequences). The gate plays a slice."""
+
+import pytest
+from sequences import events, judge, play, releases
+
+DIVIDED_BY = 6
+SLICE = 1000
+"""The gate plays one of this many sequences."""
+DRAWN = 400
+BATCH = 20
+ONCE_WRONG = [
+    "pair: n1 shuts-down, +switch-brief",
+    "pair: switch-brief, +n1 reboots",
+    "pair: n2 shuts-down, nas-brief, +n1 shuts-down",
+    "pair: n2 dies, removed, n1 reboots",
+    "pair-agents: n1 drained, n2 cable-brief",
+    "pair-agents: n1 drained, +n2 cable-brief",
+    "pair-agents: n1 dies, +n2 shuts-down",
+    "pair-agents: n1 shuts-down, +n2 dies",
+    "pair-agents: n2 reboots, +n1 cable-brief, +n1 reboots",
+    "three: n3 cable-brief",
+    "three: n1 drained, +switch-brief",
+    "three: n1 shuts-down, +n2 shuts-down, +n3 shuts-down, n1 boots, n2 boots",
+    "three: n3 shuts-down, n2 reboots, n2 dies, n3 boots",
+    "three: n3 shuts-down, n2 shuts-down, n1 shuts-down, n2 boots, n3 boots, removed, n1 boots",
+    "three: n2 dies, +n1 dies, removed, n2 boots, n1 boots",
+    "three-agents: n2 drained, +n3 cable-brief",
+]
+PRICES = {judge.TOO_FEW, judge.LAST_IS_OFF}
+"""The endings that the manual names as worse than with an earlier release."""
+FIRST = [each for cluster in events.HOSTS for each in events.every(cluster, 1)]
+
+
+def wrong(endings):
+    return {str(sequence): ending.wrong for sequence, ending in endings.items() if ending.wrong}
+
+
+@pytest.mark.parametrize("text", ONCE_WRONG)
+def test_a_sequence_that_once_ended_badly(text):
+    _, ending = play.told(events.read(text), DIVIDED_BY)
+    assert not ending.wrong
+    assert judge.SECOND_EVENT not in ending.accepted
+
+
+@pytest.mark.parametrize("cluster", events.HOSTS)
+def test_a_slice(cluster):
+    chosen = [each for each in events.every(cluster, 3) if events.checksum(each) % SLICE == 0]
+    endings = play.endings(chosen, DIVIDED_BY)
+    assert len(endings) == len(chosen) > 0
+    assert not wrong(endings)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("first", FIRST, ids=str)
+def test_all_of_up_to_three_events(first):
+    chosen = [each for each in events.every(first.cluster, 3) if each.events[:1] == first.events]
+    assert not wrong(play.endings(chosen, DIVIDED_BY))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(0, DRAWN, BATCH))
+def test_longer_ones_with_the_timers_of_the_readme(seed):
+    assert not wrong(play.endings([events.drawn(each) for each in range(seed, seed + BATCH)], divided_by=1))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("release", releases.COMPARED)
+@pytest.mark.parametrize("cluster", events.HOSTS)
+def test_none_ends_worse_than_with_a_release(cluster, release):
+    longer = [each for each in map(events.drawn, range(DRAWN)) if each.cluster == cluster]
+    endings = play.endings([*events.every(cluster, 2), *longer], DIVIDED_BY)
+    worse = releases.worse(endings, release, DIVIDED_BY)
+    assert not [str(each) for each in worse if PRICES.isdisjoint(endings[each].accepted)]

@@ -1,0 +1,91 @@
+"""The program behind scripts/sequences."""
+
+import argparse
+import json
+import multiprocessing
+import os
+import sys
+from collections import Counter, defaultdict
+from functools import partial
+from pathlib import Path
+
+from corolistener.sim.runs.script import shown
+
+from . import events, play, releases
+
+ABOUT = """\
+Plays sequences of ordinary events in the simulator, and lists those that end badly. The exit status is then 1.
+
+  scripts/sequences --events 2
+  scripts/sequences --events 0 --drawn 100 --from 5000 --divide 1
+  scripts/sequences "pair: n1 dies, +nas-brief"      shows what the nodes log
+"""
+
+
+def show(sequence: events.Sequence, divided_by: int) -> int:
+    room, ending = play.told(sequence, divided_by)
+    began = room.referee.events[0][0]
+    for at, host, what in room.world.told:
+        if at >= began and (text := shown(what)):
+            print(f"{(at - began) / 1000:7.2f} {f'n{host}' if host else '  '} {text}")
+    print(ending)
+    return int(bool(ending.wrong))
+
+
+def play_all(sequences: list[events.Sequence], divided_by: int, jobs: int) -> dict:
+    batches = defaultdict(list)
+    for each in sequences:
+        batches[each.cluster, each.events[0]].append(each)
+    found = {}
+    with multiprocessing.Pool(jobs, maxtasksperchild=1) as pool:
+        for played in pool.imap_unordered(partial(play.endings, divided_by=divided_by), batches.values()):
+            found |= played
+            for sequence, ending in played.items():
+                if ending.wrong:
+                    print(f"{sequence}  => {'; '.join(ending.wrong)}", flush=True)
+            print(f"{len(found)} of {len(sequences)} are played", file=sys.stderr, flush=True)
+    return found
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser("scripts/sequences", description=ABOUT, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("sequence", nargs="?", help="play only this one")
+    parser.add_argument("--cluster", choices=events.HOSTS, action="append", help="default: all")
+    parser.add_argument("--events", type=int, choices=range(5), default=3, help="play all of up to this length (default: 3)")
+    parser.add_argument("--drawn", type=int, default=0, metavar="N", help="also play N drawn ones of four to six events")
+    parser.add_argument("--from", type=int, default=0, dest="first", metavar="SEED", help="the first seed of these")
+    parser.add_argument("--list", type=Path, metavar="FILE", help="play those at the beginning of this file's lines instead")
+    parser.add_argument("--divide", type=int, choices=range(1, 7), default=6, help="divide the long timers (default: by 6)")
+    parser.add_argument("--jobs", type=int, choices=range(1, 257), default=os.cpu_count(), metavar="N")
+    parser.add_argument("--write", type=Path, metavar="FILE", help="store all endings, as JSON")
+    parser.add_argument("--against", choices=releases.COMPARED, action="append", default=[], help="list what ends worse today")
+    args = parser.parse_args()
+    try:
+        if args.sequence:
+            return show(events.read(args.sequence), args.divide)
+        sequences = chosen(args)
+    except (OSError, ValueError) as error:
+        parser.error(str(error))
+    found = play_all(sequences, args.divide, args.jobs)
+    if args.write:
+        args.write.write_text(json.dumps({str(sequence): ending for sequence, ending in found.items()}))
+    for release in args.against:
+        for sequence in releases.worse(found, release, args.divide):
+            print(f"{sequence}  => worse than with {release}: {'; '.join(found[sequence].accepted)}")
+    for reason, count in Counter(reason for ending in found.values() for reason in ending.accepted).most_common():
+        print(f"{count:6} accepted: {reason}")
+    wrong = sum(bool(ending.wrong) for ending in found.values())
+    print(f"{len(found)} sequences, {wrong} ended badly")
+    return int(bool(wrong))
+
+
+def chosen(args: argparse.Namespace) -> list[events.Sequence]:
+    if args.list:
+        return [events.read(line.partition("=>")[0]) for line in args.list.read_text().splitlines() if "=>" in line]
+    clusters = args.cluster or events.HOSTS
+    drawn = map(events.drawn, range(args.first, args.first + args.drawn))
+    every = [each for cluster in clusters for each in events.every(cluster, args.events)]
+    return every + [each for each in drawn if each.cluster in clusters]
+
+
+sys.exit(main())

@@ -1,0 +1,119 @@
+"""Plays sequences. Those with the same beginning share its simulation, because each event is played in a forked process."""
+
+import gc
+import os
+import pickle
+import traceback
+from collections import defaultdict
+from collections.abc import Callable, Collection
+from functools import partial
+
+from .events import Event, Sequence
+from .judge import Ending, Judge
+from .room import TICK_MS, Room, Timers
+
+HASTE_MS = 3000
+"""The time from the beginning of an event to a hasty one."""
+QUIET_MS = 8000
+"""A cluster whose VMs all run is quiet if nothing has changed for this time, which is longer than a lease."""
+PATIENCE_MS = 700_000
+"""How long a VM may stay down before the ending counts as wrong: longer than every timer that is not divided."""
+Endings = dict[tuple[Event, ...], Ending]
+
+
+def endings(sequences: Collection[Sequence], divided_by: int) -> dict[Sequence, Ending]:
+    """Play these sequences, with the README's long timers divided by this number."""
+    found = {}
+    for cluster in sorted({each.cluster for each in sequences}):
+        room = Room(cluster, Timers.divided(divided_by), Judge)
+        _settle(room)
+        played = _go_on(room, [each.events for each in sequences if each.cluster == cluster], 0)
+        found |= {Sequence(cluster, events): ending for events, ending in played.items()}
+    return found
+
+
+def told(sequence: Sequence, divided_by: int) -> tuple[Room, Ending]:
+    """Play one sequence in this process, so that the caller can read what the nodes have logged."""
+    room = Room(sequence.cluster, Timers.divided(divided_by), Judge)
+    for event in sequence.events:
+        if not event.hasty:
+            _settle(room)
+        _begin(room, event)
+    _settle(room)
+    return room, _end(room)
+
+
+def _go_on(room: Room, wanted: list[tuple[Event, ...]], played: int) -> Endings:
+    """Return the endings of the sequences `wanted`. They begin with the same events, of which the last has just begun."""
+    by_next = defaultdict(list)
+    for events in wanted:
+        by_next[events[played] if played < len(events) else None].append(events)
+    ended = by_next.pop(None, [])
+    found = {}
+    for event in [each for each in by_next if each.hasty]:
+        found |= _forked(partial(_branch, room, event, by_next.pop(event), played))
+    if played and (by_next or ended):
+        _settle(room)
+    for event, longer in by_next.items():
+        found |= _forked(partial(_branch, room, event, longer, played))
+    if ended:
+        found[ended[0]] = _end(room)
+    return found
+
+
+def _branch(room: Room, event: Event, wanted: list[tuple[Event, ...]], played: int) -> Endings:
+    try:
+        _begin(room, event)
+        return _go_on(room, wanted, played + 1)
+    except AssertionError:
+        return dict.fromkeys(wanted, Ending((traceback.format_exc(),), (), (), ()))
+
+
+def _forked(work: Callable[[], Endings]) -> Endings:
+    reading, writing = os.pipe()
+    if not (child := os.fork()):
+        try:
+            gc.disable()  # a collection would copy every page, and the child is short-lived
+            with open(writing, "wb") as pipe:
+                pickle.dump(work(), pipe)
+        finally:
+            os._exit(0)
+    os.close(writing)
+    with open(reading, "rb") as pipe:
+        data = pipe.read()
+    os.waitpid(child, 0)
+    return pickle.loads(data)
+
+
+def _begin(room: Room, event: Event) -> None:
+    room.begin(event)
+    room.advance(HASTE_MS)
+
+
+def _settle(room: Room) -> None:
+    """Wait until the events are over, and the machines no longer change. A VM that is down gets the time of a failover."""
+    failover_ms = (room.timers.watchdog + room.timers.start_grace) * 1000 + 2 * QUIET_MS
+    ends_at = room.now + PATIENCE_MS
+    state = _state(room)
+    since = room.now - HASTE_MS
+    while room.now < ends_at:
+        if room.busy or state != _state(room):
+            state = _state(room)
+            since = room.now
+        elif room.now >= since + (failover_ms if room.referee.down() else QUIET_MS):
+            return
+        room.advance(TICK_MS)
+
+
+def _state(room: Room) -> list[object]:
+    hypervisors = room.referee.hypervisors.values()
+    instances = [(each, each.running, each.arriving) for at in hypervisors for each in at.instances.values()]
+    return [*instances, *map(room.is_on, room.hosts)]
+
+
+def _end(room: Room) -> Ending:
+    """Return the ending. A VM that should run gets more time, because only an endless wait is wrong."""
+    ends_at = room.now + PATIENCE_MS
+    while room.now < ends_at and room.referee.owes():
+        room.advance(QUIET_MS)
+    return room.referee.ending()

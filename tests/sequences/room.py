@@ -1,0 +1,182 @@
+"""A simulated machine room: hosts with one cable each, a switch, a NAS with the heartbeat file, and an operator.
+
+It also runs on the simulators of 0.2.0 and 0.3.0, so it uses only what these have.
+"""
+
+import inspect
+from collections import Counter
+from functools import partial
+from typing import NamedTuple
+
+from corolistener.core.model.edits import RemoveNode
+from corolistener.sim.faults.registry import ALL_FAULTS
+from corolistener.sim.runs.script import Teller
+
+from .events import HOSTS, Event, Intent
+
+TICK_MS = 250
+BRIEF_MS = 8000
+BOOT_MS = 5000
+STOP_MS = 330_000
+"""When systemd kills a daemon that has not ended."""
+REMOVAL_MS = 120_000
+TRY_MS = 3000
+VM_GIB = 4
+USED_MIB = 500
+"""A migration of this memory takes 5 s, so that a hasty event meets it."""
+HOST_GIB = {2: 16, 3: 10}
+"""The memory of a host, by the number of hosts. One of three hosts has room for only two VMs."""
+
+
+class Timers(NamedTuple):
+    """The long timers in seconds: those of the README's cluster, divided by the same number."""
+
+    watchdog: int
+    start_grace: int
+    lock: int
+    storage: int
+    long_outage: int
+
+    @staticmethod
+    def divided(by: int) -> "Timers":
+        return Timers(*(each // by for each in (120, 60, 90, 60, 240)))
+
+
+class Room:
+    """Carries out events. A host that the cluster has reset or switched off boots again.
+
+    - `outages`: how many events keep each thing away: the `switch`, the `nas`, or the cable of the host with this number.
+    - `stopping`: the hosts that are shutting down, each with the time of the order.
+    - `off_since`: the hosts that are off.
+    - `removed`: the hosts that the operator has really removed.
+    """
+
+    def __init__(self, cluster: str, timers: Timers, referee) -> None:
+        self.timers = timers
+        self.intent = Intent.of(cluster)
+        self.hosts = sorted(self.intent.on)
+        self.outages = Counter()
+        self.stopping = {}
+        self.off_since = {}
+        self.removed = set()
+        self._ends = {}
+        self.teller = Teller()
+        self.teller.play(_set_up(cluster, timers))
+        self.world = self.teller.w
+        self.world.checker = self.referee = referee(self)
+        self.teller.play(["boot", "advance 5s"])
+        for host in self.hosts:
+            self.teller.play([f"vm create v{host} on n{host} memory={VM_GIB}G needs=bridge:vmbr0"])
+            self.teller.play([f"fault guest-works n{host} v{host} {USED_MIB}"])
+
+    @property
+    def now(self) -> int:
+        return self.world.heap.now
+
+    def is_on(self, host: int) -> bool:
+        return self.world.machines[host].powered
+
+    def has_network(self, host: int) -> bool:
+        return not (self.outages["switch"] or self.outages[host])
+
+    def has_storage(self, host: int) -> bool:
+        return self.has_network(host) and not self.outages["nas"]
+
+    @property
+    def busy(self) -> bool:
+        """True while an event is in progress, or a host is about to boot."""
+        return any(self.outages.values()) or bool(self.stopping) or not all(map(self.is_on, self.intent.on))
+
+    def advance(self, ms: int) -> None:
+        for _ in range(ms // TICK_MS):
+            self.world.pass_time(TICK_MS)
+            self.referee.tick()
+            for host in self.hosts:
+                self._follow(host)
+
+    def _follow(self, host: int) -> None:
+        """End a shutdown when the daemon has exited, and switch a host on that should be on."""
+        if host in self.stopping and (host not in self.world.daemons or self.now >= self.stopping[host] + STOP_MS):
+            del self.stopping[host]
+            self.world.stop_corosync(host)
+            self.world.power_off(host)
+        if self.is_on(host):
+            return
+        if self.now >= self.off_since.setdefault(host, self.now) + BOOT_MS and host in self.intent.on:
+            del self.off_since[host]
+            self.world.power_on(host)
+
+    def begin(self, event: Event) -> None:
+        self.world.tell(event.host, f"EVENT {event.what}")
+        self.referee.happens(event)
+        self.intent = self.intent.after(event)
+        match event.what.split("-"):
+            case ["shuts", "down"] | ["reboots"]:
+                self._shut_down(event.host, reboots=event.what == "reboots")
+            case ["dies"]:
+                self.world.power_off(event.host)
+            case ["drained"]:
+                self.teller.play([f"order n{event.host} maintenance n{event.host} drain"])
+            case ["removed"]:
+                self._remove()
+            case [thing, "brief"]:
+                self._take_away(event.host or thing, BRIEF_MS)
+            case [thing, "long"]:
+                self._take_away(event.host or thing, self.timers.long_outage * 1000)
+
+    def _shut_down(self, host: int, reboots: bool) -> None:
+        if not self.is_on(host) or host in self.stopping:
+            return
+        self.stopping[host] = self.now
+        if "reboots" in inspect.signature(self.world.ask_to_leave).parameters:
+            self.world.ask_to_leave(host, host_stops=True, reboots=reboots)
+        else:
+            self.world.ask_to_leave(host, host_stops=True)
+
+    def _take_away(self, thing: int | str, ms: int) -> None:
+        self._rewire(thing, 1)
+        self.world.heap.after(ms, partial(self._rewire, thing, -1))
+
+    def _rewire(self, thing: int | str, change: int) -> None:
+        """Make ring, public link, storage and heartbeat file of each host follow the outages. Guests always write."""
+        self.outages[thing] += change
+        self.world.totem.cut([host] for host in self.hosts if not self.has_network(host))
+        for host in self.hosts:
+            self._fault("uplink-lost", host, not self.has_network(host))
+            self._fault("disk-hangs", host, not self.has_storage(host))
+            self._fault("storage-hangs", host, not self.has_storage(host), "writing", "notice=5000")
+        self.world.changed()
+
+    def _fault(self, name: str, host: int, wanted: bool, *words: str) -> None:
+        if wanted and (name, host) not in self._ends:
+            self._ends[name, host] = ALL_FAULTS[name].strike(self.world, host, words)
+        elif not wanted and (name, host) in self._ends:
+            self._ends.pop((name, host))()
+
+    def _remove(self) -> None:
+        """Follow the manual: recover if the cluster lacks the hosts, confirm that they are off, and remove one at a time."""
+        members = sorted(self.intent.on - self.intent.removed)
+        at = members[0]
+        for _ in range(REMOVAL_MS // TRY_MS):
+            listed = {entry.id for entry in self.world.machines[at].disk.load()[0].nodes}
+            self.removed = set(self.hosts) - listed
+            gone = tuple(sorted(listed - set(members)))
+            if not gone:
+                return
+            self.world.vm_world.recover(at, gone)
+            for host in gone:
+                self.world.vm_world.confirm(at, host)
+            self.world.ask(at, RemoveNode(gone[0]))
+            self.advance(TRY_MS)
+
+
+def _set_up(cluster: str, timers: Timers) -> list[str]:
+    """Return the commands of a story that make the cluster as `init` and `join` do."""
+    hosts = HOSTS[cluster]
+    arbiter = "device=1 lease_ms=7130" if hosts == 2 else ""
+    agents = "agents" if cluster.endswith("agents") else ""
+    storage = f"locks={timers.lock}s storage-timeout={timers.storage}s disk-on-storage"
+    return [
+        f"nodes {hosts} disk arbiter {arbiter} no-cloud start_grace_ms={timers.start_grace * 1000}",
+        f"vms watchdog={timers.watchdog}s boots=never progress memory={HOST_GIB[hosts]}G {storage} {agents}",
+    ]
