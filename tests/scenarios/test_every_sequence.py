@@ -1,7 +1,7 @@
 """Every short sequence of ordinary events ends well (testing.md#sequences). The gate plays a slice."""
 
 import pytest
-from sequences import events, judge, play, releases
+from sequences import events, memory, play, releases, sides
 
 DIVIDED_BY = 6
 SLICE = 1000
@@ -26,7 +26,7 @@ ONCE_WRONG = [
     "three: n2 dies, +n1 dies, removed, n2 boots, n1 boots",
     "three-agents: n2 drained, +n3 cable-brief",
 ]
-PRICES = {judge.TOO_FEW, judge.LAST_IS_OFF}
+PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}
 """The endings that the manual names as worse than with an earlier release."""
 FIRST = [each for cluster in events.HOSTS for each in events.every(cluster, 1)]
 
@@ -39,7 +39,7 @@ def wrong(endings):
 def test_a_sequence_that_once_ended_badly(text):
     _, ending = play.told(events.read(text), DIVIDED_BY)
     assert not ending.wrong
-    assert judge.SECOND_EVENT not in ending.accepted
+    assert memory.SECOND_EVENT not in ending.accepted
 
 
 @pytest.mark.parametrize("cluster", events.HOSTS)

@@ -24,7 +24,7 @@ Plays sequences of ordinary events in the simulator, and lists those that end ba
 
 def show(sequence: events.Sequence, divided_by: int) -> int:
     room, ending = play.told(sequence, divided_by)
-    began = room.referee.events[0][0]
+    began = room.events[0].at
     for at, host, what in room.world.told:
         if at >= began and (text := shown(what)):
             print(f"{(at - began) / 1000:7.2f} {f'n{host}' if host else '  '} {text}")
@@ -52,6 +52,7 @@ def main() -> int:
     parser.add_argument("sequence", nargs="?", help="play only this one")
     parser.add_argument("--cluster", choices=events.HOSTS, action="append", help="default: all")
     parser.add_argument("--events", type=int, choices=range(5), default=3, help="play all of up to this length (default: 3)")
+    parser.add_argument("--share", type=int, choices=range(1, 1001), default=1, metavar="N", help="of three or more, one in N")
     parser.add_argument("--drawn", type=int, default=0, metavar="N", help="also play N drawn ones of four to six events")
     parser.add_argument("--from", type=int, default=0, dest="first", metavar="SEED", help="the first seed of these")
     parser.add_argument("--list", type=Path, metavar="FILE", help="play those at the beginning of this file's lines instead")
@@ -84,7 +85,7 @@ def chosen(args: argparse.Namespace) -> list[events.Sequence]:
         return [events.read(line.partition("=>")[0]) for line in args.list.read_text().splitlines() if "=>" in line]
     clusters = args.cluster or events.HOSTS
     drawn = map(events.drawn, range(args.first, args.first + args.drawn))
-    every = [each for cluster in clusters for each in events.every(cluster, args.events)]
+    every = [each for cluster in clusters for each in events.every(cluster, args.events, args.share)]
     return every + [each for each in drawn if each.cluster in clusters]
 
 

@@ -121,14 +121,17 @@ def checksum(sequence: Sequence) -> int:
     return zlib.crc32(str(sequence).encode())
 
 
-def every(cluster: str, most: int) -> list[Sequence]:
-    """Return all sequences of up to `most` events. Those of two have both paces, and a longer one has that of its checksum."""
+def every(cluster: str, most: int, share: int = 1) -> list[Sequence]:
+    """Return all sequences of up to `most` events. Those of two have both paces, and a longer one has that of its checksum.
+
+    Of those longer ones, only one in `share` is returned.
+    """
     found = []
     for length in range(1, most + 1):
         for events in _orders(Intent.of(cluster), length):
             paces = (0, 1) if length == 2 else (checksum(Sequence(cluster, events)),)
             found += (Sequence(cluster, _paced(events, bits)) for bits in paces)
-    return list(dict.fromkeys(found))
+    return [each for each in dict.fromkeys(found) if len(each.events) <= 2 or checksum(each) % share == 0]
 
 
 def drawn(seed: int) -> Sequence:

@@ -106,8 +106,7 @@ def _settle(room: Room) -> None:
 
 
 def _state(room: Room) -> list[object]:
-    hypervisors = room.referee.hypervisors.values()
-    instances = [(each, each.running, each.arriving) for at in hypervisors for each in at.instances.values()]
+    instances = [(each, each.running, each.arriving) for host in room.hosts for each in room.instances(host).values()]
     return [*instances, *map(room.is_on, room.hosts)]
 
 

@@ -16,6 +16,8 @@ from .events import HOSTS, Event, Intent
 
 TICK_MS = 250
 BRIEF_MS = 8000
+NOTICE_MS = 8000
+"""The time in which a host notices that another has gone."""
 BOOT_MS = 5000
 STOP_MS = 330_000
 """When systemd kills a daemon that has not ended."""
@@ -42,6 +44,11 @@ class Timers(NamedTuple):
         return Timers(*(each // by for each in (120, 60, 90, 60, 240)))
 
 
+class Begun(NamedTuple):
+    at: int
+    event: Event
+
+
 class Room:
     """Carries out events. A host that the cluster has reset or switched off boots again.
 
@@ -55,6 +62,7 @@ class Room:
         self.timers = timers
         self.intent = Intent.of(cluster)
         self.hosts = sorted(self.intent.on)
+        self.events = []
         self.outages = Counter()
         self.stopping = {}
         self.off_since = {}
@@ -75,6 +83,9 @@ class Room:
 
     def is_on(self, host: int) -> bool:
         return self.world.machines[host].powered
+
+    def instances(self, host: int) -> dict:
+        return self.world.vm_world.nodes[host].hypervisor.instances
 
     def has_network(self, host: int) -> bool:
         return not (self.outages["switch"] or self.outages[host])
@@ -108,6 +119,7 @@ class Room:
 
     def begin(self, event: Event) -> None:
         self.world.tell(event.host, f"EVENT {event.what}")
+        self.events.append(Begun(self.now, event))
         self.referee.happens(event)
         self.intent = self.intent.after(event)
         match event.what.split("-"):

@@ -1,0 +1,84 @@
+"""Which hosts could know that it is safe to run VMs, by the history of the machines alone."""
+
+from .events import Event
+from .room import NOTICE_MS, Room
+
+TOO_FEW = "fewer than half of the hosts are on"
+LAST_IS_OFF = "a host that went on alone is off"
+
+
+class Sides:
+    """Follows the hosts that are on and connected.
+
+    - `ahead`: for each host, the hosts without which it may have gone on alone.
+    - `quorate_at`: when each host last had the storage, and was with hosts that could act.
+    - `leaving`: the hosts that were told to shut down, each with the number of that event.
+    - `left`: the hosts that have shut down in order, and have been off since.
+    - `handed`: the hosts that became a minority because another shut down in order, and have been on since.
+    """
+
+    def __init__(self, room: Room) -> None:
+        self.room = room
+        self.ahead = {host: set() for host in room.hosts}
+        self.quorate_at = dict.fromkeys(room.hosts, 0)
+        self.leaving = {}
+        self.left = set()
+        self.handed = set()
+
+    def happens(self, event: Event) -> None:
+        if event.what in ("shuts-down", "reboots"):
+            self.leaving[event.host] = len(self.room.events)
+
+    def tick(self) -> None:
+        for host in self.room.hosts:
+            self._follow_shutdown(host)
+        connected = set(filter(self.room.has_network, self.on()))
+        if self._votes(connected - self.leaving.keys()) > 0:
+            self.handed.clear()
+        for host in self.on():
+            self._follow_company(host, connected if host in connected else {host})
+
+    def _follow_shutdown(self, host: int) -> None:
+        """A shutdown hands the host's vote to those that stay, if nothing else has happened shortly before or meanwhile."""
+        room = self.room
+        if room.is_on(host):
+            self.left.discard(host)
+            return
+        self.handed.discard(host)
+        if (number := self.leaving.pop(host, None)) is None:
+            return
+        self.left.add(host)
+        staying = self.on()
+        undisturbed = number == len(room.events) and not room.events[-1].event.hasty
+        if undisturbed and self._votes(staying | {host}) > 0 and any(room.instances(each) for each in staying):
+            self.handed |= staying
+
+    def _follow_company(self, host: int, company: set[int]) -> None:
+        """One host goes on alone as half of a pair, or if another has shut down. A meeting shares what it did."""
+        room = self.room
+        if room.has_storage(host) and not self.why_not(company):
+            self.quorate_at[host] = room.now
+        half = self._votes(company) == 0 and room.has_storage(host)
+        if len(company) == 1 and (self.left or half):
+            self.ahead[host] = self._members() - company
+        elif not room.events or room.now > room.events[-1].at + NOTICE_MS:
+            self.ahead[host] -= company
+
+    def _members(self) -> set[int]:
+        return set(self.room.hosts) - self.room.removed
+
+    def on(self) -> set[int]:
+        """Return the hosts that are on, and are not removed."""
+        return set(filter(self.room.is_on, self._members()))
+
+    def _votes(self, hosts: set[int]) -> int:
+        """Return a number that is positive for a majority, and zero for half of the members."""
+        return 2 * len(hosts) - len(self._members())
+
+    def why_not(self, hosts: set[int]) -> str:
+        """Return why these hosts cannot know that it is safe to run VMs, or ''."""
+        if self._votes(hosts) < 0 and not (hosts and hosts <= self.handed):
+            return TOO_FEW
+        if any(hosts <= self.ahead[host] for host in self._members() - hosts):
+            return LAST_IS_OFF
+        return ""
