@@ -12,6 +12,7 @@ ONCE_WRONG = [
     "pair: n1 shuts-down, +switch-brief",
     "pair: switch-brief, +n1 reboots",
     "pair: n2 shuts-down, nas-brief, +n1 shuts-down",
+    "pair: n2 cable-brief, +n2 cable-brief, +n1 dies",
     "pair: n2 dies, removed, n1 reboots",
     "pair-agents: n1 drained, n2 cable-brief",
     "pair-agents: n1 drained, +n2 cable-brief",

@@ -162,8 +162,12 @@ def _look_for_heirs(s: DiskScope, now: Instant) -> None:
 
 def _fresh(s: DiskScope, now: Instant) -> list[Cell]:
     """Return the cells of the other nodes that have just moved."""
-    moving = {node for node, at in s.disk.moved.items() if now < at + late_ms(s)}
-    return [cell for node, cell in s.disk.cells.items() if node in moving and node != s.me]
+    return [cell for node, cell in s.disk.cells.items() if node != s.me and is_fresh(s, node, now)]
+
+
+def is_fresh(s: DiskScope, node: NodeId, now: Instant) -> bool:
+    """Return True if the cell of a node has moved within the last few beats."""
+    return node in s.disk.moved and now < s.disk.moved[node] + late_ms(s)
 
 
 def _reborn(before: Cell | None, cell: Cell) -> bool:

@@ -24,7 +24,7 @@ def obey(s: VmsScope, now: Instant) -> None:
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return
     spared = s.arming.spares or s.guard.patience_ms  # to obey would reset a host of xapi before xapi's timeout
-    if left_behind(s, now) and current(s, mail) and not spared:
+    if left_behind(s, now) and current(s, mail) and beats.is_fresh(s, mail.by, now) and not spared:
         s.out.note(NoteCode.POISONED, by=mail.by)
         s.lease.void(now)
         promise.give(mail.token, now)

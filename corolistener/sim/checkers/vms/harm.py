@@ -10,12 +10,15 @@ In xapi mode, nothing but a host's own failure or an operator justifies a loss b
 testing.md#harm lists what counts as each of them.
 """
 
+from typing import NamedTuple
+
 from corolistener.core.fencing import endurance, kinds
 from corolistener.core.fencing.endurance import Means
 from corolistener.core.model.config import OnShutdown
+from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Known
-from corolistener.core.protocol.actions import Fence, MigrateVm, StopVm, TicketedAction
+from corolistener.core.protocol.actions import Fence, MigrateVm, ResumeVm, StopVm, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
@@ -25,11 +28,20 @@ from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.shared_disk import Path
 from corolistener.sim.world import accounts
+from corolistener.sim.world.nodes import Daemon
 from corolistener.sim.world.options import STORAGE
 from corolistener.sim.world.xapi import Xapi
 
 LOOK_MS = 100
 NO_HEIR = "although no other side has a quorum, a network and the storage"
+
+
+class Move(NamedTuple):
+    """A migration: its target, the daemon there, and its beginning."""
+
+    to: NodeId
+    daemon: Daemon | None
+    at: int
 
 
 class HarmChecker(VmRule):
@@ -44,6 +56,7 @@ class HarmChecker(VmRule):
     - `fenced`: the nodes whose last fence was justified when its agent was started.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
+    - `resumed`: when each node last began to resume each VM.
     - `unbeaten_at`: for each node, the last time at which it did not write to a heartbeat disk.
     - `daemons`: the last daemon of each node.
     - `served`: the node that last ran the service.
@@ -61,7 +74,8 @@ class HarmChecker(VmRule):
         self.united: dict[NodeId, int] = {}
         self.fenced: set[NodeId] = set()
         self.forfeit: set[Instance] = set()
-        self.moving: set[VmName] = set()
+        self.moving: dict[VmName, Move] = {}
+        self.resumed: dict[tuple[NodeId, VmName], int] = {}
         self.served: NodeId | None = None
         self.unbeaten_at: dict[NodeId, int] = {}
         self.daemons = dict(self.world.daemons)
@@ -80,7 +94,7 @@ class HarmChecker(VmRule):
         self.daemons |= world.daemons
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
-        self.moving = {name for name in self.moving if not self._arrived(name)}
+        self.moving = {name: move for name, move in self.moving.items() if not self._arrived(name)}
         self.unbeaten_at |= {node: now for node in world.machines if not self._beats(node)}
         for node, machine in world.machines.items():
             if machine.service:
@@ -138,7 +152,9 @@ class HarmChecker(VmRule):
 
     def before(self, machine: Machine, action: TicketedAction) -> str | None:
         if isinstance(action, MigrateVm):
-            self.moving.add(action.name)
+            self.moving[action.name] = Move(action.to, self.world.daemons.get(action.to), self.world.heap.now)
+        elif isinstance(action, ResumeVm):
+            self.resumed[machine.id, action.name] = self.world.heap.now
         elif isinstance(action, Fence):
             self._record()
             self.fenced.discard(action.node)
@@ -174,13 +190,25 @@ class HarmChecker(VmRule):
     def _own_cause(self, node: NodeId, instance: Instance) -> bool:
         """Return whether a user, an operator or a failure of the guest or the node is the cause."""
         users, name = self.vm_world.users, instance.vm.name
-        if not users.wanted.get(name) or name in users.shut_down | users.doubled or name in self.moving:
+        if not users.wanted.get(name) or name in users.shut_down | users.doubled or self._may_have_moved(node, name):
             return True
         if instance.pause is Pause.PANICKED or (instance.ending and node not in self.sides.deserted):
             return True
         if self.world.named and not instance.running:
             return True  # `recover --without`: the named nodes may have run the VM
         return self.failed.get(node, -1) >= self._stopped_at(instance) - SLACK_MS or self._made_to_leave(node)
+
+    def _may_have_moved(self, node: NodeId, name: VmName) -> bool:
+        """Return whether the VM's migration is not over, and its target cannot have said that the VM never ran there."""
+        move = self.moving.get(name)
+        if move is None:
+            return False
+        to, at = move.to, move.at - SLACK_MS
+        disturbed = any(each.get(to, -1) >= at for each in (self.failed, self.stalled, self.replaceable))
+        same = move.daemon is not None and move.daemon is self.world.daemons.get(to) and not move.daemon.asked
+        level = min(machine.protocol for machine in self.world.machines.values())
+        resumed = self.resumed.get((to, name), -1) >= at
+        return node == to or disturbed or not same or resumed or level < PROTOCOL
 
     def _stopped_at(self, instance: Instance) -> int:
         return self.world.heap.now if instance.running else instance.since
