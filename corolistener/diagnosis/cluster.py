@@ -45,6 +45,16 @@ def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
             yield Fault(line, "bring the other nodes back if you can")
 
 
+@rule("needs-operator", ERROR, local=True)
+def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
+    """A verdict that the rules about the quorum, a half and a lost node's VMs do not show."""
+    verdict = answers.get("verdict")
+    if verdict is None or verdict["state"] != "needs-operator" or not answers["quorate"] or answers["alone"]:
+        return
+    if verdict["why"] != "no-proof" or not answers["owed"]:
+        yield Fault(f"the members cannot take over: {verdict['text']}", "waiting does not end that")
+
+
 @rule("waits-to-go-on", WARNING, local=True)
 def _waits_to_go_on(answers: Answers, names: Names) -> Iterator[Fault]:
     if render.wait_left(answers) is not None:

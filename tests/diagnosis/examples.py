@@ -43,6 +43,7 @@ EXAMPLES = {
     "disarmed": {"panic": PANIC | {"disarmed_by": "root"}},
     "no-quorum": {"quorate": False},
     "cannot-go-on-alone": {"alone": "the quorum device does not vote"},
+    "needs-operator": {"verdict": {"state": "needs-operator", "why": "no-daemon", "text": "too few daemons", "nodes": [2]}},
     "waits-to-go-on": {
         "alone": "no proof yet that n2 runs nothing",
         "verdict": {"state": "waits", "why": "proof", "text": "no proof yet", "nodes": [2], "wait_ms": 95_000},

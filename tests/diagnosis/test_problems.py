@@ -35,6 +35,7 @@ INFORMATION = {
     "database": "system primary synchronous replicas overrulable",
     "ledger": "version stored committed stable placements owner without",
     "arbiter": "holders without",
+    "verdict": "nodes",
 }
 """The keys that no rule reads, by their objects. A new key needs a rule, or a place here."""
 

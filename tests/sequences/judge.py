@@ -5,8 +5,6 @@ Each reason that it accepts is named in safety.md#what-ordinary-events-can-cost.
 
 from typing import NamedTuple
 
-from corolistener.core.protocol.actions import StopVm
-
 from .events import Event
 from .memory import Memory
 from .room import HOST_GIB, VM_GIB, Room
@@ -48,8 +46,7 @@ class Judge:
             self.twice.add("the service")
 
     def before(self, machine, action) -> None:
-        if isinstance(action, StopVm):
-            self.memory.destroyed.add(self.room.instances(machine.id).get(action.name))
+        self.memory.asked(machine.id, action)
 
     def _ignore(self, *_) -> None:
         pass

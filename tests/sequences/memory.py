@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from itertools import pairwise
 
+from corolistener.core.protocol.actions import MigrateVm, StopVm
+
 from .room import NOTICE_MS, Room
 from .sides import Sides
 
@@ -66,6 +68,14 @@ class Memory:
         for host in self.room.hosts:
             self._follow_storage(host)
 
+    def asked(self, host: int, action) -> None:
+        """Take note of what a daemon asks of its hypervisor."""
+        if isinstance(action, StopVm):
+            self.destroyed.add(self.room.instances(host).get(action.name))
+        elif isinstance(action, MigrateVm):
+            self.running.add(self.room.instances(host).get(action.name))
+            self.targets[action.name] = action.to, self.room.world.machines[action.to].boot
+
     def losses(self) -> list[Loss]:
         """Return the losses that have let the VM run on no other host."""
         return [*self.futile, *map(self._with_reason, self.open.values())]
@@ -84,11 +94,8 @@ class Memory:
         hosts = self.executions.now.get(name)
         if hosts and (loss := self.open.pop(name, None)) is not None and (loss.stopping or loss.host in hosts):
             self.futile.append(self._with_reason(loss))
-        for host, instance in found.items():
-            if instance.arriving:
-                self.targets[name] = host, room.world.machines[host].boot
-            elif instance.running and instance not in self.running:
-                self.targets.pop(name, None)
+        if any(each.running and each not in self.running for each in found.values()):
+            self.targets.pop(name, None)
         kept = any(each in before.values() for each in found.values())
         if not kept and name not in self.open and self._is_lost(before):
             self._record(name, suspended=self.running.isdisjoint(before.values()))

@@ -21,13 +21,15 @@ def verdict_of(s: FencingScope, now: Instant) -> Verdict:
         if not s.quorate or replication.stranded(s) or not s.lease.valid(now):
             return Waits(Wait.RING, Instant(now + s.config.timing.restart_ms))
         return verdict.ACTS
-    lost = sorted(node for node in proofs.waited_for(s) if s.replica.ledger.proven(node) is None)
     half = start_grace.is_half(s)
+    awaited = proofs.waited_for(s) if half or s.replica.ledger.panic is None else set()  # a panic takes nothing over
+    lost = sorted(node for node in awaited if s.replica.ledger.proven(node) is None)
     return verdict.of(counted, members_of(s), [absence(s, node, s.elected.master, half, now) for node in lost], now)
 
 
 def votes_of(s: FencingScope, now: Instant) -> Votes:
-    found, quorum = votes.of(s, now), s.quorum
+    found = votes.of(s, now)
+    quorum = s.quorum
     ahead = (node for node in found.absent if quorum.without and node not in quorum.without[-1])
     return replace(
         found,
@@ -86,18 +88,22 @@ def newcomers(s: FencingScope) -> bool:
 
 def absence(s: FencingScope, node: NodeId, master: NodeId | None, half: bool, now: Instant) -> Absence:
     """Return when this master would have a proof about a node. A node that is not lost is taken to be lost now."""
+    known = proofs.announced(s, node)
+    accepted = proofs.accepted(s, node)
     if node not in s.fencing.gone:
         supposed = evidence.Fencing(gone={node: now}, alive={node})
-        known, accepted = proofs.announced(s, node), proofs.accepted(s, node)
         proof_at = evidence.proof_due(node, known, supposed, accepted, s.quorum.exclusive, s.config.timing)
         return Absence(node, False, proof_at, _agent_at(s, node, master, now))
     proof_at = proofs.due(s, node)
-    if s.fencing.about(node, proofs.announced(s, node).boot, proofs.accepted(s, node)):
+    if s.fencing.about(node, known.boot, accepted):
         return Absence(node, False, proof_at, None)
     graced_at = Instant(now + start_grace.left_ms(s, node, now))
     if proof_at is not None:
-        proof_at = max(proof_at, graced_at, given_up_at(s, node) or now) if half else max(proof_at, graced_at)
-    return Absence(node, start_grace.spares(s, node), proof_at, _agent_at(s, node, master, graced_at))
+        proof_at = max(proof_at, graced_at)
+    if proof_at is not None and half:
+        proof_at = max(proof_at, given_up_at(s, node) or now)
+    agent_at = _agent_at(s, node, master, graced_at) if s.replica.ledger.panic is None else None
+    return Absence(node, start_grace.spares(s, node), proof_at, agent_at)
 
 
 def _agent_at(s: FencingScope, node: NodeId, master: NodeId | None, earliest: Instant) -> Instant | None:
@@ -116,7 +122,8 @@ def fences(s: FencingScope, member: NodeId) -> tuple[NodeId, ...]:
 
     An earlier release does not report its agents. It is taken to have those of this node, and one for this node in return.
     """
-    told, own = s.group.peers[member].fences, s.config.vms.agents
+    told = s.group.peers[member].fences
+    own = s.config.vms.agents
     if told is not None:
         return told
     return (*own, s.me) if member in own else own
@@ -129,7 +136,8 @@ def resisting(s: FencingScope) -> set[NodeId]:
 
 def given_up_at(s: FencingScope, node: NodeId) -> Instant | None:
     """Return the time by which a lost node has stopped counting itself as current (`sync.watch`), whatever its settings."""
-    known, since = proofs.announced(s, node), s.fencing.gone.get(node)
+    known = proofs.announced(s, node)
+    since = s.fencing.gone.get(node)
     waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
     return Instant(since + waits_ms) if since is not None else None
 

@@ -41,7 +41,8 @@ def _wait(s: FencingScope, found: Waits) -> str:
 
 
 def _need(s: FencingScope, found: NeedsOperator) -> str:
-    names, word = presence.listed(s, found.nodes), presence.argument(s, *found.nodes[:1])
+    names = presence.listed(s, found.nodes)
+    word = presence.argument(s, *found.nodes[:1])
     absent = [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
     overrule = f"`corolistener recover --without {presence.argument(s, *sorted({*absent, *found.nodes}))}`"
     unknown = f"{names} may have gone on alone; start it, or if it is off and stays off, run {overrule}"

@@ -6,7 +6,7 @@ For example, all nodes can end up expecting 3 votes while quorum still needs 4. 
 number changes. So this module sets the expected votes explicitly. It always uses the number that the local corosync expects
 (design.md#recount). core/model/quorum checks for a majority of all votes.
 
-While nodes are out of sync, the ledger says which nodes are a quorum. votequorum forgets a lowered number at every reload and
+While nodes are out of sync, the ledger decides (core/membership/votes). votequorum forgets a lowered number at every reload and
 restart, so the daemon does not depend on it. It lowers the number only for corosync's other clients (safety rule 30).
 """
 

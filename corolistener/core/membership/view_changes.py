@@ -118,7 +118,8 @@ def weigh(s: MembershipScope) -> Facts:
 
 def _granted(s: MembershipScope) -> bool:
     """Return whether the ring is quorate. While the arbiter decides, the former answer stays."""
-    quorum, now = s.quorum, s.pace.last_step
+    quorum = s.quorum
+    now = s.pace.last_step
     if verdict.on_quorum(votes.of(s, now), now) == verdict.ACTS:
         return True
     quorum.deciding = not s.replica.overruled and _may_win(s, s.group.ring_nodes)

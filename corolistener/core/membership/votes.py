@@ -38,7 +38,8 @@ def _counted(s: MembershipScope) -> bool:
 
 def most(s: MembershipScope) -> bool:
     """Return False if the ring is known to lack a majority of all votes (safety rule 3)."""
-    quorum, nodes = s.quorum, s.group.ring_nodes
+    quorum = s.quorum
+    nodes = s.group.ring_nodes
     return not _reported(s) or not (quorum.needed or quorum.without) or quorum.most(nodes, quorum.cast(nodes))
 
 

@@ -203,7 +203,8 @@ class HarmChecker(VmRule):
         move = self.moving.get(name)
         if move is None:
             return False
-        to, at = move.to, move.at - SLACK_MS
+        to = move.to
+        at = move.at - SLACK_MS
         disturbed = any(each.get(to, -1) >= at for each in (self.failed, self.stalled, self.replaceable))
         same = move.daemon is not None and move.daemon is self.world.daemons.get(to) and not move.daemon.asked
         level = min(machine.protocol for machine in self.world.machines.values())
