@@ -17,9 +17,9 @@ class Ending(NamedTuple):
     """How a sequence has ended.
 
     - `wrong`: what must not happen.
-    - `accepted`: the reasons that the manual names for the VMs in `down` and `rebooted`.
+    - `accepted`: the reasons that the manual names for a VM that is down, or has lost its memory for nothing.
     - `down`: the VMs that do not run.
-    - `rebooted`: the VMs that lost their memory on a living host, and did not go on on another host by that.
+    - `rebooted`: the VMs that lost their memory on a living host, wherever they booted then.
     """
 
     wrong: tuple[str, ...]
@@ -94,4 +94,4 @@ class Judge:
         wrong += [f"n{host}: {daemon.pump.broken}" for host, daemon in room.world.daemons.items() if daemon.pump.broken]
         wrong += [f"n{host} cannot be removed" for host in sorted(room.intent.removed - room.removed)]
         accepted = {*down.values(), *(loss.reason for loss in losses)} - {""}
-        return Ending(tuple(wrong), tuple(sorted(accepted)), tuple(down), tuple(sorted({loss.name for loss in losses})))
+        return Ending(tuple(wrong), tuple(sorted(accepted)), tuple(down), tuple(sorted(self.memory.rebooted)))

@@ -44,6 +44,7 @@ class Memory:
     - `targets`: the host and boot to which each VM has begun to migrate, until the VM is resumed somewhere.
     - `stranded`: for each host, since when it has had no storage. `starved`: when it last had had none for too long.
     - `open`: the losses of the VMs that have not run since. `futile`: those after which no other host ran the VM.
+    - `rebooted`: the VMs that have had any loss.
     """
 
     def __init__(self, room: Room, sides: Sides) -> None:
@@ -59,6 +60,7 @@ class Memory:
         self.starved = {}
         self.open = {}
         self.futile = []
+        self.rebooted = set()
 
     def tick(self) -> None:
         for name in self.instances:
@@ -112,6 +114,7 @@ class Memory:
         host = next(each.node for each in reversed(self.executions.past) if each.vm == name)
         stopping = host in self.sides.leaving and not self._is_fenced(host)
         loss = self.open[name] = Loss(name, host, room.now, stopping)
+        self.rebooted.add(name)
         if host in self.starved and room.now <= self.starved[host] + NOTICE_MS:
             loss.reason = LONG_OUTAGE
         elif suspended and self._target_is_lost(name):

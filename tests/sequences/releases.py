@@ -10,7 +10,7 @@ from pathlib import Path
 from released import trees
 
 from .events import Sequence
-from .judge import Ending
+from .judge import NO_ROOM, Ending
 
 COMPARED = ("bd7c233d", "9b847e69")
 """0.2.0 and 0.3.0."""
@@ -33,8 +33,11 @@ def endings_of(release: str, sequences: list[Sequence], divided_by: int) -> dict
 
 
 def worse(endings: dict[Sequence, Ending], release: str, divided_by: int) -> list[Sequence]:
-    """Return the sequences in which more VMs are down or have booted for nothing than with that release."""
-    costly = [sequence for sequence, ending in endings.items() if ending.down or ending.rebooted]
+    """Return the sequences in which more VMs are down or have lost their memory than with that release.
+
+    A lack of room is left out: it differs only if one release has refused a drain.
+    """
+    costly = [sequence for sequence, ending in endings.items() if ending.wrong or set(ending.accepted) - {NO_ROOM}]
     former = endings_of(release, costly, divided_by)
     safe = (each for each in costly if not any("twice" in what for what in former[each].wrong))
     return [each for each in safe if _cost(endings[each]) > _cost(former[each])]
