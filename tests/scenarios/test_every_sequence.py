@@ -25,6 +25,7 @@ ONCE_WRONG = [
     "three: n3 shuts-down, n2 reboots, n2 dies, n3 boots",
     "three: n3 shuts-down, n2 shuts-down, n1 shuts-down, n2 boots, n3 boots, removed, n1 boots",
     "three: n2 dies, +n1 dies, removed, n2 boots, n1 boots",
+    "three-agents: nas-long, +n2 cable-brief",
     "three-agents: n2 drained, +n3 cable-brief",
 ]
 PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}

@@ -62,11 +62,11 @@ def main() -> int:
     parser.add_argument("--against", choices=releases.COMPARED, action="append", default=[], help="list what ends worse today")
     args = parser.parse_args()
     try:
-        if args.sequence:
-            return show(events.read(args.sequence), args.divide)
         sequences = chosen(args)
     except (OSError, ValueError) as error:
-        parser.error(str(error))
+        parser.exit(2, f"sequences: {error}\n")
+    if args.sequence:
+        return show(sequences[0], args.divide)
     found = play_all(sequences, args.divide, args.jobs)
     if args.write:
         args.write.write_text(json.dumps({str(sequence): ending for sequence, ending in found.items()}))
@@ -81,6 +81,8 @@ def main() -> int:
 
 
 def chosen(args: argparse.Namespace) -> list[events.Sequence]:
+    if args.sequence:
+        return [events.read(args.sequence)]
     if args.list:
         return [events.read(line.partition("=>")[0]) for line in args.list.read_text().splitlines() if "=>" in line]
     clusters = args.cluster or events.HOSTS

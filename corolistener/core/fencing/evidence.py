@@ -50,7 +50,7 @@ class Fencing:
 
     - `gone`: when each node became unreachable.
     - `alive`: the nodes whose daemon was running when the node was lost.
-    - `grace_until`: the nodes that may be restarting corosync, each with the time until which fencing is delayed.
+    - `grace_until`: until when fencing is delayed, because a node may be restarting corosync, or reports are on their way.
     - `evidence`: observations that may become a proof, by node and kind. Each kind is stored separately, because the settings
       may reject a newer observation's kind, or that kind may become valid only later.
     - `attempts`: this node's fencing attempts, by lost node.

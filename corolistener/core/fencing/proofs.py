@@ -18,6 +18,8 @@ from corolistener.ids import Instant, NodeId
 RESTART_MS = 60_000
 """For this time after an announced restart, the node is neither switched off nor asked to give its VMs up."""
 REMIND_MS = 60_000
+REPORTS_MS = 1000
+"""A broken ring holds the members' reports up. If this node's storage has failed, theirs may show that a fence is futile."""
 
 
 def out_of_sight(s: FencingScope) -> tuple[NodeId, ...]:
@@ -168,6 +170,8 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
             s.fencing.alive.add(node)
         if node in fact.pending:
             s.fencing.grace_until[node] = Instant(fact.pending[node] + s.config.timing.restart_ms)
+        elif s.storages.failed:
+            s.fencing.grace_until[node] = Instant(now + REPORTS_MS)
 
 
 def restart_announced(s: FencingScope, fact: RestartAnnounced, now: Instant) -> None:

@@ -11,7 +11,7 @@ from typing import Protocol
 
 from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
-from corolistener.core.model.health import DutyHealth
+from corolistener.core.model.health import DutyHealth, StorageFailure
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.core.model.vm import Vm
 from corolistener.ids import Instant, NodeId, VmName
@@ -120,6 +120,13 @@ class HoldersInput(Protocol):
     def possible(self) -> Set[NodeId]: ...
     @property
     def unattended(self) -> Set[NodeId]: ...
+
+
+class StoragesInput(Protocol):
+    """The shared storages that have failed on this node."""
+
+    @property
+    def failed(self) -> tuple[StorageFailure, ...]: ...
 
 
 class DepartureInput(Protocol):

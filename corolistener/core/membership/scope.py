@@ -89,6 +89,7 @@ class MembershipScope:
     arbiter: inputs.ArbiterInput
     instances: inputs.InstancesInput
     watchdog: inputs.WatchdogInput
+    storages: inputs.StoragesInput
     departure: inputs.DepartureInput
     elected: inputs.ElectedInput
     holders: inputs.HoldersInput
