@@ -98,7 +98,6 @@ STATUS: dict[str, Any] = {
     "panic": None,
     "hook": None,
     "alone": None,
-    "verdict": {"state": "acts", "why": None, "text": "", "nodes": []},
 }
 """The status of a cluster with three nodes, as the daemon on node 7 reports it."""
 
