@@ -25,7 +25,7 @@ DISK: dict[str, list[tuple[Any, str, Any]]] = {
     "a node answers before its promise is on the disk": [(poison, "stored", lambda s: True)],
     "a new daemon forgets the promise": [(Promise, "inherit", lambda self, token: None)],
     "a half goes on alone after its promise": [(beats, "promised", lambda s: False)],
-    "a request of an earlier absence is obeyed": [(poison, "current", lambda s, mail: True)],
+    "a request of an earlier absence is obeyed": [(poison, "current", lambda s, mail, now: True)],
     "a node with a lease obeys a request": [(poison, "left_behind", lambda s, now: True)],
     "a node that cannot destroy its VMs feeds its watchdog": [(poison, "overdue", lambda s, now: False)],
     "the disk never shows that no quorum exists": [(beats, "_look_for_heirs", lambda s, now: None)],

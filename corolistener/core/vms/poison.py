@@ -24,7 +24,7 @@ def obey(s: VmsScope, now: Instant) -> None:
     if mail is None or (promise.since is not None and promise.token == mail.token):
         return
     spared = s.arming.spares or s.guard.patience_ms  # to obey would reset a host of xapi before xapi's timeout
-    if left_behind(s, now) and current(s, mail) and beats.is_fresh(s, mail.by, now) and not spared:
+    if left_behind(s, now) and current(s, mail, now) and not spared:
         s.out.note(NoteCode.POISONED, by=mail.by)
         s.lease.void(now)
         promise.give(mail.token, now)
@@ -48,8 +48,10 @@ def _chances(s: VmsScope) -> list[Instant]:
     return at if rejoining is None else [*at, Instant(rejoining + s.config.timing.hello_ms)]
 
 
-def current(s: VmsScope, mail: Mail) -> bool:
-    """Return True if the request is not from an earlier absence of this node, and its sender still has a lease."""
+def current(s: VmsScope, mail: Mail, now: Instant) -> bool:
+    """Return True if the request is not from an earlier absence of this node, and its sender lives and has a lease."""
+    if not beats.is_fresh(s, mail.by, now):
+        return False
     sender, mine, its = s.disk.cells.get(mail.by), s.replica.version, mail.ledger
     going_on = sender is not None and sender.incarnation == mail.incarnation and sender.leased and sender.quorate
     return going_on and mail.cluster == beats.cluster(s) and (mine.seq, mine.term) <= (its.seq, its.term)
