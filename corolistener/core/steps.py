@@ -41,7 +41,7 @@ from corolistener.core.vms import (
     self_fencing,
     watchdog,
 )
-from corolistener.core.vms.belongings import custody, fetching, leftovers, standing
+from corolistener.core.vms.belongings import custody, fetching, leftovers, receipts, standing
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
@@ -161,6 +161,7 @@ def _belongings(s: State, now: Instant) -> Deadlines:
     if not s.config.vms.hypervisor:
         return ()
     fetching.proceed(s, now)
+    receipts.proceed(s)
     custody.proceed(s, now)
     leftovers.proceed(s, now)
     standing.conclude(s)

@@ -5,7 +5,7 @@ from gate import few
 
 from corolistener.core.ledger import copies
 from corolistener.core.model import needs
-from corolistener.core.vms.belongings import custody, standing
+from corolistener.core.vms.belongings import custody, receipts, standing
 from corolistener.core.vms.local_state import Custody
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.runs import script
@@ -46,6 +46,31 @@ def test_a_change_is_on_all_nodes_within_two_seconds():
 def test_a_daemon_crashes_during_a_move(node, after_ms):
     told = played(f"order n1 move a n3; advance {after_ms}ms; daemon-kill {node}; daemon-start {node}; advance 40s")
     assert "the copy is current" in told
+
+
+CUT_AT_THE_ARRIVAL = """# n2 loses the ring just after v1 has migrated to it, and boots later.
+
+nodes 2 priority=50,40 replication=on,on seed=1500371214 device=1
+vms watchdog=10s boots=never state
+power-at 0ms n1
+power-at 0ms n2
+at 3000ms vm-created n1 v1
+at 3000ms vm-created n2 v2
+at 7000ms daemon-stopped n1 for 4500ms
+at 8944ms corosync-hangs n2 for 17000ms
+at 32868ms power-off n2 for 1500ms
+until 52000ms
+heal-everything
+settle-for-good
+----
+"""
+
+
+def test_state_that_has_just_arrived_survives_a_cut_and_a_boot(monkeypatch):
+    script.told(script.parse(CUT_AT_THE_ARRIVAL))
+    monkeypatch.setattr(receipts, "proceed", lambda s: None)
+    with pytest.raises(Violated, match="instead of"):
+        script.told(script.parse(CUT_AT_THE_ARRIVAL))
 
 
 def test_a_vm_without_a_copy_waits_for_its_node():

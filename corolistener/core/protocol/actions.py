@@ -361,12 +361,32 @@ class SaveCopy:
 
 @dataclass(frozen=True, slots=True)
 class RestoreFiles:
-    """Put the files of a copy in place. Intact files stay, unless they are `outdated`. Lane `belongings:UUID`."""
+    """Put the files of a copy in place. Intact files stay, unless `replaces` is true. Lane `belongings:UUID`.
+
+    `outdated`: the ledger does not name this node for the files. The action then ends with a receipt for `generation`.
+    """
 
     ticket: Ticket
     vm: Vm
     sha256: str
     outdated: bool
+    generation: int
+
+    def replaces(self, receipt: int | None) -> bool:
+        """Return whether the files are older than the copy. Only a newer generation can have run elsewhere."""
+        return self.outdated and receipt not in (self.generation, self.generation - 1)
+
+
+@dataclass(frozen=True, slots=True)
+class StoreReceipt:
+    """Sync the VM's files, and store that they are the newest in `generation`. Lane `belongings:UUID`.
+
+    `SaveCopy`, `ClearLeftovers` and `MigrateVm` remove the receipt.
+    """
+
+    ticket: Ticket
+    vm: Vm
+    generation: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -398,7 +418,7 @@ class FetchCopy:
     sources: tuple[NodeId, ...]
 
 
-BelongingsAction = SaveCopy | RestoreFiles | RestoreRecords | ClearLeftovers | FetchCopy
+BelongingsAction = SaveCopy | RestoreFiles | StoreReceipt | RestoreRecords | ClearLeftovers | FetchCopy
 
 ACTIVE = "active"
 

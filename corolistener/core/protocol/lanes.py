@@ -53,6 +53,7 @@ from corolistener.core.protocol.actions import (
     StopService,
     StopVm,
     StoreCheckpoint,
+    StoreReceipt,
     SuspendVm,
     SwitchWatchdog,
     TakeDatabase,
@@ -117,7 +118,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             | SteerMigration()
         ):
             return "vm"
-        case SaveCopy() | RestoreFiles() | RestoreRecords() | ClearLeftovers() | FetchCopy():
+        case SaveCopy() | RestoreFiles() | StoreReceipt() | RestoreRecords() | ClearLeftovers() | FetchCopy():
             return "belongings"
         case SetVolumes() | FreeDisks():
             return "volumes"
@@ -144,7 +145,7 @@ def lane_of(action: TicketedAction) -> str:
             return f"vm:{action.name}"
         case SteerMigration():
             return f"migration:{action.name}"
-        case SaveCopy() | RestoreFiles() | RestoreRecords() | ClearLeftovers():
+        case SaveCopy() | RestoreFiles() | StoreReceipt() | RestoreRecords() | ClearLeftovers():
             return f"belongings:{action.vm.uuid}"
         case FetchCopy():
             return f"fetch:{action.uuid}"

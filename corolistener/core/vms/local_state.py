@@ -228,6 +228,7 @@ class Belongings:
     - `snapshots`: for each instance with snapshots, why it cannot migrate without a copy.
     - `verdicts`: what the reports and the operations of instances last depended on.
     - `placed`: the VMs that the ledger last had on this node, by UUID. `departed`: those that have left, until cleared.
+    - `arrived`: the UUIDs of the migrating VMs that run here, and have a receipt.
     """
 
     custodies: dict[VmName, Custody] = field(default_factory=dict)
@@ -239,3 +240,4 @@ class Belongings:
     placed: dict[str, Vm] = field(default_factory=dict)
     listed: Memo = field(default_factory=Memo)
     departed: dict[str, Vm] = field(default_factory=dict)
+    arrived: set[str] = field(default_factory=set)

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from dataclasses import dataclass, replace
 
-from corolistener.core.protocol.actions import ClearLeftovers, RestoreFiles, RestoreRecords, SaveCopy
+from corolistener.core.protocol.actions import ClearLeftovers, RestoreFiles, RestoreRecords, SaveCopy, StoreReceipt
 from corolistener.core.protocol.events import Outcome, Result
 
 
@@ -30,21 +30,26 @@ class LocalBelongings:
     def __init__(self) -> None:
         self.files = defaultdict[str, Kept](Kept)
         self.copies: set[str] = set()
+        self.receipts: dict[str, int] = {}
 
-    def perform(self, action: SaveCopy | RestoreFiles | RestoreRecords | ClearLeftovers) -> Outcome:
+    def perform(self, action: SaveCopy | RestoreFiles | StoreReceipt | RestoreRecords | ClearLeftovers) -> Outcome:
         """Carry out an action at once."""
         uuid = action.vm.uuid
         here = self.files[uuid]
         match action:
             case ClearLeftovers():
+                self.receipts.pop(uuid, None)
                 del self.files[uuid]
             case SaveCopy():
+                self.receipts.pop(uuid, None)
                 base = Kept.named(action.base)
                 snapshots = here.snapshots | base.snapshots if action.handed_over else here.snapshots
                 checksum = Kept(here.tpm or base.tpm, snapshots).checksum(uuid)
                 self.copies.add(checksum)
                 return Outcome(Result.DONE, facts=(("sha256", checksum),))
-            case RestoreFiles(outdated=False) if here.tpm:
+            case StoreReceipt():
+                self.receipts[uuid] = action.generation
+            case RestoreFiles() if here.tpm and not action.replaces(self.receipts.get(uuid)):
                 pass
             case _ if action.sha256 not in self.copies:
                 return Outcome(Result.FAILED, "the copy of its state cannot be fetched")
@@ -52,10 +57,13 @@ class LocalBelongings:
                 self.files[uuid] = replace(here, tpm=Kept.named(action.sha256).tpm)
             case RestoreRecords():
                 self.files[uuid] = replace(here, snapshots=here.snapshots | Kept.named(action.sha256).snapshots)
+        if isinstance(action, RestoreFiles) and action.outdated:
+            self.receipts[uuid] = action.generation
         return Outcome(Result.DONE)
 
     def hand_over(self, uuid: str, checksum: str) -> bool:
         """Remove the records before a migration. Return False if the copy lacks one."""
+        self.receipts.pop(uuid, None)
         if uuid not in self.files:
             return True
         if self.files[uuid].snapshots - Kept.named(checksum).snapshots:

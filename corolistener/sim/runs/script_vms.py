@@ -28,6 +28,7 @@ from corolistener.core.protocol.actions import (
     SteerMigration,
     StopCorosync,
     StopVm,
+    StoreReceipt,
     SuspendVm,
     TellExpected,
     TicketedAction,
@@ -94,7 +95,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             | FetchCopy()
         ):
             return None
-        case RestoreFiles() | RestoreRecords() | ClearLeftovers():
+        case RestoreFiles() | StoreReceipt() | RestoreRecords() | ClearLeftovers():
             return f"{type(action).__name__}({action.vm.name})"
         case FreeDisks():
             return f"FreeDisks({', '.join(f'{vm.name} of n{node.id}' for node, vm in action.held)})"

@@ -49,21 +49,21 @@ def test_a_torn_file_is_not_copied_and_is_replaced_before_a_start(files, state, 
     good = save(files)
     state.write_bytes(blob(b"new")[:length])
     assert save(files, good) == good
-    files.restore_files(RestoreFiles(1, VM, good, False))
+    files.restore_files(RestoreFiles(1, VM, good, False, 1))
     assert state.read_bytes() == blob(b"key")
 
 
 def test_newer_state_stays_on_the_node_that_made_the_copy(files, state):
     older = save(files)
     state.write_bytes(blob(b"new"))
-    files.restore_files(RestoreFiles(1, VM, older, False))
+    files.restore_files(RestoreFiles(1, VM, older, False, 1))
     assert state.read_bytes() == blob(b"new")
 
 
 def test_replaced_state_that_no_copy_has_is_put_aside(files, state, aside):
     copy = save(files)
     state.write_bytes(blob(b"other"))
-    files.restore_files(RestoreFiles(1, VM, copy, True))
+    files.restore_files(RestoreFiles(1, VM, copy, True, 1))
     assert state.read_bytes() == blob(b"key")
     assert archive.unpacked(aside[0].read_bytes()) == {"tpm": {state.name: blob(b"other")}}
 
@@ -78,5 +78,24 @@ def test_a_damaged_copy_is_not_put_in_place(files, state, tmp_path):
     copy = save(files)
     next(tmp_path.rglob("*.tar.gz")).write_bytes(b"damaged")
     with pytest.raises(OSError, match="damaged"):
-        files.restore_files(RestoreFiles(1, VM, copy, True))
+        files.restore_files(RestoreFiles(1, VM, copy, True, 1))
     assert state.read_bytes() == blob(b"key")
+
+
+@pytest.mark.parametrize(("generation", "content"), [(4, b"new"), (5, b"new"), (6, b"key")])
+def test_a_receipt_keeps_the_state_until_the_vm_can_have_run_elsewhere(files, state, generation, content):
+    copy = save(files)
+    files.store_receipt(4)
+    state.write_bytes(blob(b"new"))
+    files.restore_files(RestoreFiles(1, VM, copy, True, generation))
+    assert state.read_bytes() == blob(content)
+
+
+def test_a_restore_is_not_repeated_over_what_the_guest_has_written_since(files, state):
+    restore = RestoreFiles(1, VM, save(files), True, 2)
+    files.restore_files(restore)
+    state.write_bytes(blob(b"new"))
+    files.restore_files(restore)
+    assert state.read_bytes() == blob(b"new")
+    save(files)
+    assert files.store.receipt(VM.uuid) is None

@@ -22,6 +22,7 @@ from corolistener.core.protocol.actions import (
     RestoreFiles,
     RestoreRecords,
     SaveCopy,
+    StoreReceipt,
 )
 from corolistener.core.protocol.events import BelongingsChanged, Event, Outcome, Result
 from corolistener.effects.vm import domain_xml
@@ -95,6 +96,8 @@ class BelongingsEffect:
 
     async def on_vm(self, action: VmAction) -> Outcome:
         """Have the hypervisor carry out an action. A live migration first hands the records over."""
+        if isinstance(action, MigrateVm):
+            await self._run(action.uuid, partial(self.store.drop_receipt, action.uuid))
         if isinstance(action, MigrateVm) and action.copy:
             local = self._files(action.name, action.uuid, self._seen(action.name, action.uuid).belongings)
             await self._with_domain(action.name, action.uuid, partial(local.hand_over_records, action.copy))
@@ -119,6 +122,9 @@ class BelongingsEffect:
                 return Outcome(Result.DONE, facts=(("sha256", sha256),))
             case RestoreFiles():
                 await self._run(vm.uuid, partial((await self._for_a_start(vm)).restore_files, action))
+            case StoreReceipt():
+                local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
+                await self._run(vm.uuid, partial(local.store_receipt, action.generation))
             case RestoreRecords():
                 local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
                 await self._with_domain(vm.name, vm.uuid, partial(local.restore_records, action))

@@ -1,5 +1,6 @@
 """The operations on one VM's belongings. All methods block, and raise EffectError, OSError or libvirt's errors."""
 
+import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
@@ -25,6 +26,7 @@ class VmFiles:
 
     def save(self, action: SaveCopy, active: bool) -> str:
         """Store a copy, and return its checksum."""
+        self.store.drop_receipt(self.uuid)
         contents: Contents = {}
         for kind, place in self.places.items():
             found = local_files.read(kind, place)
@@ -41,12 +43,22 @@ class VmFiles:
     def restore_files(self, action: RestoreFiles) -> None:
         """Put the files in place that a start needs."""
         present = {kind: local_files.read(kind, place) for kind, place in self.places.items() if kind.need}
-        wanted = {kind: self._copied(action.sha256, kind) for kind in present if action.outdated or not present[kind]}
+        replaces = action.replaces(self.store.receipt(self.uuid))
+        wanted = {kind: self._copied(action.sha256, kind) for kind in present if replaces or not present[kind]}
         differing = [kind for kind in wanted if wanted[kind] and wanted[kind] != present[kind]]
         self._put_aside({kind: present[kind] for kind in differing})
         for kind in differing:
             local_files.write(self.places[kind], wanted[kind])
             local_files.remove(self.places[kind], keep=wanted[kind])
+        if action.outdated and present:
+            with contextlib.suppress(OSError):  # a full state disk must not keep the VM down
+                self.store.keep_receipt(self.uuid, action.generation)
+
+    def store_receipt(self, generation: int) -> None:
+        """Store that the files here are the newest, once they would survive a power loss."""
+        for place in self.places.values():
+            local_files.sync(place)
+        self.store.keep_receipt(self.uuid, generation)
 
     def restore_records(self, action: RestoreRecords, domain: Domain) -> None:
         """Define the copy's records. A record that this node has copied, and that the copy lacks, was deleted elsewhere."""
@@ -67,6 +79,7 @@ class VmFiles:
 
     def clear(self, domain: Domain | None) -> None:
         """Remove the belongings of a VM that has left."""
+        self.store.drop_receipt(self.uuid)
         self._put_aside({kind: local_files.read(kind, place) for kind, place in self.places.items()})
         if domain is not None:
             for kind, present in self._records().items():

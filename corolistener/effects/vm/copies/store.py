@@ -21,6 +21,7 @@ OWN = "own"
 """The name of the last copy that this node has made itself."""
 ASIDE = "aside"
 """The directory for belongings that were replaced or removed, and that no copy had."""
+RECEIPT = "receipt"
 FORGOTTEN = "forgotten"
 FORGET_S = 7 * 86_400
 """The copies of a VM that has left the ledger are removed after this time."""
@@ -76,6 +77,22 @@ class CopyStore:
         if self.own(uuid) != copy:
             self._write(uuid, self._folder(uuid) / OWN, copy)
         return self.keep(uuid, copy)
+
+    def receipt(self, uuid: str) -> int | None:
+        """Return the generation in which this node has received the VM's newest files, or None."""
+        try:
+            return int((self._folder(uuid) / RECEIPT).read_bytes())
+        except (FileNotFoundError, ValueError):
+            return None
+
+    def keep_receipt(self, uuid: str, generation: int) -> None:
+        self._write(uuid, self._folder(uuid) / RECEIPT, str(generation).encode())
+
+    def drop_receipt(self, uuid: str) -> None:
+        path = self._folder(uuid) / RECEIPT
+        if path.exists():  # on a read-only disk, even the removal of a missing file fails
+            path.unlink(missing_ok=True)
+            files.sync_directory(path.parent)
 
     def put_aside(self, uuid: str, copy: bytes) -> Path:
         """Store belongings that are about to be replaced, and return the path."""

@@ -1,0 +1,28 @@
+"""The target of a live migration stores that the VM's newest files are here (safety rule 45).
+
+The ledger learns that later, or never if this node is cut off. After a boot, the older copy would replace the files.
+"""
+
+from corolistener.core.model.reports import VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.actions import StoreReceipt
+from corolistener.core.vms.scope import VmsScope
+
+
+def proceed(s: VmsScope) -> None:
+    """Store a receipt for each VM that has arrived. That needs no lease."""
+    ledger = s.replica.ledger
+    rows = (ledger.placements[name] for name in sorted(ledger.moving & ledger.copied))
+    arrived = [row for row in rows if _has_arrived(s, row)]
+    for row in arrived:
+        if row.vm.uuid not in s.belongings.arrived:
+            s.out.do(StoreReceipt(s.out.ticket(), row.vm, row.generation))
+    s.belongings.arrived = {row.vm.uuid for row in arrived}
+
+
+def _has_arrived(s: VmsScope, row: Placed) -> bool:
+    """Return whether the migrated instance runs here. QEMU writes the firmware variables only when it resumes."""
+    instance = s.instances.vms.get(row.vm.name)
+    if row.to != s.me or instance is None or not instance.vm.is_same(row.vm.uuid):
+        return False
+    return instance.state is VmState.RUNNING and instance.generation == row.generation
