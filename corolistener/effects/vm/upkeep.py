@@ -99,7 +99,7 @@ class Upkeep:
 
     def _keep_rules(self, lines: Lines, inspected: Inspection, row: Placed | None) -> None:
         name = inspected.name
-        if row is not None and (row.node != self._me or origin.is_elsewhere(row.vm, self._me)):
+        if row is not None and self._is_leftover(inspected, row):
             self.rules.forget(name)  # this definition will be replaced
             return
         element = rules_of(inspected.text)
@@ -107,6 +107,15 @@ class Upkeep:
             self._spawn(self._recall_rules(lines, inspected, row))
         if lost := self.rules.lost(name, inspected.uuid, element, time.monotonic()):
             self._spawn(self._write_rules(lines, inspected, lost))
+
+    def _is_leftover(self, inspected: Inspection, row: Placed) -> bool:
+        """Return whether the definition may be older than the ledger's. A VM runs here before its row has this origin."""
+        if self._me not in row.holders:
+            return True
+        runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING
+        if runs or self.rules.knows(inspected.name):
+            return False
+        return row.node != self._me or origin.is_elsewhere(row.vm, self._me)
 
     async def _recall_rules(self, lines: Lines, inspected: Inspection, row: Placed) -> None:
         """Restore the rules of a definition that was replaced while no daemon ran."""
