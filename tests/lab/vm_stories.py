@@ -5,6 +5,7 @@ ran twice at once and that no image ever had two writers.
 """
 
 import contextlib
+import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -135,6 +136,15 @@ class Vms:
             node.cli("hooks", "install")
             node.hypervisor.restart()
             wait_for(lambda node=node: len(noted(node, "hypervisor-connected")) >= 2, f"{node.name} is connected again")  # type: ignore[misc]
+        wait_for(self._offer_room, "the view that announces the hypervisors is committed")
+
+    def _offer_room(self) -> bool:
+        """Return whether every node knows the capacity of all. Each announcement begins a term, and holds starts up."""
+        for node in self.on:
+            carriers = json.loads(node.cli("vm", "list", "--json").stdout)["nodes"]
+            if not all(each["memory_mib"] for each in carriers if each["here"]) or not _committed(status(node)):
+                return False
+        return True
 
     def cared_for(self, *names: str) -> None:
         """Wait until every node that is on has these VMs in its committed ledger and their definitions on its disk."""

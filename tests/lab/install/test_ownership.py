@@ -34,7 +34,13 @@ def test_the_end_of_an_instance_takes_the_image_until_the_hook_is_installed():
 
         give(image)
         made.install_hooks()
-        assert "belongs on n1" in n2.hypervisor.ask("start", "web").stderr
+
+        def refusal():  # the failed start has frozen the VM for a moment
+            done = n2.hypervisor.ask("start", "web")
+            assert "web does not start here" in done.stderr
+            return done.stderr
+
+        wait_for(lambda: "belongs on n1" in refusal(), "the hook names the VM's node")
         assert image.stat().st_uid == QEMU_UID
         by_hand = n1.hypervisor.ask("migrate", "--live", "--unsafe", "web", "qemu+tcp://n2/system")
         assert "`corolistener vm migrate" in by_hand.stderr
