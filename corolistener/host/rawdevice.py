@@ -16,7 +16,7 @@ import re
 import subprocess
 import zlib
 from collections.abc import Iterable
-from typing import Literal
+from typing import Literal, Protocol
 
 from corolistener.errors import EffectError
 from corolistener.host import kernel, rawworker, realtime, shares, workers
@@ -80,6 +80,17 @@ class Image:
             return b""
         found = self._memory.find(CHECKSUM, start, start + CELL - 8)
         return self[index] if found < 0 else self._memory[start : found + len(CHECKSUM) + 8]
+
+
+class Cells(Protocol):
+    """A way to the cells of a device or file. `RawDevice` describes it."""
+
+    path: str
+    limit_s: float | None
+
+    async def exchange(
+        self, writes: Iterable[tuple[int, bytes]] = (), reads: Iterable[range] = (), anew: bool = False
+    ) -> Image: ...
 
 
 class RawDevice:

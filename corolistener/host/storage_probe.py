@@ -116,6 +116,11 @@ def mount_of(path: str) -> Mount:
     return Mount(row[0], point, row[row.index("-") + 1], tuple(row[-1].split(",")))
 
 
+def source_of(mount: Mount) -> str:
+    """Return what is mounted, such as SERVER:/PATH; '' if the mount has gone."""
+    return next((row[-2] for row in _rows(MOUNTS) if row[0] == mount.number), "")
+
+
 def listed_point(path: str) -> str:
     """Return the mount point that contains a path by /etc/fstab or by a mount unit; '' for the root."""
     points = [

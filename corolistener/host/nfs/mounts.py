@@ -1,0 +1,76 @@
+"""Finds out whether all writes to a path go through one known connection of NFSv4.1 or 4.2. Only local files are read."""
+
+import contextlib
+import ipaddress
+import re
+import socket
+from pathlib import Path
+from typing import NamedTuple
+
+from corolistener.host import storage_probe
+from corolistener.host.local_node import own_addresses
+from corolistener.host.nfs.client import KERNEL_PORT, Server
+
+PORT = 2049
+NEEDED = ("hard", "proto=tcp", "sec=sys")
+FORBIDDEN = ("noresvport", "max_connect", "trunkdiscovery", "xprtsec")
+"""With these options, the kernel uses other ports or addresses, or a protocol that our client does not speak."""
+UNIQUIFIERS = ("/sys/fs/nfs/net/nfs_client/identifier", "/sys/module/nfs/parameters/nfs4_unique_id")
+LOWEST_PORT = "/proc/sys/sunrpc/min_resvport"
+
+
+class Share(NamedTuple):
+    """`path`: the place on the server. `client`: the name that Linux gives this machine there at a new mount."""
+
+    server: Server
+    path: str
+    client: str
+
+
+def share_of(path: str) -> Share:
+    """Return the share of a path. Raises OSError with the reason if it does not suit an isolation."""
+    mount = storage_probe.mount_of(path)
+    options = dict(each.partition("=")[::2] for each in mount.options)
+    if not path.startswith("/") or mount.kind not in storage_probe.NFS or options.get("vers") not in ("4.1", "4.2"):
+        raise OSError(f"{path} is not mounted with NFS 4.1 or 4.2")
+    if missing := [each for each in NEEDED if each not in mount.options]:
+        raise OSError(f"{path} is not mounted with {missing[0]}")
+    if wrong := [each for each in FORBIDDEN if each in options]:
+        raise OSError(f"{path} is mounted with {wrong[0]}")
+    server = Server(options["addr"], int(options.get("port", 0)) or PORT)
+    if why := _passes_the_block(server):
+        raise OSError(f"{path}: {why}")
+    export = storage_probe.source_of(mount).partition(":")[2]
+    below = storage_probe.followed(path).removeprefix(mount.point)
+    return Share(server, export + below, _client(options["vers"]))
+
+
+def suits(path: str) -> bool:
+    try:
+        share_of(path)
+    except OSError:
+        return False
+    return True
+
+
+def _passes_the_block(server: Server) -> str:
+    address = ipaddress.ip_address(server.address)
+    if address.is_loopback or address in own_addresses():
+        return "its server is this machine"
+    if int(_text(LOWEST_PORT) or KERNEL_PORT) < KERNEL_PORT:
+        return f"sunrpc.min_resvport is below {KERNEL_PORT}"
+    for mount in _text("/proc/self/mountstats").split("\ndevice "):
+        if f"addr={server.address}" in re.split(r"[,\s]", mount) and "pnfs=LAYOUT" in mount:
+            return "with pNFS, writes go to other servers"
+    return ""
+
+
+def _client(version: str) -> str:
+    uniquifiers = [text for text in map(_text, UNIQUIFIERS) if text not in ("", "(null)")]
+    return f"Linux NFSv{version} " + "/".join([*uniquifiers[:1], socket.gethostname()])
+
+
+def _text(path: str) -> str:
+    with contextlib.suppress(OSError):
+        return Path(path).read_text(errors="replace").strip()
+    return ""

@@ -1,0 +1,42 @@
+"""Only a mount whose writes all take one known connection suits an isolation."""
+
+import pytest
+
+from corolistener.host import storage_probe
+from corolistener.host.nfs.mounts import share_of
+
+OPTIONS = "rw,vers=4.2,rsize=131072,hard,proto=tcp,timeo=600,sec=sys,local_lock=none,addr=198.51.100.10"
+
+
+@pytest.fixture
+def mount(tmp_path, monkeypatch):
+    table = tmp_path / "mountinfo"
+    monkeypatch.setattr(storage_probe, "MOUNTS", str(table))
+    return lambda options: table.write_text(f"40 1 0:40 / /srv/vms rw - nfs4 nas:/tank/my\\040vms {options}\n")
+
+
+def test_the_place_on_the_server(mount):
+    mount(f"{OPTIONS},port=2050")
+    share = share_of("/srv/vms/beats")
+    assert (share.server, share.path) == (("198.51.100.10", 2050), "/tank/my vms/beats")
+    assert share.client.startswith("Linux NFSv4.2 ")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "why"),
+    [
+        ("4.2", "3", "NFS 4.1 or 4.2"),
+        ("4.2", "4.0", "NFS 4.1 or 4.2"),
+        ("hard", "soft", "hard"),
+        ("tcp", "tcp6", "proto=tcp"),
+        ("tcp", "rdma", "proto=tcp"),
+        ("sys", "krb5", "sec=sys"),
+        ("rw", "rw,max_connect=2", "max_connect"),
+        ("rw", "rw,noresvport", "noresvport"),
+        ("198.51.100.10", "127.0.0.1", "this machine"),
+    ],
+)
+def test_another_mount_is_refused_with_its_reason(mount, old, new, why):
+    mount(OPTIONS.replace(old, new))
+    with pytest.raises(OSError, match=why):
+        share_of("/srv/vms")
