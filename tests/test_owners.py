@@ -20,7 +20,7 @@ OWNERS = {
     "ledger": {"replica", "definitions"},
     "fencing": {"fencing", "hearings"},
     "configuration": {"in_force", "changes", "transaction", "local_file", "shared"},
-    "vms": {"instances", "storages", "volumes", "belongings", "locks", "watchdog", "departure"},
+    "vms": {"instances", "storages", "volumes", "belongings", "locks", "watchdog", "isolation", "departure"},
     "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},
     "recovery": {"arming", "planning"},
     "xapi": {"xapi", "guard"},

@@ -279,6 +279,13 @@ class Arbiter(TypedDict):
     without: Annotated[list[int], "The nodes that they leave out. These cannot go on alone."]
 
 
+class Isolation(TypedDict):
+    """Whether this node isolates its VMs instead of being reset."""
+
+    state: Annotated[str, "ready; slow: the watchdog keeps its usual timeout; isolating; isolated; resetting."]
+    why: Annotated[str, "For slow and resetting: the reason, as text. Otherwise empty."]
+
+
 class Status(TypedDict):
     """The state of the cluster, as one node sees it."""
 
@@ -327,6 +334,8 @@ class Status(TypedDict):
     rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
+    isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]
+    reset_ms: NotRequired[Annotated[int, "Time until the watchdog has reset this node, in milliseconds. Missing if it is fed."]]
     xapi: NotRequired[Annotated[str, "The stage of this host. Only in xapi mode.", "text.render.XAPI"]]
     xapi_diskless: NotRequired[Annotated[bool, "True if xapi's state file has no room for a heartbeat disk; else missing."]]
     xapi_unchecked: NotRequired[Annotated[str, "Why this host cannot run the health check of xapi. Missing if it can."]]

@@ -270,6 +270,7 @@ class Endurance(TypedDict):
     agents: Annotated[bool, "Whether each node with VMs can be switched off by every other member."]
     lock_ms: Annotated[int | None, "How long the storage keeps the locks of a dead node. Null: until that node boots."]
     releases: Annotated[bool, "Whether the storage hook is asked to end these locks after the proof."]
+    reports_restart: Annotated[bool, "Whether a survivor ends these locks after the proof, by a report to the NFS server."]
 
 
 class Failover(TypedDict):

@@ -123,7 +123,7 @@ class Broken:
                     each.sure = False
             case Finished(ticket, outcome):
                 self._finished(ticket, outcome, now)
-            case WatchdogArmed(timeout_ms):
+            case WatchdogArmed(timeout_ms, isolated=None):
                 self.watchdog_ms = timeout_ms
             case GroupChanged(members):
                 self.others = members

@@ -158,7 +158,7 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             if watchdog.founding(s):
                 continue
-            if watchdog.guards_vms(s) and not (leased or watchdog.suspended(s) or watchdog.all_exempt(s, now)):
+            if watchdog.guards_vms(s) and not (leased or watchdog.harmless(s, now)):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
             if watchdog.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"

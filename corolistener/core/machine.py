@@ -79,6 +79,7 @@ from corolistener.core.recovery import disarming
 from corolistener.core.state import State
 from corolistener.core.vms import abandonment, departure, outages, reconciler, watchdog
 from corolistener.core.vms.belongings import custody
+from corolistener.core.vms.isolation import stages
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
@@ -290,8 +291,9 @@ class Core(Questions):
                 s.local_file.loaded(
                     0 if cluster_identity.foreign(s) else event.version
                 )  # another cluster's version means nothing
-            case WatchdogArmed(timeout_ms, fresh):
+            case WatchdogArmed(timeout_ms, fresh, isolated):
                 watchdog.armed(s, timeout_ms, fresh)
+                stages.inherit(s, isolated)
             case Linked(nodes):
                 s.fencing.reached(nodes)
             case LinksSurveyed():
@@ -332,7 +334,8 @@ class Core(Questions):
         (core/broken; safety rule 10).
         """
         s = self.state
-        least, unfed = abandonment.least_ms(s), any((s.mode is Mode.LEFT, s.watchdog.disarming, s.guard.starves(leased=False)))
+        least = abandonment.least_ms(s)
+        unfed = any((s.mode is Mode.LEFT, s.watchdog.disarming, s.guard.starves(leased=False), s.isolation.active))
         stopping_until = service_limits.stopping_until(s)
         s.mode = Mode.BROKEN
         s.role.surrender()

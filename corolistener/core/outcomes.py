@@ -15,6 +15,7 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
 from corolistener.core.vms import activation, image_locks, reconciler, watchdog
 from corolistener.core.vms.belongings import custody, fetching
+from corolistener.core.vms.isolation import nfs_locks, stages
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
@@ -46,6 +47,8 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.COPIES: fetching.finished,
     Owner.VOLUMES: activation.finished,
     Owner.LOCKS: image_locks.finished,
+    Owner.ISOLATION: stages.finished,
+    Owner.NFS_LOCKS: nfs_locks.finished,
     Owner.WATCHDOG: watchdog.fed,
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,

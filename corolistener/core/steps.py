@@ -42,6 +42,7 @@ from corolistener.core.vms import (
     watchdog,
 )
 from corolistener.core.vms.belongings import custody, fetching, leftovers, receipts, standing
+from corolistener.core.vms.isolation import nfs_locks, stages, timeouts
 from corolistener.core.vms.transfers import watch
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
@@ -81,6 +82,7 @@ def _arming(s: State, now: Instant) -> Deadlines:
     """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
     disarming.proceed(s, now)
     watchdog.waive(s)
+    timeouts.proceed(s)
     return ()
 
 
@@ -176,14 +178,17 @@ def _vms(s: State, now: Instant) -> Deadlines:
     """
     poison.obey(s, now)
     reconciler.reconcile(s, now)
+    stages.proceed(s, now)
     image_locks.proceed(s, now)
+    nfs_locks.proceed(s, now)
     looks = watch.proceed(s, now)
     activation.proceed(s, reconciler.waiting(s, now), now)
     poison.answer(s, now)
     watchdog.feed(s, now)
     if not watchdog.hides_instances(s):
         inventory.say(s, now)
-    return *looks, *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s)
+    isolating = stages.deadline(s), *nfs_locks.deadline(s)
+    return *looks, *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s), *isolating
 
 
 def _reminders(s: State, now: Instant) -> Deadlines:

@@ -13,6 +13,27 @@ def _unproven(answers: Answers) -> list[Debt]:
     return [debt for debt in answers["owed"] if debt["proof"] is None] if answers["quorate"] else []
 
 
+@rule("reset-coming", ERROR, local=True)
+def _reset_coming(answers: Answers, names: Names) -> Iterator[Fault]:
+    if "reset_ms" not in answers or "xapi" in answers:
+        return
+    node = answers["node"]["id"]
+    why = "it has no lease, and cannot confirm that its VMs and its service have stopped"
+    remedy = "only the return of the quorum, or of a storage that hangs, prevents that"
+    if "isolation" in answers and answers["isolation"]["state"] == "resetting":
+        why = f"it is isolated, and {answers['isolation']['why']}"
+        remedy = "wait for its boot"
+    yield Fault(f"{names(node)} will be reset within {render.duration(answers['reset_ms'])}: {why}", remedy, node)
+
+
+@rule("node-isolated", ERROR, local=True)
+def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
+    if "isolation" in answers and answers["isolation"]["state"] in ("isolating", "isolated"):
+        node = answers["node"]["id"]
+        text = f"{names(node)} is isolated: its VMs are frozen, and it blocks its own traffic to their storage"
+        yield Fault(text, "bring the network back, and the VMs continue; do not stop the daemon", node)
+
+
 @rule("proof-missing", ERROR)
 def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for debt in _unproven(answers):

@@ -47,6 +47,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
     "vm": 60_000,
     "belongings": 30_000,
     "volumes": 120_000,
+    "isolation": 10_000,
     "fence": 120_000,
     "watchdog": 5_000,
     "corosync": 5_000,

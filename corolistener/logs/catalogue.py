@@ -1106,6 +1106,39 @@ CATALOGUE: dict[str, Entry] = {
         "Name its driver in `[fencing] watchdog_module`, or its device in `watchdog_device`.",
         fields=("why",),
     ),
+    "isolated": Entry(
+        WARNING,
+        "This node has no lease, and its VMs could not be suspended. They are frozen, and their storage is blocked.",
+        "Bring the network back. The VMs continue, unless other nodes have taken one.",
+        fields=("vms",),
+    ),
+    "isolation-ended": Entry(
+        INFO,
+        "The isolated VMs are still this node's. The block is removed, and they continue.",
+    ),
+    "isolation-failed": Entry(
+        ERROR,
+        "An isolation could not be confirmed or ended. It is tried again. Without a lease, the watchdog starves meanwhile.",
+        "Mend what `why` names. See docs/fencing.md.",
+        fields=("why",),
+    ),
+    "isolation-resets": Entry(
+        ERROR,
+        "This isolated node lets its watchdog reset it, because nothing else discards the pending writes of its VMs.",
+        "No action is possible. This node will reboot.",
+        fields=("why",),
+    ),
+    "nfs-locks-ended": Entry(
+        INFO,
+        "The NFS server was told that a lost node has restarted, and has ended that node's locks.",
+        fields=("node",),
+    ),
+    "nfs-locks-stay": Entry(
+        WARNING,
+        "The NFS server could not be told that a lost node has restarted. Its VMs may wait for the end of the server's lease.",
+        "Mend what `why` names. See docs/storage.md.",
+        fields=("node", "why"),
+    ),
     "watchdog-starves": Entry(
         ERROR,
         "VMs may be running here without permission, so the daemon has stopped feeding the watchdog. The node will be reset.",

@@ -11,6 +11,8 @@ def restarted(figures: Endurance) -> str:
         return f"{proven}, but NFSv3 may keep its locks, and its VMs down, until it has booted again"
     if not lock_ms or (not agents and failover_ms is not None and lock_ms <= failover_ms):
         return proven
+    if figures["reports_restart"]:
+        return f"{proven}; a survivor then ends its locks on the NFS server"
     if figures["releases"]:
         return f"{proven}; the storage hook then ends its locks, which would last {seconds(lock_ms)}"
     return f"after {seconds(lock_ms)} at the earliest, because the storage keeps its locks that long; the proof comes {proven}"

@@ -66,6 +66,8 @@ EXAMPLES = {
     "ledger-opening": {"ledger.open": False},
     "ledger-doubted": {"ledger.doubt": "it was restored"},
     "daemon-changing": {"mode": "leaving"},
+    "reset-coming": {"reset_ms": 8000, "isolation": {"state": "resetting", "why": "web was placed anew"}},
+    "node-isolated": {"isolation": {"state": "isolated", "why": ""}},
     "state-disk-failed": {"health.state_disks": [{"node": 3, "why": "it is full"}]},
     "storage-failed": {"health.storages": [AFFECTED | {"storage": "/srv/vms", "reached_by": [1]}]},
     "device-failed": {

@@ -70,9 +70,10 @@ def test_longer_ones_with_the_timers_of_the_readme(seed):
 
 @pytest.mark.long
 @pytest.mark.parametrize("release", releases.COMPARED)
-@pytest.mark.parametrize("cluster", events.HOSTS)
+@pytest.mark.parametrize("cluster", events.PLAIN)
 def test_none_ends_worse_than_with_a_release(cluster, release):
-    longer = [each for each in map(events.drawn, COMPARED_SEEDS) if each.cluster == cluster]
+    drawn = (events.drawn(seed, events.PLAIN) for seed in COMPARED_SEEDS)
+    longer = [each for each in drawn if each.cluster == cluster]
     endings = play.endings([*events.every(cluster, 2), *longer], DIVIDED_BY)
     worse = releases.worse(endings, release, DIVIDED_BY)
     assert {str(each) for each in worse if PRICES.isdisjoint(endings[each].accepted)} <= BY_CHANCE

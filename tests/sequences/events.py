@@ -1,13 +1,14 @@
 """The clusters, the ordinary events of a machine room, and the sequences that they form."""
 
 import zlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from random import Random
 from typing import NamedTuple
 
-HOSTS = {"pair": 2, "pair-agents": 2, "three": 3, "three-agents": 3}
-"""The clusters, each with its number of hosts. `pair` is the README's."""
+PLAIN = {"pair": 2, "pair-agents": 2, "three": 3, "three-agents": 3}
+HOSTS = PLAIN | {"pair-isolating": 2, "three-isolating": 3}
+"""The clusters, each with its number of hosts. `pair-isolating` is the README's. Earlier releases have only the PLAIN ones."""
 OF_A_HOST = ("shuts-down", "reboots", "dies", "cable-brief", "cable-long", "drained")
 """What can happen to a host that is on. A host that is off `boots`, or is `removed` together with all others that are off."""
 OF_THE_ROOM = ("switch-brief", "switch-long", "nas-brief", "nas-long")
@@ -134,10 +135,10 @@ def every(cluster: str, most: int, share: int = 1) -> list[Sequence]:
     return [each for each in dict.fromkeys(found) if len(each.events) <= 2 or checksum(each) % share == 0]
 
 
-def drawn(seed: int) -> Sequence:
+def drawn(seed: int, clusters: Iterable[str] = HOSTS) -> Sequence:
     """Return a sequence of four to six events. Most events switch a host off or on, because only those leave a history."""
     dice = Random(seed)
-    cluster = dice.choice(sorted(HOSTS))
+    cluster = dice.choice(sorted(clusters))
     intent = Intent.of(cluster)
     weights = {"shuts-down": 5, "dies": 3, "reboots": 2, "boots": 12, "removed": 5}
     events = []

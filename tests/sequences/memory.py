@@ -84,7 +84,7 @@ class Memory:
 
     def _follow_storage(self, host: int) -> None:
         now = self.room.now
-        if self.room.has_storage(host):
+        if self.room.has_storage(host) or self.room.isolates:
             self.stranded.pop(host, None)
         elif now > self.stranded.setdefault(host, now) + self.room.timers.watchdog * 1000 - REJOIN_MS:
             self.starved[host] = now
@@ -106,7 +106,8 @@ class Memory:
         """Return whether a guest ran in these last instances of a VM, and has neither shut down nor died with its host."""
         room = self.room
         died = {event.host for at, event in room.events if event.what == "dies" and room.now <= at + NOTICE_MS}
-        shut_down = all(each.ending and each not in self.destroyed and room.is_on(host) for host, each in ended.items())
+        whole = {host: each for host, each in ended.items() if not each.arriving}
+        shut_down = all(each.ending and each not in self.destroyed and room.is_on(host) for host, each in whole.items())
         return not self.ran.isdisjoint(ended.values()) and not shut_down and died.isdisjoint(ended)
 
     def _record(self, name: str, suspended: bool) -> None:
@@ -150,7 +151,10 @@ class Memory:
     def _was_taken(self, name: str, loss: Loss) -> bool:
         """Return whether this VM had been on the same host, and another host has run it since."""
         runs = [*(each for each in self.executions.past if each.vm == name), *self.executions.now.get(name, {}).values()]
-        return any(a.node == loss.host != b.node and a.since < loss.at <= b.since + NOTICE_MS for a, b in pairwise(runs))
+        at = loss.at
+        if self.room.isolates:  # the reset follows only when the host learns of it
+            at = max(each.to for each in self.executions.past if each.vm == loss.name and each.to <= loss.at)
+        return any(a.node == loss.host != b.node and a.since < at <= b.since + NOTICE_MS for a, b in pairwise(runs))
 
     def _takers_were_hit(self, loss: Loss) -> bool:
         """A drain counts only after the host's own event, because the others know of an earlier one."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from released import trees
 
-from .events import Sequence
+from .events import PLAIN, Sequence
 from .judge import NO_ROOM, Ending
 
 COMPARED = ("bd7c233d", "9b847e69")
@@ -38,6 +38,7 @@ def worse(endings: dict[Sequence, Ending], release: str, divided_by: int) -> lis
     A lack of room is left out: it differs only if one release has refused a drain.
     """
     costly = [sequence for sequence, ending in endings.items() if ending.wrong or set(ending.accepted) - {NO_ROOM}]
+    costly = [each for each in costly if each.cluster in PLAIN]
     former = endings_of(release, costly, divided_by)
     safe = (each for each in costly if not any("twice" in what for what in former[each].wrong))
     return [each for each in safe if _cost(endings[each]) > _cost(former[each])]

@@ -60,6 +60,7 @@ class Room:
 
     def __init__(self, cluster: str, timers: Timers, referee) -> None:
         self.timers = timers
+        self.isolates = cluster.endswith("isolating")
         self.intent = Intent.of(cluster)
         self.hosts = sorted(self.intent.on)
         self.events = []
@@ -186,9 +187,9 @@ def _set_up(cluster: str, timers: Timers) -> list[str]:
     """Return the commands of a story that make the cluster as `init` and `join` do."""
     hosts = HOSTS[cluster]
     arbiter = "device=1 lease_ms=7130" if hosts == 2 else ""
-    agents = "agents" if cluster.endswith("agents") else ""
+    means = {"agents": "agents", "isolating": "isolation=10s"}.get(cluster.partition("-")[2], "")
     storage = f"locks={timers.lock}s storage-timeout={timers.storage}s disk-on-storage"
     return [
         f"nodes {hosts} disk arbiter {arbiter} no-cloud start_grace_ms={timers.start_grace * 1000}",
-        f"vms watchdog={timers.watchdog}s boots=never progress memory={HOST_GIB[hosts]}G {storage} {agents}",
+        f"vms watchdog={timers.watchdog}s boots=never progress memory={HOST_GIB[hosts]}G {storage} {means}",
     ]

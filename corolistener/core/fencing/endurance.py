@@ -7,7 +7,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from corolistener.answers.vms import Endurance
-from corolistener.core.fencing import evidence
+from corolistener.core.fencing import evidence, offers
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing
 from corolistener.core.model.rows import Known
 
@@ -66,8 +66,11 @@ def network_ms(means: Means) -> int | None:
 def with_storage_ms(means: Means) -> int | None:
     """Return the same for an outage that includes the storage and the heartbeat disk.
 
-    QEMU cannot confirm a suspension while a write is pending. So a watchdog on which the others rely resets the node.
+    QEMU cannot confirm a suspension while a write is pending. So a watchdog on which the others rely resets the node,
+    unless the node isolates its VMs.
     """
+    if offers.isolates(means.known):
+        return None
     limits = [network_ms(replace(means, heartbeat=False))]
     watchdog_ms = means.known.watchdog_ms
     if watchdog_ms and least_ms(means) is not None:
@@ -81,7 +84,7 @@ def failover_ms(means: Means) -> int | None:
     return None if deadline is None else means.timing.detection_ms + deadline
 
 
-def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False) -> Endurance:
+def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False, reports: bool = False) -> Endurance:
     """Return what a cluster of these nodes endures. `lock_ms`: how long the storage keeps the locks of a dead node."""
     failovers = [failover_ms(each) for each in nodes]
     return Endurance(
@@ -91,6 +94,7 @@ def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False) -> Endu
         agents=all(each.agent for each in nodes),
         lock_ms=None if lock_ms == UNTIL_BOOT else lock_ms,
         releases=releases,
+        reports_restart=reports,
     )
 
 

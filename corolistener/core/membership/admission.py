@@ -25,7 +25,7 @@ def limits(s: MembershipScope) -> Known:
     """Return what this node announces while it is armed, and its watchdog may be a proof."""
     timing, armed_ms = s.config.timing, 0 if s.watchdog.declared_off or s.guard.mute else s.watchdog.longest_ms
     stop_ms = s.config.serving.announced_ms
-    return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms)
+    return Known(s.me, s.config.boot, timing.lease_ms, timing.grace_ms, armed_ms, s.config.vms.weak, stop_ms, s.watchdog.offer)
 
 
 def booted(s: MembershipScope) -> bool:

@@ -12,6 +12,7 @@ from typing import Protocol
 from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
 from corolistener.core.model.health import DutyHealth, StorageFailure
+from corolistener.core.model.later import Later
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.core.model.vm import Vm
 from corolistener.ids import Instant, NodeId, VmName
@@ -80,6 +81,8 @@ class WatchdogInput(Protocol):
 
     @property
     def timeout_ms(self) -> int: ...
+    @property
+    def offer(self) -> Later: ...
     @property
     def longest_ms(self) -> int: ...
     @property

@@ -298,6 +298,25 @@ UNTIL_BOOT = 2**31 - 1
 
 
 @dataclass(frozen=True, slots=True)
+class IsolationConfig:
+    """What a node has for an isolation of its VMs (core/vms/isolation).
+
+    - `short_ms`, `usual_ms`: the watchdog's timeout while the node can isolate, and at other times.
+    - `rounds`: both are this multiple of the time after which the device may already reset the machine.
+    - `shares`: the storages that can be blocked, each with the verified name of this node on its NFS server.
+    - `obstacle`: why the machine cannot isolate, or ''.
+    - `restarting`: True if the daemon is about to restart.
+    """
+
+    short_ms: int
+    usual_ms: int
+    rounds: int = 1
+    shares: tuple[tuple[str, str], ...] = ()
+    obstacle: str = ""
+    restarting: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class VmConfig:
     """The settings for running VMs and for fencing on this node.
 
@@ -319,6 +338,7 @@ class VmConfig:
     - `storage_ms`: how long a storage may fail on one node before its VMs move; 0 if they move only on request.
     - `tolerate`: the number of lost nodes that all VMs should survive; 0 if requests are not checked.
     - `refuses_overcommit`: True if a request that would give this up is refused; False if it only gets a warning.
+    - `isolation`: None unless the settings ask for it.
     """
 
     hypervisor: bool = False
@@ -349,6 +369,7 @@ class VmConfig:
     lock_ms: tuple[tuple[str, int], ...] = ()
     releases: bool = False
     examined: NeedsId = NeedsId("")
+    isolation: IsolationConfig | None = None
 
     def locked_ms(self, storages: Collection[str]) -> int:
         """Return how long a dead node's locks last on these storages."""

@@ -21,6 +21,7 @@ from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.xapi import Checkpoint, HostSlot, Liveset, Pool
+from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Definition, Message
 from corolistener.core.protocol.reasons import Reason
@@ -448,6 +449,41 @@ class FreeDisks:
 
 
 @dataclass(frozen=True, slots=True)
+class Isolate:
+    """Store the record, block the traffic to its storages, and freeze its VMs. Lane `isolation`.
+
+    DONE means that none of these VMs executes, and that none of their writes can leave this machine any more.
+    """
+
+    ticket: Ticket
+    vms: IsolatedVms
+
+
+@dataclass(frozen=True, slots=True)
+class EndIsolation:
+    """Remove the block, thaw the VMs, and then remove the record. Lane `isolation`."""
+
+    ticket: Ticket
+    until: Until
+
+
+@dataclass(frozen=True, slots=True)
+class ReportRestart:
+    """Tell NFS servers that a lost node has restarted, which ends all its locks. Lane `restart:NODE`.
+
+    `clients`: storages, each with that node's name on the server.
+    """
+
+    ticket: Ticket
+    until: Until
+    node: NodeId
+    clients: tuple[tuple[str, str], ...]
+
+
+IsolationAction = Isolate | EndIsolation | ReportRestart
+
+
+@dataclass(frozen=True, slots=True)
 class KeepDefinitions:
     """Write definitions of VMs to disk, so that they survive a loss of power. Lane `store`."""
 
@@ -737,6 +773,7 @@ TicketedAction = (
     | PingVms
     | SetVolumes
     | FreeDisks
+    | IsolationAction
     | KillNode
     | TellExpected
     | CancelWaitForAll

@@ -14,6 +14,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.xapi import Checkpoint, Pool, StateFile, XapiCall
 from corolistener.core.protocol.actions import Lock
+from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.messages import Message
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import Instant, NodeId, Ticket, VmName
@@ -441,10 +442,12 @@ class WatchdogArmed:
     """This node's watchdog is armed. `timeout_ms` was read back from the device; it is 0 if there is no watchdog.
 
     `fresh`: True if the watchdog was stopped when this process began.
+    `isolated`: the isolation that an earlier process has left.
     """
 
     timeout_ms: int
     fresh: bool = False
+    isolated: IsolatedVms | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,7 @@ from corolistener.core.protocol.actions import (
     DisarmWatchdog,
     DropAddress,
     EditVm,
+    EndIsolation,
     FeedWatchdog,
     Fence,
     FetchCopy,
@@ -22,6 +23,7 @@ from corolistener.core.protocol.actions import (
     HoldAddress,
     InstallConfig,
     InstallSettings,
+    Isolate,
     KeepDefinitions,
     KillNode,
     KillService,
@@ -37,6 +39,7 @@ from corolistener.core.protocol.actions import (
     ReleaseLock,
     ReloadConfig,
     RelocateVms,
+    ReportRestart,
     RestoreFiles,
     RestoreRecords,
     ResumeVm,
@@ -73,6 +76,7 @@ LaneKind = Literal[
     "vm",
     "belongings",
     "volumes",
+    "isolation",
     "fence",
     "watchdog",
     "corosync",
@@ -122,6 +126,8 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "belongings"
         case SetVolumes() | FreeDisks():
             return "volumes"
+        case Isolate() | EndIsolation() | ReportRestart():
+            return "isolation"
         case Fence() | CancelFence() | PingVms():
             return "fence"
         case FeedWatchdog() | DisarmWatchdog() | SwitchWatchdog() | ShortenWatchdog():
@@ -155,6 +161,8 @@ def lane_of(action: TicketedAction) -> str:
             return f"ping:{action.node}"
         case FreeDisks():
             return "release"
+        case ReportRestart():
+            return f"restart:{action.node}"
         case AccessStateFile():
             return "xapi:file"
         case CheckXapi():

@@ -28,6 +28,8 @@ class Owner(Enum):
     COPIES = "copies"
     VOLUMES = "volumes"
     LOCKS = "locks"
+    ISOLATION = "isolation"
+    NFS_LOCKS = "nfs-locks"
     WATCHDOG = "watchdog"
     DUTIES = "duties"
     STANDBY = "standby"

@@ -17,6 +17,7 @@ from corolistener.core.status import disk
 from corolistener.core.status.database import database_of
 from corolistener.core.status.health import duties_of, health_of
 from corolistener.core.status.scope import StatusScope
+from corolistener.core.vms.isolation.status import describe_isolation
 from corolistener.ids import Instant, NodeId
 
 HELD = {True: "held", False: "none", None: "in-doubt"}
@@ -71,6 +72,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
     }
     if (arbiter := disk.arbiter_of(s, now)) is not None:
         status["arbiter"] = arbiter
+    describe_isolation(s, status, now)
     return status
 
 

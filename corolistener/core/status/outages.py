@@ -6,6 +6,7 @@ from corolistener.answers.vms import Endurance
 from corolistener.core.fencing import endurance, kinds, side
 from corolistener.core.model.config import ProofKind
 from corolistener.core.status.scope import StatusScope
+from corolistener.core.vms.isolation import nfs_locks
 from corolistener.ids import NodeId
 
 
@@ -24,7 +25,11 @@ def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
 
 def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endurance | None:
     vms, locks = s.config.vms, _locks(s)
-    return endurance.of([_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases) if hosts else None
+    if not hosts:
+        return None
+    lasting = {each for each in storages if vms.locked_ms([each])}
+    reports = bool(lasting) and all(nfs_locks.would_end(s, node, lasting) for node in hosts)
+    return endurance.of([_means(s, node, locks) for node in hosts], vms.locked_ms(storages), vms.releases, reports)
 
 
 def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:

@@ -4,6 +4,8 @@ Safety never needs this, because a node that returns compares with the ledger be
 that other nodes run its VMs. A timer replaces the evidence only to free an image lock that they may be waiting for.
 """
 
+from dataclasses import replace
+
 from corolistener.core.fencing import endurance, kinds
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import ViewFormed
@@ -42,8 +44,16 @@ def abandoned_at(s: VmsScope) -> Instant | None:
     if disk.written_off:
         waits_ms = least_ms(s)
     else:
-        since, waits_ms = max(since, disk.spared_at, disk.alone_at, s.storages.back_at), endurance.patience_ms(_means(s))
+        since, waits_ms = max(since, disk.spared_at, disk.alone_at, s.storages.back_at), _patience_ms(s)
     return None if waits_ms is None else Instant(since + waits_ms)
+
+
+def _patience_ms(s: VmsScope) -> int | None:
+    """Return how long this node keeps its locks without any news. A short watchdog does not shorten that."""
+    means = _means(s)
+    if (isolation := s.config.vms.isolation) is not None and means.known.watchdog_ms:
+        means = replace(means, known=replace(means.known, watchdog_ms=isolation.usual_ms))
+    return endurance.patience_ms(means)
 
 
 def _has_agent(s: VmsScope) -> bool:

@@ -126,7 +126,7 @@ def _release(s: VmsScope, now: Instant) -> None:
     """Ask once for each VM that has come to this node. Cancel that if its reason ends, such as by the node's return."""
     locks, rows = s.locks, s.replica.ledger.placements
     free = admission.may_run_vms(s, now) and s.replica.ledger.panic is None
-    due = frozenset((name, node) for name, node in locks.holders.items() if free and _may_release(s, rows[name], node))
+    due = frozenset((name, node) for name, node in locks.holders.items() if free and may_release(s, rows[name], node))
     if due - locks.asked or (locks.ticket is not None and locks.asked - due):
         held = tuple((entry, rows[name].vm) for name, node in sorted(due) if (entry := s.entry(node)) is not None)
         locks.ticket = s.out.ticket(Owner.LOCKS)
@@ -134,7 +134,7 @@ def _release(s: VmsScope, now: Instant) -> None:
     locks.asked = due
 
 
-def _may_release(s: VmsScope, row: Placed, node: NodeId) -> bool:
+def may_release(s: VmsScope, row: Placed, node: NodeId) -> bool:
     """Return whether both the proof about an absent node and the VM's place on this node are committed."""
     upto, proven_at = replication.committed(s), s.locks.proven_at.get(node)
     if proven_at is None or node in s.group.ring_nodes or row.holders != (s.me,) or not row.on:

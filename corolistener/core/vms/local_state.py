@@ -1,15 +1,27 @@
 """The state of this node's watchdog, of its storage, of its VMs' belongings and of its graceful leave."""
 
 from dataclasses import dataclass, field
+from enum import Enum
 
 from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.later import Later
 from corolistener.core.model.memo import LastSeen, Memo
 from corolistener.core.model.migration.belongings import Copies, Copy
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Version
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.actions import FetchCopy, RestoreFiles, RestoreRecords, SaveCopy, SetVolumes
+from corolistener.core.protocol.actions import (
+    EndIsolation,
+    FetchCopy,
+    Isolate,
+    ReportRestart,
+    RestoreFiles,
+    RestoreRecords,
+    SaveCopy,
+    SetVolumes,
+)
+from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.messages import VolumeReport
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant, NodeId, Ticket, VmName
@@ -48,11 +60,56 @@ class Watchdog:
     """While the timeout is being changed: the longest that the device may be given. Otherwise 0."""
     asked_ms: int = 0
     """The last timeout that this process has asked of the device, which may have accepted only a shorter one."""
+    wanted_ms: int = 0
+    """The timeout that the device should have (core/vms/isolation/timeouts); 0 if it keeps the one that it has."""
+    offer: Later = ()
+    """What this node announces about isolation, beside the timeout."""
 
     @property
     def longest_ms(self) -> int:
         """The timeout that other nodes may rely on; 0 if the node has no watchdog."""
         return self.timeout_ms and max(self.timeout_ms, self.coming_ms)
+
+
+class IsolationStage(Enum):
+    """How far the VMs of this node are isolated (core/vms/isolation)."""
+
+    NONE = "none"
+    UNCONFIRMED = "unconfirmed"
+    """The isolation is beginning or ending, or its last check has failed."""
+    CONFIRMED = "confirmed"
+
+
+@dataclass(slots=True)
+class Isolation:
+    """The isolation of this node's VMs.
+
+    - `listed`: True once the hypervisor has told this process which instances exist.
+    - `needed_since`: since when the watchdog starves for the VMs.
+    - `asked`: the action in flight. `ask_at`: when the next check or retry is due.
+    - `resets`: why the isolation must end in a reset, or ''.
+    """
+
+    stage: IsolationStage = IsolationStage.NONE
+    vms: IsolatedVms | None = None
+    listed: bool = False
+    needed_since: Instant | None = None
+    asked: Isolate | EndIsolation | None = None
+    ask_at: Instant = Instant(0)
+    resets: str = ""
+
+    @property
+    def active(self) -> bool:
+        return self.stage is not IsolationStage.NONE
+
+    @property
+    def confirmed(self) -> bool:
+        return self.stage is IsolationStage.CONFIRMED
+
+    @property
+    def uuids(self) -> frozenset[str]:
+        """The isolated VMs."""
+        return frozenset(() if self.vms is None else (uuid for uuid, _ in self.vms.generations))
 
 
 @dataclass(slots=True)
@@ -144,12 +201,15 @@ class LostLocks:
     - `holders`: for each VM that has not run since its node was lost, that node.
     - `proven_at`: for each of these nodes, the version of the ledger in which this node first saw its proof.
     - `asked`: the VMs for which the storage hook was asked, each with its holder. `ticket`: that action, while in flight.
+    - `reports`: the last report of each such node's restart to NFS servers. `report_at`: when a failed one is repeated.
     """
 
     holders: dict[VmName, NodeId] = field(default_factory=dict)
     proven_at: dict[NodeId, Version] = field(default_factory=dict)
     asked: frozenset[tuple[VmName, NodeId]] = frozenset()
     ticket: Ticket | None = None
+    reports: dict[NodeId, ReportRestart] = field(default_factory=dict)
+    report_at: Instant = Instant(0)
 
 
 Key = tuple[str, str]

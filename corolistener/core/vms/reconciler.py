@@ -151,6 +151,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         len(s.definitions.on_disk),
         abandonment.inputs(s, now),
         s.instances.taken_in,
+        s.isolation.active,
         unlisted.over(s, now),
         arrivals.behind(s, now),
         [now >= at for at in outages.expiries(s)],
@@ -203,9 +204,12 @@ def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: In
     free = instances.known and given.may_run and not instances.held and ledger.panic is None
     instances.restless = set()
     instances.waiting -= names
+    isolated = s.isolation.uuids
     for name in sorted(names):
         instance = instances.vms[name]
-        if not instance.foreign:
+        if instance.vm.uuid in isolated:
+            pass  # a frozen process answers no call
+        elif not instance.foreign:
             _reconcile_one(s, name, instance, given, now)
         elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
             _carry_out(s, name, instance, operation, None, now)

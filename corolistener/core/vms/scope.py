@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.local_state import Belongings, Leaving, LostLocks, Storages, Volumes, Watchdog
+from corolistener.core.vms.local_state import Belongings, Isolation, Leaving, LostLocks, Storages, Volumes, Watchdog
 
 
 @dataclass(slots=True, kw_only=True)
@@ -14,6 +14,7 @@ class VmsScope(ConfigurationScope):
     instances: Instances = field(default_factory=Instances)
     storages: Storages = field(default_factory=Storages)
     watchdog: Watchdog = field(default_factory=Watchdog)
+    isolation: Isolation = field(default_factory=Isolation)
     departure: Leaving = field(default_factory=Leaving)
     volumes: Volumes = field(default_factory=Volumes)
     locks: LostLocks = field(default_factory=LostLocks)

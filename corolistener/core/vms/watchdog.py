@@ -1,6 +1,6 @@
 """Decides when this node feeds, starves or disarms its watchdog. Rules: safety.md, "The argument", point 2."""
 
-from corolistener.core.fencing import endurance, kinds
+from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, waiver
 from corolistener.core.membership.waiver import Waiver
@@ -22,11 +22,11 @@ def feed(s: VmsScope, now: Instant) -> None:
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.feed_ms(s.watchdog.timeout_ms))
-    leased = admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held or all_exempt(s, now))
+    leased = _is_leased(s, now)
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
     if _starves(s, until is not None, now):
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
-        if now >= s.watchdog.starving + s.config.timing.grace_ms:
+        if now >= s.watchdog.starving + unannounced_ms(s):
             s.tell("starving", NoteCode.STARVING, timeout_ms=s.watchdog.timeout_ms)
         return
     s.watchdog.starving = None
@@ -35,24 +35,52 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.out.do(FeedWatchdog(s.watchdog.feeding, until, _new_ms(s, until is not None)))
 
 
+def _is_leased(s: VmsScope, now: Instant) -> bool:
+    return admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held or all_exempt(s, now))
+
+
+def _expects_isolation(s: VmsScope) -> bool:
+    """Return True if an isolation will probably end the starving."""
+    awaited = s.isolation.needed_since is not None and offers.isolates(admission.limits(s))
+    return (awaited or s.isolation.active) and not s.isolation.resets
+
+
+def unannounced_ms(s: VmsScope) -> int:
+    """Return how long the watchdog starves before the log and `status` announce the reset."""
+    grace_ms = s.config.timing.grace_ms
+    return s.watchdog.timeout_ms - grace_ms if _expects_isolation(s) else grace_ms
+
+
+def _wanted_ms(s: VmsScope) -> int:
+    return s.guard.timeout_ms or s.watchdog.wanted_ms
+
+
 def _announce_new(s: VmsScope) -> None:
-    if retimes(s) and s.guard.timeout_ms > s.watchdog.coming_ms:
-        s.watchdog.coming_ms, s.out.hello = s.guard.timeout_ms, True
+    if retimes(s) and _wanted_ms(s) > s.watchdog.coming_ms:
+        s.watchdog.coming_ms = _wanted_ms(s)
+        s.out.hello = True
 
 
 def _new_ms(s: VmsScope, leased: bool) -> int:
-    """Return the timeout that this feed must set, or 0. The ledger must have it first (safety rule 33)."""
+    """Return the timeout that this feed must set, or 0. The ledger must have it first (safety rule 33).
+
+    An isolated node needs no reset for the proof, and stays isolated until the ledger has its timeout.
+    """
+    if s.isolation.confirmed and s.watchdog.coming_ms:
+        return _wanted_ms(s)
     known = leased and s.watchdog.coming_ms and not s.out.hello and admission.known(s, replication.committed(s))
-    return s.guard.timeout_ms if known else 0
+    return _wanted_ms(s) if known else 0
 
 
 def retimes(s: VmsScope) -> bool:
-    """Return True if the device has yet to get the timeout that xapi mode wants."""
-    dog, wanted = s.watchdog, s.guard.timeout_ms
+    """Return True if the device has yet to get the timeout that xapi mode or the isolation wants."""
+    dog, wanted = s.watchdog, _wanted_ms(s)
     return bool(dog.timeout_ms and wanted) and (bool(dog.coming_ms) or wanted not in (dog.timeout_ms, dog.asked_ms))
 
 
 def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
+    if s.isolation.resets:
+        return not _shortens(s, now)
     if s.arming.unwatched:
         return False  # a device that cannot be stopped must be fed
     if s.guard.starves(leased):
@@ -61,7 +89,30 @@ def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
         return False
     if service_overruns(s, now) or poison.overdue(s, now):
         return True
-    return guards_vms(s) and not (leased or suspended(s) or all_exempt(s, now))
+    return guards_vms(s) and not (leased or harmless(s, now))
+
+
+def _shortens(s: VmsScope, now: Instant) -> bool:
+    """Return True if an isolated node that awaits its reset needs one more feed, which sets the short timeout."""
+    pending = s.watchdog.starving is None and retimes(s) and _wanted_ms(s) < s.watchdog.timeout_ms
+    return pending and harmless(s, now) and not service_overruns(s, now)
+
+
+def harmless(s: VmsScope, now: Instant) -> bool:
+    """Return True if no VM that other nodes may start can execute or write here."""
+    if not s.isolation.active:
+        return suspended(s) or all_exempt(s, now)
+    isolated = s.isolation.uuids
+    newer = (each for each in s.instances.vms.values() if each.state is not None and each.vm.uuid not in isolated)
+    return s.isolation.confirmed and all(each.quiet for each in newer)
+
+
+def starves_for_vms(s: VmsScope, now: Instant) -> bool:
+    """Return True if an armed watchdog will reset this node, unless its VMs become harmless."""
+    dog = s.watchdog
+    if not dog.timeout_ms or dog.stopped or dog.disarming or s.arming.unwatched or founding(s):
+        return False
+    return guards_vms(s) and not (_is_leased(s, now) or harmless(s, now))
 
 
 def founding(s: VmsScope) -> bool:
@@ -156,6 +207,8 @@ def _relied_on(s: VmsScope) -> bool:
     """Return True if this node has, or may have, a VM or a duty that other nodes would take over after its loss."""
     if s.config.xapi is not None:
         return s.guard.armed  # otherwise the node announces no watchdog
+    if s.isolation.active or retimes(s):
+        return True  # only an armed device can be given a timeout
     duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
     older = bool(s.group.peers) and s.group.level < PAUSED_SINCE  # an older member migrates a VM here without pausing it
     return not s.arming.unwatched and (duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)
@@ -168,13 +221,20 @@ def reliable(s: VmsScope) -> bool:
 
 
 def holds_back(s: VmsScope) -> bool:
-    """Return True if this node must begin no work, because the other nodes rely on a watchdog that may be stopped."""
+    """Return True if this node must begin no work, because the other nodes rely on a watchdog that may be stopped.
+
+    An isolated node has a longer timeout than they know.
+    """
+    return _may_be_stopped(s) or s.isolation.active
+
+
+def _may_be_stopped(s: VmsScope) -> bool:
     return s.watchdog.resting and not s.arming.unwatched
 
 
 def hides_instances(s: VmsScope) -> bool:
     """Return True if this node must not report its instances yet. The master would adopt them, and rely on the watchdog."""
-    return holds_back(s) and s.instances.any
+    return _may_be_stopped(s) and s.instances.any
 
 
 def suspended(s: VmsScope) -> bool:
@@ -211,6 +271,8 @@ def disarm(s: VmsScope) -> bool:
     A quarantined (`disallowed`) node does not wait for readmission. Readmission requires the node to destroy its outdated
     instances, and a leaving node skips that cleanup.
     """
+    if s.isolation.active:
+        return False  # only the reset discards the pending writes
     if not s.watchdog.timeout_ms or s.watchdog.disarming or (s.replica.open and member_reports.incoming(s, s.me)):
         return True
     if s.arming.unwatched or (s.replica.blank and s.instances.any and not s.lease.ever_held):

@@ -75,7 +75,7 @@ class Hypervisor(StorageClient):
     def _waits(self, job: Job) -> bool:
         """Return whether this job hangs. A VM with a pending write is paused by a suspend, but the call does not return."""
         action, name = job.action, name_of(job.action)
-        if self.frozen or kind_of(action) in self.faults:
+        if self.frozen or kind_of(action) in self.faults or self.is_isolated(name):
             return True
         instance = self.instances.get(name) if self.broken else None
         if isinstance(action, SuspendVm) and name in self.lingering:

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine.belongings import LocalBelongings
@@ -32,6 +33,22 @@ class StorageClient(EventSource):
         """If set, an I/O error pauses every running VM at once. With "space", QEMU names the lack of space as the cause."""
         self.stumbles: list[tuple[int, VmName]] = []
         """The I/O errors that followed a resume: (time, VM)."""
+        self.isolated: IsolatedVms | None = None
+        self.isolated_at = 0
+        self.drained_at = 0
+        """From this time on, no write of the isolated VMs can land."""
+        self.forgotten = False
+        """True if the server has ended the locks of this isolated machine."""
+
+    def is_isolated(self, name: VmName) -> bool:
+        """Return whether the VM has a frozen instance here."""
+        instance = self.instances.get(name)
+        return self.isolated is not None and instance is not None and instance.vm.uuid in dict(self.isolated.generations)
+
+    @property
+    def blocked(self) -> bool:
+        """True if no pending write can leave this machine."""
+        return self.isolated is not None and self.heap.now >= self.drained_at
 
     def cut(self, vm: Vm) -> str:
         """Return how a storage of the VM has failed, or ''."""

@@ -8,15 +8,18 @@ from corolistener.core.protocol.actions import (
     CancelWaitForAll,
     ClearLeftovers,
     EditVm,
+    EndIsolation,
     Fence,
     FetchCopy,
     FreeDisks,
+    Isolate,
     KeepDefinitions,
     KillNode,
     MarkVm,
     MigrateVm,
     PingVms,
     ReadDefinition,
+    ReportRestart,
     RestoreFiles,
     RestoreRecords,
     ResumeVm,
@@ -93,6 +96,8 @@ def shown_vm(action: TicketedAction) -> str | None:
             | SteerMigration()
             | SaveCopy()
             | FetchCopy()
+            | Isolate()
+            | EndIsolation()
         ):
             return None
         case RestoreFiles() | StoreReceipt() | RestoreRecords() | ClearLeftovers():
@@ -101,7 +106,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"FreeDisks({', '.join(f'{vm.name} of n{node.id}' for node, vm in action.held)})"
         case Fence():
             return f"Fence(n{action.node})"
-        case CancelFence() | KillNode():
+        case CancelFence() | KillNode() | ReportRestart():
             return f"{type(action).__name__}(n{action.node})"
         case TellExpected():
             return f"TellExpected({action.votes})"

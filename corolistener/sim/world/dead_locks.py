@@ -28,6 +28,20 @@ class DeadLocks:
         node, until = self.held.get(name, (NodeId(0), 0))
         return until if until > self.world.heap.now and not self.world.machines[node].powered else 0
 
+    def are_kept(self, hypervisor: Hypervisor) -> bool:
+        """Return whether the server still has the locks of a living machine. An isolated one renews no lease."""
+        if hypervisor.isolated is None:
+            return True
+        return not hypervisor.forgotten and self.world.heap.now < hypervisor.isolated_at + self.lock_ms
+
+    def report_restart(self, caller: NodeId, lost: Hypervisor) -> Outcome:
+        """End all locks of a machine. With the fault `activate-fails`, the server refuses."""
+        if "activate-fails" in self.world.machines[caller].hung:
+            return Outcome(Result.FAILED, "the server refuses")
+        self.held = {name: each for name, each in self.held.items() if each[0] != lost.node}
+        lost.forgotten = lost.isolated is not None
+        return Outcome(Result.DONE)
+
     def release(self, caller: NodeId, action: FreeDisks, finish: Finish) -> Cancel:
         """Run the hook. With the fault `volumes`, it hangs. With `activate-fails`, it fails."""
         machine, cancelled = self.world.machines[caller], list[bool]()

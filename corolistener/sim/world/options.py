@@ -10,6 +10,7 @@ from corolistener.core.model.config import (
     CloudAddress,
     DiskConfig,
     EvictionPolicy,
+    IsolationConfig,
     MigrationConfig,
     OnShutdown,
     OnTakeover,
@@ -49,6 +50,7 @@ class VmOptions:
     - `progress`: True if the hypervisors report the progress of migrations, and can abort them.
     - `lvm`: True if each VM has a logical volume that needs activation.
     - `state`: True if each VM has a TPM and a snapshot.
+    - `isolation_ms`: the watchdog's timeout while a node can isolate its VMs; 0 if no node does.
     """
 
     watchdog_ms: int = 10_000
@@ -75,6 +77,7 @@ class VmOptions:
     witness_hold_ms: int = 0
     lvm: bool = False
     state: bool = False
+    isolation_ms: int = 0
     progress: bool = False
     tolerate: int = 0
     refuses_overcommit: bool = True
@@ -98,6 +101,11 @@ class VmOptions:
             tolerate=self.tolerate,
             refuses_overcommit=self.refuses_overcommit,
         )
+
+    def isolation_of(self, node: NodeId) -> IsolationConfig | None:
+        if not self.isolation_ms:
+            return None
+        return IsolationConfig(self.isolation_ms, self.watchdog_ms, shares=((STORAGE, f"client {node}"),))
 
     def memory_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
@@ -139,7 +147,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
-    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state]`
+    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -163,6 +171,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         weak_watchdogs=named.get("weak") == "known",
         lvm="lvm" in named,
         state="state" in named,
+        isolation_ms=span_ms(named.get("isolation", "off")) or 0,
         progress="progress" in named,
         tolerate=int(named.get("tolerate", 0)),
         refuses_overcommit="only-warn" not in named,

@@ -16,6 +16,7 @@ FAILURES = {
 }
 """The ways in which the path can fail. After an unmount, the running VMs still have their open files. Their migration works
 here, as on a share that has become read-only; `vm-migrate-fails` gives what QEMU does after a real unmount."""
+RECONNECT_MS = 2000
 NOTICE_MS = 11_000
 """The longest time that the test needs to notice a change."""
 
@@ -24,7 +25,8 @@ NOTICE_MS = 11_000
 class Path:
     """`state`: a key of FAILURES, or '' while the path works. `noticed`: the state that the last test has found.
 
-    `changes` lists each state with the time at which it began.
+    `changes` lists each state with the time at which it began. While an isolation has `blocked` the path, it hangs,
+    whatever state its `wire` has.
     """
 
     heap: Heap
@@ -33,14 +35,23 @@ class Path:
     state: str = ""
     noticed: str = ""
     changes: list[tuple[int, str]] = field(default_factory=list)
+    wire: str = ""
+    blocked: bool = False
 
     @property
     def troubled(self) -> bool:
         """True while the path has failed, or the daemon still believes that."""
         return bool(self.state or self.noticed)
 
+    def block(self, blocked: bool) -> None:
+        self.blocked = blocked
+        self.set(self.wire, NOTICE_MS if blocked else RECONNECT_MS)
+
     def set(self, state: str, late_ms: int) -> None:
         """Change the state. The daemon notices that after `late_ms`."""
+        self.wire = state
+        if self.blocked:
+            state = "hangs"
         if state == self.state:
             return
         self.state = state

@@ -18,12 +18,15 @@ from corolistener.core.protocol.actions import (
     CancelFence,
     DisarmWatchdog,
     EditVm,
+    EndIsolation,
     FeedWatchdog,
     Fence,
     FreeDisks,
+    Isolate,
     MarkVm,
     MigrateVm,
     PingVms,
+    ReportRestart,
     ResumeVm,
     SetVolumes,
     ShortenWatchdog,
@@ -62,6 +65,7 @@ from corolistener.sim.machine.pings import Pings
 from corolistener.sim.machine.watchdog import Watchdog
 from corolistener.sim.world import accounts, settings
 from corolistener.sim.world.belongings import Belongings
+from corolistener.sim.world.isolations import Isolator
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
@@ -69,7 +73,7 @@ from corolistener.sim.world.storage import Path
 from corolistener.sim.world.users import Down, Rest, Users
 from corolistener.sim.world.volumes import Volumes
 
-VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "belongings", "volumes", "fence", "watchdog")
+VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "belongings", "volumes", "isolation", "fence", "watchdog")
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
 KNOWN_MS, LOOK_MS = 4000, 200
@@ -139,7 +143,8 @@ class VmWorld:
 
     def _locked(self, node: NodeId, vm: Vm) -> bool:
         """Return whether another machine holds the lock on the VM's image."""
-        others = [each.hypervisor.instances.get(vm.name) for other, each in self.nodes.items() if other != node]
+        hypervisors = (each.hypervisor for other, each in self.nodes.items() if other != node)
+        others = [each.instances.get(vm.name) for each in hypervisors if self.volumes.locks.are_kept(each)]
         there = (instance for instance in others if instance is not None and not instance.arriving)
         return self.options.locks and (self.volumes.locks.until(vm.name) > 0 or any(each.vm.is_same(vm.uuid) for each in there))
 
@@ -161,7 +166,7 @@ class VmWorld:
         capacity = None if node in self.unmeasured | self.blind else measured
         agents = tuple(other for other in self.nodes if other != node) if o.agents else ()
         vms = VmConfig(node not in self.blind, capacity, o.proofs, agents, o.parallel_starts, o.on_shutdown, o.disallowed)
-        vms = replace(vms, activation=o.lvm and node not in self.blind)
+        vms = replace(vms, activation=o.lvm and node not in self.blind, isolation=o.isolation_of(node))
         return replace(o.applied(vms), **settings.vm_config_of(self.other_settings.get(node, ())))
 
     def configured(self, config: Config) -> Config:
@@ -175,7 +180,7 @@ class VmWorld:
         node = self.nodes[daemon.machine.id]
         daemon.take(DefinitionsListed(tuple(sorted(daemon.machine.memory.definitions))))
         fresh = not node.watchdog.armed
-        daemon.take(WatchdogArmed(node.watchdog.open(), fresh))
+        daemon.take(WatchdogArmed(node.watchdog.open(), fresh, node.hypervisor.isolated))
         node.path.repeat()
         self.belongings.daemon_started(daemon.machine.id)
         if node.hypervisor.answers and daemon.machine.id not in self.blind:
@@ -187,6 +192,7 @@ class VmWorld:
     def power_off(self, node: NodeId) -> None:
         self.volumes.locks.power_off(node, self.nodes[node].hypervisor)
         self.nodes[node].hypervisor.power_off()
+        Isolator(self.nodes[node].path).end()
         self.volumes.power_off(node)
         self.nodes[node].watchdog.disarm()
         self.off_since[node] = self.world.heap.now
@@ -230,6 +236,10 @@ class VmWorld:
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
             case SetVolumes() | FreeDisks():
                 return self.volumes.start(machine.id, action, answer)
+            case Isolate() | EndIsolation():
+                Isolator(node.path).start(action, answer)
+            case ReportRestart(node=lost):
+                world.heap.after(0, partial(answer, self.volumes.locks.report_restart(machine.id, self.nodes[lost].hypervisor)))
             case PingVms():
                 self.pings.start(action, machine.hung, answer)
             case CancelFence():

@@ -55,6 +55,7 @@ CLUSTERS = {
     "disk": tuple(kind._replace(disk=True) for kind in KINDS),
 }
 WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site")
+WITH_ISOLATION = ("site", "site", "site", "site", "storage", "migration", "restart", "disk", "arbiter", "recovery", "disarm")
 WITH_STATE = ("migration", "migration", "migration", "restart", "storage", "halves", "arbiter", "site")
 """The aim `belongings` plays one of these, with VMs that have a TPM and a snapshot."""
 ARBITER_FAULTS = ("disk-cut", "disk-hangs", "disk-slow", "disk-tears", "disk-late")
@@ -352,6 +353,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "convergence": _convergence,
     "placement": lambda aim: aimed_placement.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
     "belongings": _migration,
+    "isolation": _storage,
     "site": lambda aim: aimed_site.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
@@ -388,6 +390,9 @@ def draw(name: str, seed: int) -> Plan:
     state = name == "belongings"
     if state:
         name = dice.choice(WITH_STATE)
+    isolates = name == "isolation"
+    if isolates:
+        name = dice.choice(WITH_ISOLATION)
     kind = dice.choice(CLUSTERS.get(name, KINDS))
     nodes = [NodeId(number) for number in range(1, kind.nodes + 1)]
     victim = dice.choice([nodes[0]] * 4 * (name in ("service", "duties")) + nodes)
@@ -398,9 +403,15 @@ def draw(name: str, seed: int) -> Plan:
         words += ("state",)
     if name == "storage" and "locks" in words:
         words += ((), ("locks=90s",), ("locks=90s", "release"), ("locks=never", "release"))[seed % 4]
+    if isolates:
+        words += ("watchdog=30s", "isolation=10s", "locks=90s")
     options = _options(name, dice, kind, words)
     aim = Aim(dice, nodes, victim, kind.votes == "device")
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](aim)]
+    if isolates:
+        entries = [
+            replace(each, words=(*each.words, "storage", "writing")) if each.fault == "port-down" else each for each in entries
+        ]
     if name == "site":
         ends = aimed_site.end_of(entries) + min(FAULTS_MS)
     else:

@@ -299,7 +299,7 @@ class VmChecker(VmRule):
                 self.found(f"{what}({name}) on node {node} while it runs on node {other}")
         for other, at in self.vm_world.nodes.items():
             resumes = [job for job in at.hypervisor.jobs.get(name, ()) if isinstance(job.action, ResumeVm)]
-            if other != node and resumes:
+            if other != node and resumes and not at.hypervisor.is_isolated(name):
                 self.found(f"{what}({name}) on node {node} while it is being resumed on node {other}")
 
     def _placement_committed(self, node: NodeId, name: VmName, what: str) -> None:

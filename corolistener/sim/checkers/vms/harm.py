@@ -12,7 +12,7 @@ testing.md#harm lists what counts as each of them.
 
 from typing import NamedTuple
 
-from corolistener.core.fencing import endurance, kinds
+from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.fencing.endurance import Means
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.levels import PROTOCOL
@@ -252,7 +252,14 @@ class HarmChecker(VmRule):
         timing = world.options.timing
         return Means(
             timing,
-            Known(node, "", timing.lease_ms, timing.grace_ms, options.watchdog_ms),
+            Known(
+                node,
+                "",
+                timing.lease_ms,
+                timing.grace_ms,
+                options.watchdog_ms,
+                later=offers.offer(bool(options.isolation_ms), ()),
+            ),
             kinds.accepted(vms, vms.weak),
             exclusive=not world.options.two_node,
             agent=bool(vms.fences),

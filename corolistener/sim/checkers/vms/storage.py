@@ -2,11 +2,12 @@
 
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Pause
-from corolistener.core.protocol.actions import ResumeVm, StartVm, TicketedAction
+from corolistener.core.protocol.actions import EndIsolation, ReportRestart, ResumeVm, StartVm, TicketedAction
 from corolistener.core.protocol.messages import Absent, Append, Message
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
+from corolistener.sim.machine.instances import image_of
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.machine.vm_jobs import name_of
 from corolistener.sim.world.options import STORAGE
@@ -25,14 +26,34 @@ class StorageChecker(VmRule):
         self.paths = {node: at.path for node, at in self.vm_world.nodes.items()}
 
     def before(self, machine: Machine, action: TicketedAction) -> str | None:
+        if isinstance(action, EndIsolation):
+            return self._lets_old_writes_out(machine.id)
+        if isinstance(action, ReportRestart):
+            return self._ends_locks_early(machine.id, action.node)
         if not isinstance(action, StartVm | ResumeVm):
             return None
         name = name_of(action)
         for node, at in self.vm_world.nodes.items():
-            if node != machine.id and name in at.hypervisor.writing:
+            if node != machine.id and name in at.hypervisor.writing and not at.hypervisor.blocked:
                 return f"{name} starts on node {machine.id}, and a write of its process on node {node} may still land"
         if isinstance(action, StartVm) and STORAGE in action.vm.storages and self._known_bad(machine.id):
             return f"{name} starts on node {machine.id}, whose storage has failed"
+        return None
+
+    def _lets_old_writes_out(self, node: NodeId) -> str | None:
+        hypervisor = self.vm_world.nodes[node].hypervisor
+        executions = self.vm_world.executions
+        if hypervisor.isolated is None:
+            return None
+        frozen = {image_of(each.vm) for name, each in hypervisor.instances.items() if hypervisor.is_isolated(name) and each.ran}
+        for run in (*executions.past, *(each for where in executions.now.values() for each in where.values())):
+            if run.vm in frozen and run.node != node and run.since >= hypervisor.drained_at and not run.rogue:
+                return f"node {node} ends its isolation, although {run.vm} has run on node {run.node}"
+        return None
+
+    def _ends_locks_early(self, node: NodeId, lost: NodeId) -> str | None:
+        if self.vm_world.newest().proven(lost) is None:
+            return f"node {node} ends the locks of node {lost}, which is not proven"
         return None
 
     def _known_bad(self, node: NodeId) -> bool:

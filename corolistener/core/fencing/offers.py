@@ -1,0 +1,37 @@
+"""What a node's row says about isolation and about its locks on NFS (safety rules 46 and 47). Older releases only store it."""
+
+import json
+from collections.abc import Iterable
+
+from corolistener.core.model.later import Later
+from corolistener.core.model.rows import Known
+
+ISOLATES = "isolates"
+CLIENTS = "nfs"
+
+
+def offer(isolating: bool, clients: Iterable[tuple[str, str]]) -> Later:
+    """Return the fields for `Known.later`. `clients`: storages, each with the node's name on its NFS server."""
+    fields = []
+    if isolating:
+        fields.append((ISOLATES, "true"))
+    if names := dict(clients):
+        fields.append((CLIENTS, json.dumps(names, sort_keys=True)))
+    return tuple(fields)
+
+
+def isolates(known: Known) -> bool:
+    """Return whether the node isolates its VMs instead of being reset."""
+    return (ISOLATES, "true") in known.later
+
+
+def clients_of(known: Known) -> dict[str, str]:
+    """Return the node's name on the NFS server of each storage."""
+    found: dict[str, str] = json.loads(dict(known.later).get(CLIENTS, "{}"))
+    return found
+
+
+def unique_clients(known: Known, everyone: Iterable[Known]) -> dict[str, str]:
+    """Like `clients_of`, without the names that another node has too. That node would lose its locks."""
+    others = {name for each in everyone if each.node != known.node for name in clients_of(each).values()}
+    return {storage: name for storage, name in clients_of(known).items() if name not in others}

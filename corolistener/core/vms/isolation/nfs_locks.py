@@ -1,0 +1,92 @@
+"""A node that gets VMs of a dead node reports that node's restart to their NFS servers (safety rule 47).
+
+The report ends all locks of that node, also those of its unmanaged VMs. So a node that may still reach the server is spared.
+"""
+
+from collections.abc import Set
+
+from corolistener.core.disk import beats
+from corolistener.core.fencing import offers
+from corolistener.core.membership import admission
+from corolistener.core.model.config import ProofKind
+from corolistener.core.protocol.actions import ReportRestart, Until
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms import image_locks
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant, NodeId, Ticket
+
+RETRY_MS = 2000
+
+
+def proceed(s: VmsScope, now: Instant) -> None:
+    """Report each node once. No start waits for that."""
+    locks = s.locks
+    locks.reports = {node: report for node, report in locks.reports.items() if node in locks.proven_at}
+    if s.config.vms.isolation is None or s.replica.ledger.panic is not None or not admission.may_run_vms(s, now):
+        return
+    for node in locks.proven_at:
+        silent_at = _silent_at(s, node)
+        if silent_at is None or now < max(silent_at, locks.report_at):
+            continue
+        clients = _awaited(s, node, now)
+        reported = locks.reports[node].clients if node in locks.reports else ()
+        if clients.difference(reported):
+            until = Until(s.group.ring, s.lease.ends or now)
+            locks.reports[node] = ReportRestart(s.out.ticket(Owner.NFS_LOCKS), until, node, tuple(sorted(clients)))
+            s.out.do(locks.reports[node])
+
+
+def _silent_at(s: VmsScope, node: NodeId) -> Instant | None:
+    """Return from when the node counts as off, or as cut from the storage; None if this node cannot tell."""
+    proof = s.replica.ledger.proven(node)
+    moved_at = s.disk.moved.get(node, Instant(0))
+    if proof is not None and proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR):
+        return Instant(moved_at + beats.late_ms(s))
+    if s.config.disk is None or s.disk.why:
+        return None
+    return Instant(max(moved_at, s.disk.back_at or 0) + s.config.disk.stale_ms)
+
+
+def _awaited(s: VmsScope, node: NodeId, now: Instant) -> set[tuple[str, str]]:
+    """Return the node's names on the storages on which a VM of this node waits for its locks."""
+    rows = (s.replica.ledger.placements[name] for name, holder in s.locks.holders.items() if holder == node)
+    waiting = (row for row in rows if image_locks.may_release(s, row, node) and image_locks.left_ms(s, row, node, now))
+    storages = {storage for row in waiting for storage in row.vm.storages}
+    return {(storage, name) for storage, name in _clients(s, node).items() if storage in storages}
+
+
+def _clients(s: VmsScope, node: NodeId) -> dict[str, str]:
+    known = s.replica.ledger.known
+    return offers.unique_clients(known[node], known.values()) if node in known else {}
+
+
+def would_end(s: VmsScope, node: NodeId, storages: Set[str]) -> bool:
+    """Return whether every member that may get the node's VMs would end its locks on these storages."""
+    hosts = (each for each in s.group.present if s.group.peers[each].hypervisor)
+    return s.has_disk and all(storages <= _clients(s, each).keys() for each in (node, *hosts))
+
+
+def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Log the outcome. A failed report is repeated until the server's lease has ended."""
+    locks = s.locks
+    node = next((node for node, report in locks.reports.items() if report.ticket == ticket), None)
+    if node is None:
+        return True
+    if outcome.result is Result.DONE:
+        s.out.note(NoteCode.NFS_LOCKS_ENDED, node=node)
+        s.out.told.pop(f"nfs-{node}", None)
+        return True
+    del locks.reports[node]
+    locks.report_at = Instant(now + RETRY_MS)
+    if outcome.result is not Result.SUPERSEDED:
+        s.tell(f"nfs-{node}", NoteCode.NFS_LOCKS_STAY, node=node, why=outcome.why)
+    return True
+
+
+def deadline(s: VmsScope) -> list[Instant | None]:
+    """Return when a report may become due."""
+    if s.config.vms.isolation is None:
+        return []
+    return [s.locks.report_at, *(_silent_at(s, node) for node in s.locks.proven_at)]

@@ -1,0 +1,169 @@
+"""Begins, checks and ends the isolation of this node's VMs (safety rule 46).
+
+The watchdog starves until the isolation is confirmed. So at the deadline of the proof, the node is isolated or reset. Pending
+writes cannot be discarded, so the isolation ends only if no other instance can have run. Otherwise the node is reset.
+"""
+
+from corolistener.core.ledger import replication
+from corolistener.core.membership import admission
+from corolistener.core.model.config import IsolationConfig
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.actions import EndIsolation, Isolate, Until
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms import reconciler, watchdog
+from corolistener.core.vms.isolation import timeouts
+from corolistener.core.vms.local_state import Isolation, IsolationStage
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant, Ticket
+
+AHEAD_MS = 8000
+"""An isolation begins this long before the reset. The kernel may need 4 s to drop the packets that wait for a neighbour."""
+SUSPEND_MS = 1000
+"""An ordinary suspension gets at least this time."""
+CHECK_MS = 500
+
+
+def inherit(s: VmsScope, vms: IsolatedVms | None) -> None:
+    """Go on with the isolation that an earlier process has left, whatever the settings say by now."""
+    if vms is not None:
+        s.isolation.vms = vms
+        s.isolation.stage = IsolationStage.UNCONFIRMED
+
+
+def proceed(s: VmsScope, now: Instant) -> None:
+    """Take the next step."""
+    mine = s.isolation
+    if not mine.active and s.config.vms.isolation is not None:
+        _begin(s, s.config.vms.isolation, now)
+    if mine.vms is None:
+        return
+    ending = isinstance(mine.asked, EndIsolation)
+    if not mine.resets and not ending and (why := _why_reset(s, mine.vms, now)):
+        mine.resets = why
+        timeouts.proceed(s)
+        s.out.note(NoteCode.ISOLATION_RESETS, why=why)
+    if mine.asked is None:
+        _ask(s, mine.vms, now)
+
+
+def _begin(s: VmsScope, config: IsolationConfig, now: Instant) -> None:
+    mine = s.isolation
+    mine.listed = mine.listed or s.instances.known
+    if not watchdog.starves_for_vms(s, now):
+        mine.needed_since = None
+        return
+    if mine.needed_since is None:
+        mine.needed_since = now
+    if now < _begins_at(s, config, mine.needed_since) or reconciler.waiting(s, now) or not _is_possible(s, config):
+        return
+    vms = _record(s)
+    if not _taken(s, vms):
+        inherit(s, vms)
+
+
+def _begins_at(s: VmsScope, config: IsolationConfig, since: Instant) -> Instant:
+    return Instant(since + max(SUSPEND_MS, s.watchdog.timeout_ms // config.rounds - AHEAD_MS))
+
+
+def _is_possible(s: VmsScope, config: IsolationConfig) -> bool:
+    """Return whether this node knows its instances, can isolate them, and does not need its reset."""
+    if s.mode is Mode.LEAVING or s.disk.promise.since is not None or s.instances.outdated:
+        return False
+    if any(each.killed for each in s.instances.vms.values()):
+        return False
+    return s.isolation.listed and not timeouts.obstacle(s, config)
+
+
+def _record(s: VmsScope) -> IsolatedVms:
+    """Return the VMs to isolate. While the hypervisor is silent, a user may have started any VM that is placed here."""
+    ledger = s.replica.ledger
+    found = [] if s.instances.known else [(row.vm, row.generation) for row in ledger.on(s.me)]
+    for instance in s.instances.vms.values():
+        if instance.there and not instance.foreign:
+            row = ledger.row_of(instance.vm)
+            placed = 0 if row is None else row.generation
+            found.append((instance.vm, instance.generation or placed))
+    generations = {vm.uuid: generation for vm, generation in found}
+    storages = {storage for vm, _ in found for storage in vm.storages}
+    return IsolatedVms(tuple(sorted(generations.items())), tuple(sorted(storages)), s.replica.version.recovery)
+
+
+def _why_reset(s: VmsScope, vms: IsolatedVms, now: Instant) -> str:
+    if s.disk.promise.since is not None:
+        return "the master has asked for its VMs"
+    if s.mode is Mode.LEAVING:
+        return "its daemon is being stopped"
+    return _taken(s, vms) if _knows_rows(s, vms, now) else ""
+
+
+def _row(s: VmsScope, uuid: str) -> Placed | None:
+    name = s.replica.ledger.names.get(uuid)
+    return None if name is None else s.replica.ledger.placements[name]
+
+
+def _knows_rows(s: VmsScope, vms: IsolatedVms, now: Instant) -> bool:
+    """Return whether this node has a lease, and the rows of these VMs are committed."""
+    upto = replication.committed(s)
+    if upto < 0 or not admission.may_run_vms(s, now):
+        return False
+    rows = (_row(s, uuid) for uuid, _ in vms.generations)
+    return all(row is None or replication.is_committed(s, row.vm.name, upto) for row in rows)
+
+
+def _taken(s: VmsScope, vms: IsolatedVms) -> str:
+    """Return why another instance of one of these VMs may have run, or ''."""
+    if vms.generations and (s.replica.trusted or s.replica.version.recovery != vms.recovery):
+        return "after a recovery, the ledger cannot show whether its VMs have run elsewhere"
+    for uuid, generation in vms.generations:
+        row = _row(s, uuid)
+        if row is None and generation:
+            return f"the VM {uuid} is no longer in the ledger"
+        if row is not None and (s.me not in row.holders or row.generation != max(generation, 1)):
+            return f"{row.vm.name} was placed anew"
+    return ""
+
+
+def _ask(s: VmsScope, vms: IsolatedVms, now: Instant) -> None:
+    mine = s.isolation
+    may_end = not mine.resets and _knows_rows(s, vms, now) and admission.admitted(s, replication.committed(s))
+    if may_end and (mine.confirmed or now >= mine.ask_at):
+        mine.stage = IsolationStage.UNCONFIRMED
+        mine.asked = EndIsolation(s.out.ticket(Owner.ISOLATION), Until(s.group.ring, s.lease.ends or now))
+    elif now >= mine.ask_at:
+        mine.asked = Isolate(s.out.ticket(Owner.ISOLATION), vms)
+    if mine.asked is not None:
+        s.out.do(mine.asked)
+
+
+def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record the outcome of the action in flight."""
+    mine = s.isolation
+    asked = mine.asked
+    mine.asked = None
+    mine.ask_at = Instant(now + CHECK_MS)
+    if outcome.result is not Result.DONE:
+        mine.stage = IsolationStage.UNCONFIRMED
+        if outcome.result is not Result.SUPERSEDED:
+            s.tell("isolation", NoteCode.ISOLATION_FAILED, why=outcome.why)
+    elif isinstance(asked, Isolate):
+        mine.stage = IsolationStage.CONFIRMED
+        s.tell("isolation", NoteCode.ISOLATED, vms=len(asked.vms.generations))
+    else:
+        s.isolation = Isolation(listed=mine.listed)
+        s.tell("isolation", NoteCode.ISOLATION_ENDED)
+    return True
+
+
+def deadline(s: VmsScope) -> Instant | None:
+    """Return when the isolation begins, or is checked again."""
+    mine = s.isolation
+    config = s.config.vms.isolation
+    if mine.active:
+        return mine.ask_at
+    if config is None or mine.needed_since is None:
+        return None
+    return _begins_at(s, config, mine.needed_since)

@@ -1,0 +1,62 @@
+"""Whether this node can isolate its VMs, and which timeout its watchdog should have for that reason (safety rule 46).
+
+The short timeout is in force only while it costs nothing that the usual one would survive.
+"""
+
+from corolistener.core.fencing import offers
+from corolistener.core.model.config import IsolationConfig
+from corolistener.core.model.levels import DISARM_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.vm import Vm
+from corolistener.core.vms.scope import VmsScope
+
+
+def proceed(s: VmsScope) -> None:
+    """Choose the timeout, and announce what this node can do."""
+    config = s.config.vms.isolation
+    if config is None:
+        return
+    s.watchdog.wanted_ms = _wanted_ms(s, config)
+    offer = offers.offer(not obstacle(s, config), config.shares)
+    if s.group.peers and s.group.level < DISARM_SINCE:
+        offer = ()  # such a master would drop it from this node's row, and the node would never be admitted
+    if offer != s.watchdog.offer:
+        s.watchdog.offer = offer
+        s.out.hello = True
+
+
+def _wanted_ms(s: VmsScope, config: IsolationConfig) -> int:
+    if s.mode is Mode.LEAVING or s.arming.unwatched:
+        return 0
+    if s.isolation.resets:
+        return config.short_ms
+    if s.isolation.active or config.restarting or why_usual(s, config):
+        return config.usual_ms
+    return config.short_ms
+
+
+def obstacle(s: VmsScope, config: IsolationConfig) -> str:
+    """Return why this node could not isolate all its VMs, or ''."""
+    if config.obstacle:
+        return config.obstacle
+    shares = dict(config.shares).keys()
+    placed = (row.vm for row in s.replica.ledger.on(s.me) if row.on)
+    present = (each.vm for each in s.instances.vms.values() if each.there and not each.foreign)
+    outside = [vm.name for vm in (*placed, *present) if not vm.storages or not vm.storages <= shares]
+    return f"{min(outside)} has a storage that cannot be blocked" if outside else ""
+
+
+def why_usual(s: VmsScope, config: IsolationConfig) -> str:
+    """Return the lasting reason for which this node keeps the usual timeout, or ''."""
+    if why := obstacle(s, config):
+        return why
+    if not s.has_disk:
+        return "without a heartbeat disk, the timeout also limits an outage of the ring"
+    if s.local_file.cluster.device and not s.local_file.cluster.arbiter:
+        return "the timeout also limits an outage of the quorum device"
+    stalled = [name for name, each in s.instances.vms.items() if each.foreign and _is_on_a_share(each.vm, config)]
+    return f"an isolation would stall the unmanaged VM {min(stalled)}" if stalled else ""
+
+
+def _is_on_a_share(vm: Vm, config: IsolationConfig) -> bool:
+    return any(storage in vm.storages for storage, _ in config.shares)

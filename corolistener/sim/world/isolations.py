@@ -1,0 +1,58 @@
+"""The isolation of a simulated machine's VMs (`vms isolation=10s`). It outlives the daemon, and ends with the power."""
+
+from corolistener.core.protocol.actions import EndIsolation, Isolate
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.engine.ports import Finish
+from corolistener.sim.machine.instances import image_of
+from corolistener.sim.world.storage import Path
+
+DRAIN_MS = (100, 1, 4000)
+"""How long packets that had passed the routing may wait in the machine."""
+CHECK_MS = 20
+
+
+class Isolator:
+    """With the fault `isolation`, an isolation is never confirmed."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.hypervisor = path.hypervisor
+
+    def start(self, action: Isolate | EndIsolation, finish: Finish) -> None:
+        """Carry out an action."""
+        hypervisor = self.hypervisor
+        heap = hypervisor.heap
+        outcome = Outcome(Result.DONE)
+        if isinstance(action, EndIsolation):
+            self.end()
+        elif "isolation" in hypervisor.faults:
+            outcome = Outcome(Result.FAILED, "the rule has no effect")
+        elif hypervisor.isolated is None:
+            self._begin(action)
+        heap.after(max(CHECK_MS, hypervisor.drained_at - heap.now), lambda: finish(outcome))
+
+    def _begin(self, action: Isolate) -> None:
+        hypervisor = self.hypervisor
+        now = hypervisor.heap.now
+        hypervisor.isolated = action.vms
+        hypervisor.isolated_at = now
+        hypervisor.drained_at = now + hypervisor.chance.vary(*DRAIN_MS)
+        for name, instance in hypervisor.instances.items():
+            if instance.running and hypervisor.is_isolated(name):
+                hypervisor.writing.add(name)
+                hypervisor.executions.end(image_of(instance.vm), hypervisor.node, now)
+        self.path.block(True)
+
+    def end(self) -> None:
+        """Thaw the VMs, and let their pending writes leave."""
+        hypervisor = self.hypervisor
+        if hypervisor.isolated is None:
+            return
+        for name, instance in hypervisor.instances.items():
+            if instance.running and hypervisor.is_isolated(name):
+                hypervisor.executions.begin(image_of(instance.vm), hypervisor.node, hypervisor.heap.now, rogue=False)
+        hypervisor.isolated = None
+        hypervisor.drained_at = 0
+        hypervisor.forgotten = False
+        self.path.block(False)
+        hypervisor.go_on()

@@ -1,0 +1,161 @@
+"""A node that loses ring and storage isolates its VMs. The checkers see to it that no old write lands."""
+
+import pytest
+from gate import few
+
+from corolistener.core.vms.isolation import stages
+from corolistener.sim.checkers.rule import Violated
+from corolistener.sim.machine.vm_storage import StorageClient
+
+from .test_sequences import PAIR, THREE, Hosts
+
+
+class Isolating(Hosts):
+    def __init__(self, nodes=PAIR, options=""):
+        super().__init__(nodes, f"watchdog=60s isolation=10s locks=90s {options}")
+        self.world = self.teller.w
+        self.names = [f"n{node}" for node in self.world.machines]
+
+    def unplug(self, *hosts):
+        self.play(*(f"fault port-down {host} storage writing" for host in hosts or self.names))
+
+    def plug(self, *hosts):
+        self.play(*(f"fault-ends port-down {host}" for host in hosts or self.names))
+
+    def status(self, node):
+        daemon = self.world.daemons[node]
+        return daemon.pump.core.status(daemon.now())
+
+    def executes(self, name):
+        return set(self.world.vm_world.executions.now.get(name, ()))
+
+    def off(self):
+        return {node for node, machine in self.world.machines.items() if not machine.powered}
+
+    def timeout_ms(self, node):
+        return self.world.vm_world.nodes[node].watchdog.timeout_ms
+
+
+@pytest.mark.parametrize("nodes", few([PAIR, THREE]))
+def test_the_switch_is_away_for_longer_than_both_timeouts(nodes):
+    hosts = Isolating(nodes)
+    hosts.unplug()
+    hosts.play("advance 100s")
+    assert hosts.status(1)["isolation"]["state"] == "isolated"
+    assert "reset_ms" not in hosts.status(1)
+    hosts.plug()
+    hosts.play("advance 5s")
+    assert hosts.kept() == hosts.first.keys()
+    assert hosts.timeout_ms(1) == 10_000
+
+
+@pytest.mark.parametrize("nodes", few([PAIR, THREE]))
+def test_a_dead_node_costs_neither_the_usual_timeout_nor_the_lease(nodes):
+    hosts = Isolating(nodes)
+    hosts.play("kill n2", "advance 25s")
+    assert hosts.all_run()
+
+
+def test_vms_wait_for_the_lease_if_the_server_refuses_the_report():
+    hosts = Isolating()
+    hosts.play("hang n1 activate-fails", "kill n2", "advance 85s")
+    assert not hosts.all_run()
+    hosts.play("advance 10s")
+    assert hosts.all_run()
+
+
+def test_a_node_whose_heartbeat_moves_keeps_its_locks():
+    hosts = Isolating(THREE, "proofs=watchdog")
+    told = "\n".join(hosts.teller.play(["cut n3", "advance 40s"]))
+    assert "proof=watchdog" in told
+    assert "ReportRestart" not in told
+
+
+def taken_and_back():
+    hosts = Isolating()
+    hosts.unplug("n2")
+    hosts.play("advance 30s")
+    assert hosts.executes("v2") == {1}
+    hosts.plug("n2")
+    hosts.play("advance 3s")
+    return hosts
+
+
+def test_a_node_whose_vm_was_taken_is_reset_with_its_block():
+    hosts = taken_and_back()
+    assert hosts.status(2)["isolation"] == {"state": "resetting", "why": "v2 was placed anew"}
+    hosts.play(f"advance {hosts.status(2)['reset_ms']}ms")
+    assert hosts.off() == {2}
+    assert hosts.timeout_ms(2) == 10_000
+
+
+def test_the_checkers_miss_the_block(monkeypatch):
+    monkeypatch.setattr(StorageClient, "blocked", False)
+    with pytest.raises(Violated, match="may still land"):
+        taken_and_back()
+
+
+def test_the_checkers_see_an_isolation_that_ends_too_soon(monkeypatch):
+    monkeypatch.setattr(stages, "_taken", lambda s, vms: "")
+    monkeypatch.setattr("corolistener.core.fencing.eviction.outdated", lambda s, node: [])
+    with pytest.raises(Violated, match="ends its isolation"):
+        taken_and_back()
+
+
+def test_an_isolation_that_is_not_confirmed_ends_in_a_reset_before_the_proof():
+    hosts = Isolating()
+    hosts.play("hang n2 isolation")
+    hosts.unplug("n2")
+    hosts.play("advance 18s")
+    assert (hosts.off(), hosts.executes("v2")) == ({2}, set())
+
+
+def test_a_new_daemon_finds_the_isolation():
+    hosts = Isolating()
+    hosts.unplug()
+    hosts.play("advance 15s", "daemon-kill n2", "advance 14s", "daemon-start n2", "advance 70s")
+    hosts.plug()
+    hosts.play("advance 10s")
+    assert hosts.kept() == {"v1", "v2"}
+
+
+def test_a_daemon_that_is_stopped_in_an_isolation_leaves_its_watchdog_armed():
+    hosts = Isolating()
+    hosts.unplug()
+    hosts.play("advance 15s", "daemon-stop n2", "advance 65s")
+    assert hosts.off() == {2}
+
+
+def test_an_isolated_half_goes_on_if_the_other_never_returns():
+    hosts = Isolating()
+    hosts.unplug()
+    hosts.play("advance 20s", "kill n1")
+    hosts.plug("n2")
+    hosts.play("advance 100s")
+    assert hosts.all_run()
+    assert hosts.kept() == {"v2"}
+
+
+def test_the_switch_fails_during_a_start():
+    hosts = Isolating()
+    hosts.play("vm stop v2", "advance 5s", "order n1 start v2 n2", "advance 100ms")
+    hosts.unplug()
+    hosts.play("advance 70s")
+    hosts.plug()
+    hosts.play("advance 20s")
+    assert (hosts.off(), hosts.executes("v2")) == (set(), {2})
+
+
+@pytest.mark.parametrize(
+    ("nodes", "step", "why"),
+    [
+        (PAIR, "vm create db on n2 storage=other", "db has a storage that cannot be blocked"),
+        (PAIR, "fault vm-let-go n2 v2", "the unmanaged VM v2"),
+        ("nodes 3", "advance 1s", "without a heartbeat disk"),
+    ],
+)
+def test_the_usual_timeout_applies_where_the_short_one_would_cost_something(nodes, step, why):
+    hosts = Isolating(nodes, "two-storages")
+    hosts.play(step, "advance 5s")
+    assert why in hosts.status(2)["isolation"]["why"]
+    assert hosts.timeout_ms(2) == hosts.world.vm_world.newest().known[2].watchdog_ms == 60_000
