@@ -17,6 +17,10 @@ class ConsistentReading(FileReading):
             line = max(fencing[key].line for key in ("restart_ms", "watchdog_timeout_ms") if key in fencing)
             why = f"restart_ms {restart} must be less than watchdog_timeout_ms {timeout}"
             self.refuse(line, f"{why}: else the watchdog resets a node whose daemon is only being restarted")
+        short = self.made("fencing").isolation_watchdog_ms
+        if short is not None and restart >= short:
+            why = f"restart_ms {restart} must be less than isolation_watchdog_ms {short}"
+            self.refuse(fencing["isolation_watchdog_ms"].line, f"{why}: else a crash of the daemon resets its node")
         cloud = self.given["cloud"]
         if "probe" in cloud and "ip" not in cloud:
             self.warn(cloud["probe"].line, "cloud.probe has no effect without a cloud IP")

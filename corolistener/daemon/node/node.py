@@ -28,7 +28,7 @@ from corolistener.daemon.process.alarm import Alarm
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier
-from corolistener.daemon.process.waiting import StepCallbacks, Turned
+from corolistener.daemon.process.waiting import StepCallbacks, Turned, until
 from corolistener.daemon.ring.membership import Membership, Timers
 from corolistener.effects.addresses.cloud import Addresses
 from corolistener.effects.config.distribution import ConfigFile
@@ -58,6 +58,7 @@ from corolistener.settings.schema import Settings
 UNKNOWN_TIMERS = Timers(token=3650, consensus=4380, device=0)
 """corosync's defaults for three nodes, used until corosync reports its timers."""
 NOTES_S = 0.01
+RETIMING_S = 10.0
 STATUS_SHARE = 0.3
 """The part of restart_ms for which a restarting daemon waits for the `status` hooks."""
 
@@ -141,7 +142,7 @@ class Node:
             "settings": self.shared.perform,
             "store": self.vms.storing(self.memory.perform),
             "corosync": self.membership.perform,
-            "disk": self.disk.perform if self.settings.disk.device else self.xapi.perform,
+            "disk": partial(self.vms.isolating.beat, self.disk) if self.settings.disk.device else self.xapi.perform,
             "xapi": self.xapi.perform,
             **self.vms.lanes(),
         }
@@ -192,6 +193,10 @@ class Node:
     async def cover_restart(self) -> None:
         """Before a planned restart, get a deadline that lasts for restart_ms. The other nodes must first agree to wait."""
         timing = self.config.timing
+        if self.config.vms.isolation is not None:  # the short watchdog would not outlast an upgrade on a busy host
+            self.vms.isolating.restarting = True
+            self._measured()
+            await until(self.stepped, lambda: not self.core.retimes, RETIMING_S)
         if self.keeper.due_by(now() + timing.restart_ms + timing.heartbeat_ms):
             self._restart_ms = timing.restart_ms + timing.grace_ms
             self._configure(self.core.files().own)

@@ -35,6 +35,7 @@ from corolistener.core.protocol.events import Event, Outcome, WatchdogArmed
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import Policy
 from corolistener.daemon.node.async_effect import Perform
+from corolistener.daemon.node.isolating import Isolating
 from corolistener.daemon.node.slow_starts import SlowStarts
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.log import Log
@@ -119,6 +120,7 @@ class VmEffects:
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
         self.guarded = Guarded(self._state, self.definitions.text, log, hooked)
         self.starts = SlowStarts(self._say)
+        self.isolating = Isolating(settings, lambda: self._pools)
 
     def _hypervisor(self) -> "Hypervisor":
         try:
@@ -169,6 +171,7 @@ class VmEffects:
     def lanes(self) -> dict[LaneKind, Perform]:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
         found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch, "volumes": self._call_hook}
+        found["isolation"] = self.isolating.effect.perform
         if self.belongings is not None:
             found["vm"] = self.starts.watching(self.guarded.watching(self.belongings.on_vm))
             found["belongings"] = self.belongings.perform
@@ -237,6 +240,7 @@ class VmEffects:
             lock_ms=lasting(kind, storages, self._pools),
             weak=self.weak,
             activation=self.volumes is not None,
+            isolation=self.isolating.config(self.watchdog.rounds),
         )
 
     async def open(self) -> list[Event]:
@@ -257,7 +261,14 @@ class VmEffects:
         if self.hypervisor is not None and self.belongings is not None:
             await self.hypervisor.open()
             self.hypervisor.tasks.spawn(self.belongings.watch())
-        return [listed, WatchdogArmed(timeout_ms, fresh=("adopted", "no") in self.watchdog.found)]
+            self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
+        self.isolating.effect.open()
+        record = self.isolating.effect.record
+        fresh = ("adopted", "no") in self.watchdog.found
+        return [listed, WatchdogArmed(timeout_ms, fresh, None if record is None else record.vms)]
+
+    def _managed(self) -> Mapping[str, Placed]:
+        return self.hypervisor.managed if self.hypervisor is not None else {}
 
     async def close(self) -> None:
         """Close all effects. The VMs keep their state, and an armed watchdog stays armed."""
@@ -265,6 +276,7 @@ class VmEffects:
             await self.hypervisor.close()
         if self._addresses is not None:
             self._addresses.close()
+        self.isolating.effect.close()
         await self.agents.close()
         await self.watchdog.close()
         await self.definitions.close()
@@ -276,6 +288,7 @@ class VmEffects:
             self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
         self.settings, self._told = settings, None
         self.agents.configure(settings.agents, _names(cluster))
+        self.isolating.configure(settings)
 
     def unmanaged(self) -> Iterable[tuple[str, str]]:
         """Return the VMs of this node's hypervisor that the cluster does not manage, each with the reason."""

@@ -10,7 +10,7 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects.disk import slots
 from corolistener.effects.disk.layout import CELLS, MAILS, Layout, Table, decode, encode, located, newest, table_in
 from corolistener.errors import EffectError
-from corolistener.host.rawdevice import Image, RawDevice
+from corolistener.host.rawdevice import Cells, Image, RawDevice
 
 TIDY_BEATS = 60
 """After this number of beats, the master compares the names and the copies of the table, even if nothing has changed."""
@@ -32,16 +32,18 @@ class Heartbeat:
         self._tidy: tuple[Table, Cluster, str] | None = None
         self._beats = 0
 
-    async def perform(self, action: BeatDisk) -> Outcome:
+    async def perform(self, action: BeatDisk, bypass: Cells | None = None) -> Outcome:
         """Write the cell and the mail, and read all slots. Raises EffectError.
 
         The owner of the disk is read before every write, because the path can lead to another disk at any time.
+        `bypass` is another way to the same disk, for the time of an isolation.
         """
         if self._device.path != self.path:
             self._device.close()
             self._device.path = self.path
-        self._device.limit_s = action.within_ms / 1000 or None
-        layout, image = await located(self._device, self._layout)
+        device = bypass or self._device
+        device.limit_s = action.within_ms / 1000 or None
+        layout, image = await located(device, self._layout)
         self._layout, cell = layout, action.cell
         table = table_in(image, layout, self._device.path)
         if why := slots.foreign(table, self._cluster(), cell.cluster if cell is not None else ""):
@@ -50,24 +52,24 @@ class Heartbeat:
         if cell is not None:
             if table.cluster and not cell.cluster:
                 raise EffectError(self._device.path, "this node has no ledger yet, so it cannot tell whose disk this is")
-            table = await self._arranged(layout, table, cell.cluster)
+            table = await self._arranged(device, layout, table, cell.cluster)
             writes = self._writes(layout, table, cell, action)
-        image = await self._device.exchange(writes, layout.ranges(len(table.nodes)))
+        image = await device.exchange(writes, layout.ranges(len(table.nodes)))
         return Outcome(Result.DONE, disk=reading(image, layout, table))
 
     def close(self) -> None:
         """Stop using the disk. This does not wait for it."""
         self._device.close()
 
-    async def _arranged(self, layout: Layout, table: Table, owner: str) -> Table:
+    async def _arranged(self, device: Cells, layout: Layout, table: Table, owner: str) -> Table:
         """Return the table. The master first claims a new disk, and follows the changes of the nodelist."""
         cluster, self._beats = self._cluster(), self._beats + 1
         if self._tidy == (table, cluster, owner) and self._beats % TIDY_BEATS:
             return table
         wanted = slots.arranged(table, layout, cluster, owner)
         if self._master():
-            image = await self._device.exchange(reads=layout.ranges(max(len(table.nodes), len(wanted.nodes))))
-            await self._device.exchange(slots.writes(image, layout, table, wanted, cluster, time.time()))
+            image = await device.exchange(reads=layout.ranges(max(len(table.nodes), len(wanted.nodes))))
+            await device.exchange(slots.writes(image, layout, table, wanted, cluster, time.time()))
             table = wanted
         self._tidy = (table, cluster, owner) if table is wanted else None
         return table

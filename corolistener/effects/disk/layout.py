@@ -15,7 +15,7 @@ import msgspec
 
 from corolistener.core.model.disk import Cell, Mail
 from corolistener.errors import EffectError
-from corolistener.host.rawdevice import Image, RawDevice, padded, seal, unseal
+from corolistener.host.rawdevice import Cells, Image, padded, seal, unseal
 from corolistener.ids import NodeId
 from corolistener.wire.codec import Codec
 from corolistener.wire.names import NAMES
@@ -125,7 +125,7 @@ def _table_of(copies: tuple[bytes, ...]) -> Table | None:
     return max(intact, key=lambda table: (table.version, table.cluster, table.nodes), default=None)
 
 
-async def located(device: RawDevice, expected: Layout | None = None) -> tuple[Layout, Image]:
+async def located(device: Cells, expected: Layout | None = None) -> tuple[Layout, Image]:
     """Read the header and the table. The layout that was found before saves one call. Raises EffectError."""
     image = await device.exchange(reads=[range(MAGIC + 1), *([expected.table] if expected else [])], anew=True)
     layout = layout_of(image[MAGIC])

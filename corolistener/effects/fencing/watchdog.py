@@ -124,6 +124,7 @@ class Watchdog:
         self._taken: Taken | None = None
         self._resting: Taken | None = None
         self.found: Facts = ()
+        self.rounds = 1
 
     async def open(self) -> int:
         """Arm the watchdog, or take over an armed one. Returns its actual timeout in ms, or 0 if there is no watchdog.
@@ -230,6 +231,7 @@ class Watchdog:
             ("kept", _word(kept)),
             ("stoppable", _word(taken.stoppable)),
         )
+        self.rounds = taken.rounds
         self._taken = taken
         return taken
 

@@ -1,0 +1,100 @@
+"""Finds out beforehand whether this machine could isolate its VMs, and under which name each NFS server knows it."""
+
+import contextlib
+import pwd
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+
+from corolistener.effects.isolation import block, freezer
+from corolistener.errors import EffectError
+from corolistener.host import storage_probe
+from corolistener.host.nfs.cells import NfsCells
+from corolistener.host.nfs.client import Client
+from corolistener.host.nfs.mounts import Share, share_of
+from corolistener.host.nfs.xdr import User
+from corolistener.host.threads import detached
+
+CALL_S = 8.0
+
+
+@dataclass(frozen=True, slots=True)
+class Ability:
+    """What was verified. It stays valid while the mounts are the same, so an outage does not revoke it.
+
+    - `shares`: the storages that can be blocked.
+    - `heartbeat`: the heartbeat file and the user that may write to it, if the block would cut it off too.
+    - `obstacle`: why no isolation is possible, or ''.
+    """
+
+    shares: dict[str, Share] = field(default_factory=dict)
+    heartbeat: tuple[Share, User] | None = None
+    obstacle: str = "its shares are not verified yet"
+
+
+async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str]) -> Ability:
+    """Return the ability now. `storages` has the path of each storage, and `uuids` are the managed VMs."""
+    shares = {}
+    why = "it has no shared storage"
+    for storage, path in storages.items():
+        try:
+            share = await detached(partial(share_of, path))
+            if share != before.shares.get(storage):
+                await _verify(share)
+            shares[storage] = share
+        except OSError as error:
+            why = error.strerror or str(error)
+    if not shares:
+        return Ability(obstacle=why)
+    addresses = {each.server.address for each in shares.values()}
+    heartbeat = None
+    try:
+        heartbeat = await _heartbeat(before, disk, addresses)
+        await detached(partial(_examine_processes, uuids, addresses))
+    except OSError as error:
+        return Ability(shares, heartbeat, error.strerror or str(error))
+    return Ability(shares, heartbeat, "")
+
+
+async def _verify(share: Share) -> None:
+    with contextlib.closing(Client(share.server, CALL_S)) as client:
+        if not await client.knows(share.client):
+            raise OSError(f"{share.server.address} has no client {share.client!r}: after a rename, reboot this host")
+    await detached(partial(block.rehearse, share.server))
+
+
+async def _heartbeat(before: Ability, disk: str, addresses: Collection[str]) -> tuple[Share, User] | None:
+    options = (await detached(partial(storage_probe.mount_of, disk))).options
+    if not disk or not any(f"addr={each}" in options for each in addresses):
+        return None
+    share = await detached(partial(share_of, disk))
+    if before.heartbeat is not None and before.heartbeat[0] == share:
+        return before.heartbeat
+    why = ""
+    for user in await detached(lambda: list(_users())):
+        cells = NfsCells(disk, share, user, CALL_S)
+        try:
+            await cells.try_access()
+            return share, user
+        except EffectError as error:
+            why = error.why
+        finally:
+            await cells.end()
+    raise OSError(f"an isolated node would not reach {disk}: {why}")
+
+
+def _users() -> Iterator[User]:
+    """Yield root, and the users that may own the file if the server squashes root."""
+    yield User()
+    for name in storage_probe.QEMU_USERS:
+        with contextlib.suppress(KeyError):
+            found = pwd.getpwnam(name)
+            yield User(found.pw_uid, found.pw_gid)
+
+
+def _examine_processes(uuids: Collection[str], addresses: Collection[str]) -> None:
+    if not (freezer.CGROUPS / "cgroup.controllers").exists():
+        raise OSError("this machine does not use cgroup v2")
+    for pid in freezer.pids_of(uuids):
+        freezer.freeze(pid, dry_run=True)
+        freezer.refuse_other_writes(pid, addresses)

@@ -1,0 +1,87 @@
+"""The routing rule that keeps the kernel's NFS client from a server. All functions block, and raise OSError.
+
+- `unreachable` makes a hard mount wait. With `blackhole`, its writes fail.
+- systemd-networkd removes foreign rules, but not those of the protocol `kernel`. Firewalls leave rules alone.
+- Our own client passes by its source port. A mark would not do: rp_filter tests the replies against the rule, without a mark.
+"""
+
+import contextlib
+import errno
+import socket
+from collections.abc import Iterator
+
+from pyroute2 import IPRoute, NetlinkError
+from pyroute2.netlink.diag import SS_ALL, SS_SYN_SENT, DiagSocket
+
+from corolistener.host.local_node import DISCARD
+from corolistener.host.nfs.client import KERNEL_PORT, OWN_PORTS, Server
+
+RTPROT_KERNEL = 2
+HIGHEST_PORT = 65534
+"""The kernel accepts no higher port in a rule."""
+MEMINFO = 1
+
+
+@contextlib.contextmanager
+def _netlink(done: int = 0) -> Iterator[None]:
+    """Raise OSError for an error of netlink, unless it is `done`."""
+    try:
+        yield
+    except NetlinkError as error:
+        if error.code != done:
+            raise OSError(f"netlink: {error}") from None
+
+
+def _rule(command: str, server: Server) -> None:
+    with IPRoute() as routes:
+        routes.rule(
+            command,
+            priority=1,
+            iifname="lo",
+            dst=server.address,
+            dst_len=32,
+            ip_proto=socket.IPPROTO_TCP,
+            sport_range=f"{KERNEL_PORT}:{HIGHEST_PORT}",
+            dport_range=f"{server.port}:{server.port}",
+            action="unreachable",
+            protocol=RTPROT_KERNEL,
+        )
+
+
+def add(server: Server) -> None:
+    """Make sure that the rule exists, and that no other rule comes first."""
+    with _netlink(errno.EEXIST):
+        _rule("add", server)
+    with socket.socket() as probe:
+        probe.setblocking(False)
+        probe.bind(("", 0))
+        if probe.connect_ex(server) != errno.ENETUNREACH:
+            raise OSError(f"the rule for {server.address} has no effect: see `ip rule`")
+
+
+def remove(server: Server) -> None:
+    with _netlink(errno.ENOENT):
+        _rule("del", server)
+
+
+def is_drained(server: Server) -> bool:
+    """Return whether no data waits below the rule: for a neighbour's address, in a queue of the device, or in its driver."""
+    with _netlink(), DiagSocket() as diagnosis:
+        diagnosis.bind()
+        sockets = diagnosis.get_sock_stats(socket.AF_INET, SS_ALL & ~(1 << SS_SYN_SENT), extensions=MEMINFO)
+    for each in sockets:
+        blocked = (each["idiag_dst"], each["idiag_dport"]) == server and each["idiag_sport"] not in OWN_PORTS
+        memory = each.get_attr("INET_DIAG_MEMINFO")
+        if blocked and memory is not None and memory["idiag_tmem"]:
+            return False
+    return True
+
+
+def rehearse(server: Server) -> None:
+    """Try all of this on a port that NFS does not use. That also loads the kernel's modules."""
+    harmless = Server(server.address, DISCARD)
+    try:
+        add(harmless)
+        is_drained(harmless)
+    finally:
+        remove(harmless)

@@ -1,0 +1,193 @@
+"""The effect of the lanes `isolation` and `restart:NODE`.
+
+The block and the freeze outlive this process. A record in the run directory is written before both, and removed after both.
+"""
+
+import asyncio
+import contextlib
+import sys
+import threading
+import time
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from corolistener.core.protocol.actions import EndIsolation, Isolate, IsolationAction, ReportRestart
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.isolated import IsolatedVms
+from corolistener.effects.isolation import ability, block, freezer, reconnection
+from corolistener.effects.isolation.ability import CALL_S, Ability
+from corolistener.errors import EffectError
+from corolistener.host import files, storage_probe, threads
+from corolistener.host.nfs.cells import NfsCells
+from corolistener.host.nfs.client import Client, Server
+from corolistener.host.programs import Programs
+
+T = TypeVar("T")
+CONFIRM_S = 6.0
+POLL_S = 0.1
+RECOVERY_S = 30.0
+"""How long lost locks are still recovered after the storage has answered. The kernel may find out only at the next write."""
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """An isolation that may be in place."""
+
+    vms: IsolatedVms
+    servers: frozenset[Server]
+
+
+class IsolationEffect:
+    """`run`: a directory that lasts as long as the boot. `paths` returns the paths of the shares."""
+
+    def __init__(self, run: str, paths: Callable[[], Collection[str]]) -> None:
+        self._record_file = Path(run, "isolation.json")
+        self._ability_file = Path(run, "isolation-ability.json")
+        self.record = _load(self._record_file, Record)
+        self.ability = _load(self._ability_file, Ability) or Ability()
+        self._paths = paths
+        self._recovery = reconnection.LockRecovery(Path(run, "isolation-recovers"))
+        self._recovering: asyncio.Task[None] | None = None
+        self._bypass: NfsCells | None = None
+        self._examined: set[int] = set()
+        self._working = threading.Lock()
+
+    def open(self) -> None:
+        """Finish the recovery that an earlier process has begun."""
+        if self._recovery.allowed and self.record is None:
+            self._recovering = asyncio.create_task(self._recover())
+
+    def close(self) -> None:
+        """Leave an isolation in place."""
+        self._stop_recovery()
+
+    async def examine(self, storages: Mapping[str, str], disk: str, uuids: Collection[str]) -> bool:
+        """Renew `ability`, and return whether it has changed."""
+        if self.record is not None:
+            return False
+        found = await ability.examine(self.ability, storages, disk, uuids)
+        if found == self.ability or self._record_file.exists():
+            return False
+        self.ability = found
+        with contextlib.suppress(OSError):  # the next process then verifies again
+            _store(self._ability_file, found)
+        return True
+
+    async def bypass(self, disk: str) -> NfsCells | None:
+        """Return the way to the heartbeat file while the kernel's is blocked. Call this between two beats."""
+        heartbeat = self.ability.heartbeat
+        if self.record is not None and heartbeat is not None and heartbeat[0].server in self.record.servers:
+            self._bypass = self._bypass or NfsCells(disk, *heartbeat, CALL_S)
+        elif self._bypass is not None:
+            await self._bypass.end()
+            self._bypass = None
+        return self._bypass
+
+    async def perform(self, action: IsolationAction) -> Outcome:
+        """Carry out one action. Raises EffectError."""
+        try:
+            match action:
+                case Isolate():
+                    self._stop_recovery()
+                    await self._alone(partial(self._isolate, action.vms))
+                case EndIsolation():
+                    await self._alone(self._end)
+                    self.open()
+                case ReportRestart():
+                    await self._report(action)
+        except OSError as error:
+            raise EffectError(type(action).__name__, error.strerror or str(error)) from None
+        return Outcome(Result.DONE)
+
+    async def _alone(self, work: Callable[[], None]) -> None:
+        """Work in a thread. An end that has timed out goes on there, and must not undo a later isolation."""
+        if not self._working.acquire(blocking=False):
+            raise OSError("the step before has not ended")
+
+        def run() -> None:
+            try:
+                work()
+            finally:
+                self._working.release()
+
+        await asyncio.shield(asyncio.wrap_future(threads.started(run, urgent=True)))
+
+    def _server_of(self, storage: str) -> Server:
+        if storage not in self.ability.shares:
+            raise OSError(f"{storage} is not a verified share on this node")
+        return self.ability.shares[storage].server
+
+    def _isolate(self, vms: IsolatedVms) -> None:
+        if self.record is None:
+            record = Record(vms, frozenset(map(self._server_of, vms.storages)))
+            _store(self._record_file, record)
+            self.record = record
+        servers = self.record.servers
+        for server in servers:
+            block.add(server)
+        pids = freezer.pids_of(dict(vms.generations))
+        for pid in pids:
+            freezer.freeze(pid)
+        for pid in set(pids) - self._examined:
+            freezer.refuse_other_writes(pid, [each.address for each in servers])
+            self._examined.add(pid)
+        _confirm(lambda: all(map(freezer.is_still, pids)), "a frozen VM still executes")
+        _confirm(lambda: all(map(block.is_drained, servers)), "packets for the storage wait in a queue of the network device")
+
+    def _end(self) -> None:
+        if (record := self.record) is None:
+            return
+        self._recovery.allow()
+        for server in record.servers:
+            block.remove(server)
+        threads.started(partial(reconnection.reconnect, record.servers))
+        for pid in freezer.pids_of(dict(record.vms.generations)):
+            freezer.thaw(pid)
+        self._record_file.unlink(missing_ok=True)
+        self.record = None
+        self._examined.clear()
+
+    async def _recover(self) -> None:
+        with contextlib.suppress(OSError):
+            await Programs().run([sys.executable, "-I", "-S", storage_probe.__file__, "/", *self._paths()], {}, b"")
+        await asyncio.sleep(RECOVERY_S)
+        self._recovery.restore()
+
+    def _stop_recovery(self) -> None:
+        if self._recovering is not None:
+            self._recovering.cancel()
+        self._recovery.restore()
+
+    async def _report(self, action: ReportRestart) -> None:
+        for server, name in sorted({(self._server_of(storage), name) for storage, name in action.clients}):
+            with contextlib.closing(Client(server, CALL_S)) as client:
+                if await client.knows(name):  # else another survivor was faster
+                    await client.begin(name)
+                    await client.end()
+
+
+def _confirm(condition: Callable[[], bool], failure: str) -> None:
+    deadline = time.monotonic() + CONFIRM_S
+    while not condition():
+        if time.monotonic() >= deadline:
+            raise OSError(failure)
+        time.sleep(POLL_S)
+
+
+def _store(file: Path, value: object) -> None:
+    files.put(file, msgspec.json.encode(value), files.Owner(0o600), file.with_suffix(".new"))
+
+
+def _load(file: Path, kind: type[T]) -> T | None:
+    """Raises EffectError: a daemon that ignored an isolation could feed the watchdog of a node that must be reset."""
+    try:
+        return msgspec.json.decode(file.read_bytes(), type=kind)
+    except FileNotFoundError:
+        return None
+    except (OSError, ValueError, msgspec.DecodeError) as error:
+        raise EffectError(str(file), f"{error}; reboot this node") from None

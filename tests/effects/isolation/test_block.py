@@ -1,0 +1,74 @@
+"""The block in a real kernel, between two network namespaces."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+PRELUDE = """
+import ctypes, os, socket, subprocess, time
+from corolistener.effects.isolation import block
+from corolistener.host.nfs.client import OWN_PORTS, Server
+
+def sh(lines):
+    subprocess.run(["sh", "-ec", lines], check=True)
+
+NAS = Server("192.0.2.10", 2049)
+listener = socket.create_server(("", NAS.port))
+there = f"/proc/{os.getpid()}/fd/{os.open('/proc/self/ns/net', os.O_RDONLY)}"
+assert ctypes.CDLL(None).unshare(0x40000000) == 0
+on_nas = f"nsenter --net={there}"
+sh(f"ip link set lo up; ip link add host up type veth peer name nas netns {there}; ip address add 192.0.2.1/24 dev host")
+sh(f"{on_nas} ip address add 192.0.2.10/24 dev nas; {on_nas} ip link set nas up")
+sh("echo 2 >/proc/sys/net/ipv4/conf/all/rp_filter")
+
+def connected(port):
+    client = socket.create_connection(NAS, 60, ("", port))
+    return client, listener.accept()[0]
+
+kernel, served = connected(700)
+"""
+
+
+def play(story):
+    subprocess.run(["unshare", "--net", sys.executable, "-c", PRELUDE + story], check=True, timeout=180)
+
+
+def test_only_our_own_client_passes_until_the_rule_is_removed():
+    play("""
+import select
+block.add(NAS)
+block.add(NAS)
+kernel.send(b"old")
+ours, theirs = connected(OWN_PORTS[0])
+ours.send(b"beat")
+assert theirs.recv(9) == b"beat"
+assert not select.select([served], [], [], 0.5)[0]
+block.remove(NAS)
+block.remove(NAS)
+assert served.recv(9) == b"old"
+""")
+
+
+def test_a_write_that_waits_for_a_neighbour_is_seen():
+    play("""
+sh(f"{on_nas} ip link set nas arp off; ip ntable change name arp_cache dev host mcast_probes 500; ip neigh flush dev host")
+kernel.send(b"old")
+block.add(NAS)
+assert not block.is_drained(NAS)
+sh("ip link set host down")
+while not block.is_drained(NAS):
+    time.sleep(0.05)
+""")
+
+
+def test_an_earlier_rule_is_noticed():
+    play("""
+import pytest
+sh("ip rule add priority 0 table main")
+with pytest.raises(OSError, match="no effect"):
+    block.rehearse(NAS)
+""")
