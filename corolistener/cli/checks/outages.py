@@ -1,18 +1,24 @@
 """States which outages the VMs survive, and how long the failover of a dead node takes (docs/fencing.md#timers)."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 from corolistener.answers.vms import Endurance
 from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
-from corolistener.core.fencing import endurance, kinds
+from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.effects.vm.storages import lasting, unlocked
+from corolistener.host.nfs.mounts import suits
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted, seconds
 
 TOPIC = "outage"
+SHORT_MS = 10_000
+GAIN = (
+    "with isolation, the VMs of a dead node restart after about 20 s, and outlast any outage of the switch. Once all nodes run"
+    f" 0.4.0 or later: `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
+)
 EXCEPTION = (
     "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"
     " such as the reboot of a switch, boots all VMs: add fence agents or a heartbeat disk"
@@ -33,15 +39,45 @@ def findings(found: Found, timing: Timing) -> Iterator[Finding]:
         yield Finding(NOTE, TOPIC, EXCEPTION)
     if two_node and figures["agents"]:
         yield Finding(NOTE, TOPIC, PAIR)
+    yield from _isolation(found)
+
+
+def _isolation(found: Found) -> Iterator[Finding]:
+    settings = found.settings
+    if settings.fencing.isolation_watchdog_ms is None:
+        if could_isolate(settings.vms.uri, settings.vms.shared_storage):
+            yield Finding(NOTE, TOPIC, GAIN)
+    elif found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow":
+        usual = seconds(settings.fencing.watchdog_timeout_ms)
+        yield Finding(NOTE, TOPIC, f"this node's watchdog keeps its timeout of {usual}: {found.status['isolation']['why']}")
+
+
+def watchdog_ms_of(found: Found) -> int:
+    """Return the setting for the watchdog's timeout that is in force on this node."""
+    fencing = found.settings.fencing
+    ready = found.status and "isolation" in found.status and found.status["isolation"]["state"] == "ready"
+    if ready and fencing.isolation_watchdog_ms is not None:
+        return min(fencing.isolation_watchdog_ms, fencing.watchdog_timeout_ms)
+    return fencing.watchdog_timeout_ms
+
+
+def could_isolate(uri: str | None, storages: Collection[str]) -> bool:
+    """Return whether the hypervisor and one of the storages suit an isolation. Only the daemon asks the server."""
+    return bool(uri) and kind_of(uri) is QEMU and any(map(suits, storages))
 
 
 def expected(settings: Settings, timing: Timing, two_node: bool = False) -> Endurance:
     """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off."""
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
+    short_ms = fencing.isolation_watchdog_ms or 0
+    isolates = bool(short_ms) and could_isolate(settings.vms.uri, storages) and all(map(suits, storages))
+    fast = isolates and settings.disk.device is not None
+    if fast:
+        watchdog_ms = min(watchdog_ms, short_ms)
     means = endurance.Means(
         timing,
-        Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms),
+        Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=offers.offer(isolates, ())),
         kinds.accepted(VmConfig(proofs=fencing.proofs), weak=""),
         exclusive=not two_node,
         agent=bool(settings.agents) and ProofKind.AGENT in fencing.proofs,
@@ -49,7 +85,7 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False) -> Endu
         heartbeat=settings.disk.device is not None,
     )
     lock_ms = max((ms for _, ms in lasting(kind_of(settings.vms.uri), storages, {})), default=0)
-    return endurance.of([means], lock_ms, settings.vms.release_locks)
+    return endurance.of([means], lock_ms, settings.vms.release_locks, fast)
 
 
 def sentences(figures: Endurance) -> list[str]:

@@ -170,8 +170,9 @@ def times(found: Found) -> Iterator[Finding]:
     yield Finding(OK, "lease", chosen)
     text = f"a lost master stops the service within {timing.holder_deadline_ms} ms"
     yield Finding(OK, "lease", f"{text} (lease {timing.lease_ms} + grace {timing.grace_ms})")
-    deadline = timing.holder_deadline_ms + fencing.watchdog_timeout_ms + fencing.margin_ms
-    terms = f"that + watchdog {fencing.watchdog_timeout_ms} + margin {fencing.margin_ms}"
+    watchdog_ms = outages.watchdog_ms_of(found)
+    deadline = timing.holder_deadline_ms + watchdog_ms + fencing.margin_ms
+    terms = f"that + watchdog {watchdog_ms} + margin {fencing.margin_ms}"
     if (xapi := settings.xapi_mode()) is None or not xapi.patient:
         yield Finding(OK, "lease", f"an armed watchdog resets a lost node within {deadline} ms ({terms})")
     if settings.vms.uri:

@@ -41,6 +41,7 @@ from corolistener.settings.schema import Settings, shipped
 from corolistener.settings.words import NONE
 
 WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
+ISOLATION = ("fencing", "isolation_watchdog_ms")
 
 
 def arguments(parser: Parser) -> None:
@@ -88,12 +89,18 @@ def _with_disk(wanted: Wanted, formatting: Formatting | None) -> Wanted:
 def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
     """Add a watchdog timeout that outlasts the reboot of a switch, if that takes ring and storage together.
 
-    A node is reset in such an outage, because it cannot confirm the suspension of its VMs. A timeout of the user's stays.
+    A node is reset in such an outage, unless it can isolate its VMs. So add the short timeout too, for the nodes that can.
+    A timeout of the user's stays.
     """
     storages = wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)
-    if ".".join(WATCHDOG) in found.lines or len(wanted.addresses) > 1 or not shares_link(storages, wanted.addresses[0]):
+    if ".".join(WATCHDOG) in found.lines:
         return wanted
-    return wanted._replace(settings={**wanted.settings, WATCHDOG: ONE_LINK_MS})
+    settings = dict(wanted.settings)
+    if len(wanted.addresses) == 1 and shares_link(storages, wanted.addresses[0]):
+        settings[WATCHDOG] = ONE_LINK_MS
+    if ".".join(ISOLATION) not in found.lines and outages.could_isolate(settings.get(("vms", "uri"), found.vms.uri), storages):
+        settings[ISOLATION] = outages.SHORT_MS
+    return wanted._replace(settings=settings)
 
 
 def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
@@ -107,13 +114,19 @@ def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
         disk=replace(found.disk, device=given.get(("disk", "device"), found.disk.device)),
     )
     timeout_ms = given.get(WATCHDOG, found.fencing.watchdog_timeout_ms)
-    settings = replace(settings, fencing=replace(settings.fencing, watchdog_timeout_ms=timeout_ms))
+    short_ms = given.get(ISOLATION, found.fencing.isolation_watchdog_ms)
+    fencing = replace(settings.fencing, watchdog_timeout_ms=timeout_ms, isolation_watchdog_ms=short_ms)
+    settings = replace(settings, fencing=fencing)
     figures = outages.expected(settings, settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100))
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
+    use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
+    if short_ms is not None and short_ms < timeout_ms:
+        usual = f"{timeout_ms / 1000:g} s while a node cannot isolate its VMs"
+        use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []
     return [
         *soft,
-        f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}",
+        use,
         *(f"  {it}" for it in outages.sentences(figures)),
     ]
 
