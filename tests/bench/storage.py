@@ -8,19 +8,21 @@ from typing import NamedTuple
 
 from lab.rack.computer import Computer
 from lab.rack.rack import Rack
-from lab.rack.recipe import Recipe
+from lab.rack.recipe import EarlierRecipe, Recipe
 
 from bench.figures import Figure
 
 ROUNDS = 5
 KINDS = {
     "readme": "the README's recipe",
+    "0.3.0": "the same with 0.3.0",
     "nfs4": "NFSv4",
     "released": "NFSv4 with release_locks",
     "nolock": "NFSv3 with nolock",
     "iscsi": "iSCSI and LVM",
     "ceph": "Ceph",
 }
+RECIPES = {"readme": Recipe, "0.3.0": EarlierRecipe}
 
 
 class Failover(NamedTuple):
@@ -48,6 +50,8 @@ def launched(node: Computer) -> float:
 def failover(rack: Rack, again: bool) -> Failover:
     """Let the VM's node lose its power, and measure the failover. `again`: boot the node for another round."""
     old, starts = rack.settle(), rack.witness.counts.starts
+    if isinstance(rack, Recipe):
+        rack.await_short_watchdogs()
     lost = time.time()
     old.power_off()
     rack.wait_for(lambda: rack.witness.counts.starts > starts, "the guest boots again")
@@ -67,7 +71,7 @@ def figures(kind: str, rounds: int, progress: Callable[[str], None]) -> Iterator
     """Measure the steps of a failover on one of KINDS, and the whole time. docs/performance.md has the method."""
     taken = []
     progress(f"{KINDS[kind]}: the rack boots")
-    with Recipe() if kind == "readme" else Rack(kind) as rack:
+    with RECIPES[kind]() if kind in RECIPES else Rack(kind) as rack:
         rack.found()
         for number in range(1, rounds + 1):
             moments = failover(rack, again=number < rounds)

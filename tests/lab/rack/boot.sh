@@ -20,7 +20,7 @@ if [ ! -e /etc/systemd/system/rack.service ]; then
     cd /etc/systemd/system
     rm -rf timers.target.wants getty.target.wants default.target.wants
     cd multi-user.target.wants
-    rm -f ceph* corosync* e2scrub* libvirt* nfs-server* rbdmap* smart* ssh* tgt*
+    rm -f ceph* corosync* e2scrub* libvirt* nfs-ganesha* nfs-server* rbdmap* smart* ssh* tgt*
     cat >../rack.service <<END
 [Unit]
 After=multi-user.target

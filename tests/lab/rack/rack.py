@@ -83,6 +83,8 @@ class Rack:
         self.kind, self._count = kind, nodes
         self.lab = Cluster(nodes=0, conf="")
         self.nodes: list[Computer] = []
+        self.source = CHECKOUT
+        """The tree that the nodes run."""
         self._witness: Witness | None = None
 
     def __enter__(self) -> "Rack":
@@ -106,9 +108,9 @@ class Rack:
             self.lab.ip(f"link add {network.bridge} up type bridge forward_delay 0")
         self.lab.ip(f"address add {CONTROL.prefix}.1/24 dev {CONTROL.bridge}")
         directory = self.lab.directory
-        compileall.compile_dir(CHECKOUT / "corolistener", quiet=1)
+        compileall.compile_dir(self.source / "corolistener", quiet=1)
         for name in ("corolistener", "conf", "vmmgr_hooks"):
-            shutil.copytree(CHECKOUT / name, directory / "product" / name)
+            shutil.copytree(self.source / name, directory / "product" / name)
         (directory / "product/.venv").mkdir()
         shutil.copy(Path(__file__).with_name("boot.sh"), directory)
         facts = {"checkout": CHECKOUT, "venv": Path(sys.prefix).resolve(), "kernel": KERNEL.resolve()}

@@ -6,6 +6,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+from released import trees
+
 from lab import manual
 from lab.install.test_install import invitation
 from lab.rack.computer import RING, Computer
@@ -19,8 +21,11 @@ SHARE = "/srv/vms"
 class Recipe(Rack):
     """The hosts install `package`; without one, they run the checkout. `export`: the options of the share on the NAS."""
 
-    def __init__(self, package: Path | None = None, export: str = "rw,sync,no_root_squash") -> None:
-        super().__init__("nfs4", nodes=2)
+    def __init__(
+        self, package: Path | None = None, export: str = "rw,sync,no_root_squash", nodes: int = 2, nas: type[Nfs] = Nfs
+    ) -> None:
+        super().__init__("nfs4", nodes)
+        self._nas = nas
         self._package = package
         self._export = export
         self._commands = manual.commands("../README", "Protect a VM")
@@ -43,13 +48,13 @@ class Recipe(Rack):
         subprocess.run(["qemu-img", "convert", "-O", "qcow2", "guest.img", "web.qcow2"], cwd=directory, check=True)
         if self._package:
             shutil.copy(self._package, directory)
-        self.storage = Nfs(self.lab, "")
+        self.storage = self._nas(self.lab, "")
         self.storage.reach = f"mountpoint {SHARE} && stat -f {SHARE}"
         for node in self.nodes:
             node.options += ["mem=3G", "lsm=apparmor"]
             node.power_up()
         self.storage.start()
-        self.storage.server.sh(f"echo '{SHARE} {RING.prefix}.0/24({self._export})' >/etc/exports; exportfs -ra; sync")
+        self.storage.export(f"{RING.prefix}.0/24", self._export)
         on_all(self.nodes, self._install)
 
     def _install(self, node: Computer) -> None:
@@ -71,12 +76,13 @@ class Recipe(Rack):
 
     def form(self) -> None:
         """Run `init` and `join`."""
-        first, second = self.nodes
+        first, *others = self.nodes
         example = calm_token(self.lab.directory / "product/conf/corosync.conf.example")
         if self._package:
             first.write("/usr/share/corolistener/conf/corosync.conf.example", example)
         _, token = invitation(self.typed(first, "corolistener init"))
-        self.typed(second, "corolistener join", token.strip())
+        for node in others:
+            self.typed(node, "corolistener join", token.strip())
 
     def start_vm(self) -> None:
         """Start the VM, whose image must be on the share."""
@@ -85,9 +91,35 @@ class Recipe(Rack):
         on_all(self.nodes, lambda node: node.sh("sync"))
         self.settle()
 
+    def await_short_watchdogs(self) -> None:
+        """Wait until every node has verified that it can isolate, and a pair has its arbiter."""
+
+        def ready() -> bool:
+            status = self.ask("status")
+            timeouts = {node["watchdog_ms"] for node in status.get("nodes", [])}
+            return timeouts == {10_000} and status.get("arbiter", {}).get("state", "ready") == "ready"
+
+        self.wait_for(ready, "the watchdogs have the short timeout")
+
     def shrink_vm(self) -> None:
         """Let the VM migrate: User-Mode Linux needs a mapping for each page that is read, and a process may have 65530."""
         holder = self.settle()
         starts = self.witness.counts.starts
         holder.sh("corolistener vm stop web --force && virsh setmaxmem web 32M --config && corolistener vm start web")
         self.wait_for(lambda: self.witness.counts.starts > starts, "the guest boots again")
+
+
+class EarlierRecipe(Recipe):
+    """The same cluster with 0.3.0, whose README gives the image to QEMU's user."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.source = trees.tree("9b847e69")
+
+    def start_vm(self) -> None:
+        self.nodes[0].sh(f"chown libvirt-qemu: {SHARE}/web.qcow2")
+        super().start_vm()
+
+    def await_short_watchdogs(self) -> None:
+        """It has none, so wait only for the arbiter."""
+        self.wait_for(lambda: self.ask("status").get("arbiter", {}).get("state") == "ready", "the arbiter is ready")

@@ -66,11 +66,13 @@ class Served:
 class Nfs(Served):
     """A directory of the kernel's NFS server, mounted with these options."""
 
-    serve = f"""
+    directory = """
         mkfs.ext4 -q /dev/ubdb
         mkdir /srv/vms
         echo '/dev/ubdb /srv/vms ext4 defaults' >>/etc/fstab
         mount /srv/vms
+    """
+    serve = f"""{directory}
         echo '/srv/vms {STORAGE.prefix}.0/24(rw,sync,no_root_squash,no_subtree_check)' >>/etc/exports
         systemctl enable --now nfs-server
         sync
@@ -88,6 +90,27 @@ class Nfs(Served):
             echo '{ADDRESS}:/srv/vms {SHARED} nfs {options}' >>/etc/fstab
             mount {SHARED}
         """
+
+    def export(self, network: str, options: str) -> None:
+        """Serve this network instead."""
+        self.server.sh(f"echo '/srv/vms {network}({options})' >/etc/exports; exportfs -ra; sync")
+
+
+class Ganesha(Nfs):
+    """nfs-ganesha instead of the kernel's server. It forgets a client when the lease has ended."""
+
+    serve = Nfs.directory
+
+    def export(self, network: str, options: str) -> None:
+        """Begin to serve, and wait for the end of the grace period."""
+        clients = f"CLIENT {{ Clients = {network}; Access_Type = RW; Squash = {options.rpartition(',')[2]}; }}"
+        export = f"EXPORT {{ Export_Id = 1; Path = /srv/vms; Pseudo = /srv/vms; {clients} FSAL {{ Name = VFS; }} }}"
+        self.server.write("/etc/ganesha/ganesha.conf", f"NFS_CORE_PARAM {{ Protocols = 4; Enable_NLM = false; }}\n{export}\n")
+        self.server.sh("""
+            systemctl enable --now nfs-ganesha
+            timeout 200 sh -c 'until grep -qs "NOT IN GRACE" /var/log/ganesha/ganesha.log; do sleep 1; done'
+            sync
+        """)
 
 
 class ReleasingNfs(Nfs):
@@ -149,7 +172,18 @@ END
 class Ceph:
     """One monitor and one OSD, which need no kernel of their own. QEMU opens the image itself, with librbd."""
 
-    UNUSED = ("corosync", "libvirtd", "lvm2-monitor", "nfs-server", "nfs-blkmap", "rpcbind", "smartmontools", "ssh", "tgt")
+    UNUSED = (
+        "corosync",
+        "libvirtd",
+        "lvm2-monitor",
+        "nfs-server",
+        "nfs-blkmap",
+        "rpcbind",
+        "smartmontools",
+        "ssh",
+        "tgt",
+        "nfs-ganesha",
+    )
     SECRET = "2a5b08e4-3dca-4ff9-9a6d-1f0c3b7e5d21"
     CONF = f"[global]\nfsid = {SECRET}\nmon_host = {ADDRESS}\nosd_pool_default_size = 1\nbluestore_block_size = 2G\n"
     serve = f"""

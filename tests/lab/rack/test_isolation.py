@@ -1,0 +1,190 @@
+"""The README's short watchdog: isolation, and the end of a dead node's locks. Tests of a kind share a rack."""
+
+import json
+import time
+
+import pytest
+
+from lab.rack import linux_guest
+from lab.rack.computer import RING
+from lab.rack.rack import cannot
+from lab.rack.recipe import Recipe
+from lab.rack.storages import Ganesha, Nfs
+
+RACKS = {"two-linux": (2, Nfs), "three-ganesha": (3, Ganesha), "two-ganesha": (2, Ganesha), "three-linux": (3, Nfs)}
+SWITCH_AWAY_S = 600
+RECOVER = "/sys/module/nfs/parameters/recover_lost_locks"
+RECONNECT = "for each in /sys/kernel/sunrpc/xprt-switches/*/xprt-*-tcp/dstaddr; do echo $(cat $each) >$each; done"
+
+
+@pytest.fixture(scope="module", params=RACKS)
+def founded(request):
+    if reason := cannot():
+        pytest.skip(f"no rack here: {reason}")
+    nodes, nas = RACKS[request.param]
+    with Recipe(nodes=nodes, nas=nas) as rack:
+        rack.found()
+        rack.shrink_vm()
+        yield rack
+
+
+@pytest.fixture
+def real(founded):
+    founded.repair()
+    founded.await_short_watchdogs()
+    founded.witness.forget()
+    yield founded
+    founded.witness.assert_no_step_back()
+
+
+class Before:
+    """The state at the beginning of a story."""
+
+    def __init__(self, rack):
+        self.rack = rack
+        self.holder = rack.wait_for(rack.holder, "the VM runs")
+        self.others = [node for node in rack.nodes if node is not self.holder]
+        self.starts = rack.witness.counts.starts
+        self.boots = {node: node.boots() for node in rack.nodes}
+        self.at = time.time()
+
+    def reset(self):
+        return [node for node, boots in self.boots.items() if node.boots() > boots]
+
+    def logged(self, code, *nodes):
+        journals = (node.sh(f"journalctl -u corolistener --since @{self.at:.3f}") for node in nodes)
+        return sum(each.count(f"]: {code}") for each in journals)
+
+    def await_log(self, code, *nodes):
+        self.rack.wait_for(lambda: self.logged(code, *nodes), code, 200, 0.5)
+
+    def await_boot_of_guest(self):
+        self.rack.wait_for(lambda: self.rack.witness.counts.starts > self.starts, "the guest boots again", every_s=0.1)
+
+    def assert_unharmed(self):
+        self.rack.repair()
+        assert (self.rack.witness.counts.starts, self.reset()) == (self.starts, []), self.rack.tails()
+
+
+def cut_all(rack):
+    for node in rack.nodes:
+        node.cut(RING)
+
+
+def problems(node):
+    return {each["code"] for each in json.loads(node.sh("corolistener status --json 2>/dev/null"))["problems"]}
+
+
+def test_a_survivor_ends_the_locks_of_a_dead_node(real):
+    before = Before(real)
+    assert "a survivor then ends its locks" in before.holder.sh(f"corolistener plan --lose {before.holder.name}")
+    before.holder.power_off()
+    before.await_boot_of_guest()
+    assert before.logged("nfs-locks-ended", *before.others) == 1
+    assert not before.logged("vm-failed", *before.others), "no start has met a lock"
+
+
+def test_a_cable_returns_before_the_proof(real):
+    before = Before(real)
+    before.holder.cut(RING)
+    before.await_log("isolated", before.holder)
+    before.assert_unharmed()
+
+
+def cable_returns(rack, before, sabotage=""):
+    """The worst case: the kernel connects at once, and takes lost locks again."""
+    before.holder.sh(f"echo Y >{RECOVER}; {sabotage}")
+    before.holder.heal()
+    before.holder.succeeds(RECONNECT, 15)
+    rack.wait_for(before.reset, "the isolated node is reset")
+    assert rack.repair() is not before.holder
+    assert (rack.witness.counts.starts, before.reset()) == (before.starts + 1, [before.holder])
+
+
+def test_a_cable_returns_at_the_proof(real):
+    before = Before(real)
+    before.holder.cut(RING)
+    before.await_log("vm-placed", *before.others)
+    cable_returns(real, before)
+
+
+@pytest.mark.parametrize("blocked", [True, False], ids=["blocked", "not blocked"])
+def test_a_cable_returns_after_the_proof(real, blocked):
+    before = Before(real)
+    before.holder.cut(RING)
+    before.await_boot_of_guest()
+    assert "node-isolated" in problems(before.holder)
+    cable_returns(real, before, "" if blocked else "ip rule add priority 0 table main")
+    if not blocked:
+        with pytest.raises(AssertionError, match="an old write has landed"):
+            real.witness.assert_no_step_back()
+        real.witness.forget()
+
+
+def test_the_daemon_is_killed_and_restarted_during_an_isolation(real):
+    before = Before(real)
+    cut_all(real)
+    before.await_log("isolated", before.holder)
+    real.wait_for(lambda: before.logged("watchdog timeout_ms=120000", before.holder), "the timeout is the usual one")
+    for count, command in enumerate(("kill --kill-whom=main --signal=KILL", "restart"), 2):
+        before.holder.sh(f"systemctl {command} corolistener")
+        real.wait_for(lambda count=count: before.logged("isolated", before.holder) == count, "the new daemon confirms it")
+    before.assert_unharmed()
+
+
+def test_a_restart_of_the_daemon_takes_long(real):
+    before = Before(real)
+    before.holder.sh("""
+        mkdir -p /run/systemd/system/corolistener.service.d
+        printf '[Service]\\nExecStartPre=sleep 14\\n' >/run/systemd/system/corolistener.service.d/slow.conf
+        systemctl daemon-reload
+        systemctl restart corolistener
+        rm /run/systemd/system/corolistener.service.d/slow.conf
+        systemctl daemon-reload
+    """)
+    before.assert_unharmed()
+
+
+def test_the_switch_fails_during_a_migration(real):
+    before = Before(real)
+    before.holder.sh("corolistener vm migrate web --timeout 1", check=False)
+    real.wait_for(lambda: any(node.succeeds("pidof qemu-system-x86_64") for node in before.others), "it begins", every_s=0.1)
+    cut_all(real)
+    time.sleep(40)
+    before.assert_unharmed()
+
+
+def test_the_nas_reboots(real):
+    before = Before(real)
+    real.storage.leave()
+    real.storage.come_back()
+    before.assert_unharmed()
+
+
+def test_an_isolated_side_goes_on_if_another_node_never_returns(real):
+    before = Before(real)
+    cut_all(real)
+    before.await_log("isolated", before.holder)
+    before.others[0].power_off()
+    for node in real.nodes:
+        node.heal()
+    real.writes()
+    assert (real.witness.counts.starts, before.reset()) == (before.starts, [])
+
+
+def test_the_switch_is_away_for_ten_minutes(real):
+    before = Before(real)
+    host = before.others[0]
+    linux_guest.start(real, host)
+    cut_all(real)
+    time.sleep(SWITCH_AWAY_S)
+    writes = linux_guest.writes(host)
+    for node in real.nodes:
+        node.heal()
+    returned_at = time.monotonic()
+    real.wait_for(lambda: linux_guest.writes(host) > writes, "the Linux guest goes on", every_s=0.5)
+    print(f"the Linux guest writes again after {time.monotonic() - returned_at:.1f} s")
+    before.assert_unharmed()
+    real.wait_for(lambda: host.sh(f"cat {RECOVER}") == "N", "lost locks are no longer recovered")
+    assert linux_guest.writes(host) > writes + 1
+    host.sh("virsh destroy linux; virsh undefine linux")
