@@ -59,7 +59,7 @@ class Recipe(Rack):
 
     def _install(self, node: Computer) -> None:
         node.await_up()
-        node.sh("cp /mnt/web.qcow2 /root; systemctl enable --now libvirtd libvirt-guests")
+        node.sh(f"cp /mnt/web.qcow2 /root; systemctl enable --now libvirtd libvirt-guests; {self.storage.tuning}")
         if self._package:
             node.sh("cp /mnt/*.deb /root")
             self.typed(node, "apt-get install", "y")

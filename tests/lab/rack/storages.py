@@ -66,6 +66,7 @@ class Served:
 class Nfs(Served):
     """A directory of the kernel's NFS server, mounted with these options."""
 
+    tuning = ""
     directory = """
         mkfs.ext4 -q /dev/ubdb
         mkdir /srv/vms
@@ -100,6 +101,8 @@ class Ganesha(Nfs):
     """nfs-ganesha instead of the kernel's server. It forgets a client when the lease has ended."""
 
     serve = Nfs.directory
+    tuning = "echo 'options nfsv4 directory_delegations=N' >/etc/modprobe.d/ganesha.conf"
+    """With Debian 12's ganesha, the newest kernels get "Remote I/O error" when they open a directory."""
 
     def export(self, network: str, options: str) -> None:
         """Begin to serve, and wait for the end of the grace period."""
