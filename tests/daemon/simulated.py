@@ -113,21 +113,21 @@ class Scene:
         self.loop: asyncio.AbstractEventLoop = None  # type: ignore[assignment]
         self.step_s = STEP_S
 
+    def call(self, function: Callable[..., object], *arguments: object) -> None:
+        """Call a function in the cluster's thread, between two steps of virtual time."""
+
+        async def call() -> None:
+            function(*arguments)
+
+        asyncio.run_coroutine_threadsafe(call(), self.loop).result(60)
+
     def play(self, *commands: str) -> None:
-        """Run scenario commands between two steps of virtual time."""
-
-        async def play() -> None:
-            self.teller.play(list(commands))
-
-        asyncio.run_coroutine_threadsafe(play(), self.loop).result(60)
+        """Run scenario commands."""
+        self.call(self.teller.play, list(commands))
 
     def create(self, *names: str, on: str = "n1") -> None:
         """Create VMs whose names may contain spaces, which scenario files do not support, and wait until they run."""
-
-        async def create() -> None:
-            self.teller.do_vm("create", *names, "on", on)
-
-        asyncio.run_coroutine_threadsafe(create(), self.loop).result(60)
+        self.call(self.teller.do_vm, "create", *names, "on", on)
         self.play("settle")
 
     def note(self, code: str, fields: Mapping[str, str]) -> None:

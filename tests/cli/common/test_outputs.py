@@ -153,7 +153,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     failures = "fault storage-hangs n3 notice=1", "memory n2 reserve", "advance 3s"
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", *failures) as scene:
         device = StorageFailure("disk vda of a", "it fails", vm=VmName("a"))
-        scene.teller.w.observe(NodeId(1), StoragesChanged((device,), slow=("shared",)))
+        scene.call(scene.teller.w.observe, NodeId(1), StoragesChanged((device,), slow=("shared",)))
         scene.play("advance 1s")
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *COUNTDOWN, "disarm n1 cables", "advance 3s"):
@@ -168,6 +168,9 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), *WITNESS):
         found |= asked(typed, ("status", "vm show a"))
     with simulated(str(root / "run"), *COUNTDOWN):
+        found |= asked(typed, ("status",))
+    with simulated(str(root / "run"), "nodes 3 disk", "vms watchdog=60s isolation=10s", "boot", "vm create a on n1") as scene:
+        scene.play("advance 10s", "fault port-down n1 storage writing", "advance 15s", "daemon-stop n1", "advance 2s")
         found |= asked(typed, ("status",))
     full = ("vm create a b on n1 memory=40G", "vm create c on n2 nodes=n2")
     with simulated(str(root / "run"), "nodes 3", "vms memory=90G,64G,8G", "boot", "settle", *full, "settle"):
