@@ -111,6 +111,7 @@ class Rack:
         compileall.compile_dir(self.source / "corolistener", quiet=1)
         for name in ("corolistener", "conf", "vmmgr_hooks"):
             shutil.copytree(self.source / name, directory / "product" / name)
+        subprocess.run(["chmod", "-R", "go-w", directory / "product"], check=True)  # else the daemon refuses its hooks
         (directory / "product/.venv").mkdir()
         shutil.copy(Path(__file__).with_name("boot.sh"), directory)
         facts = {"checkout": CHECKOUT, "venv": Path(sys.prefix).resolve(), "kernel": KERNEL.resolve()}
