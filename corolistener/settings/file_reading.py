@@ -18,7 +18,7 @@ class FileReading(Reading):
     def of_shared(text: bytes, path: str, known: Known) -> "FileReading":
         """Read a text of shared settings."""
         reading = FileReading(path, known)
-        reading.take_toml(text)
+        reading.take_toml(shared.unmarked(text))
         reading.check_agents()
         for key, line in reading.lines().items():
             if key in known.keys(LOCAL):

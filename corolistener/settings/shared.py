@@ -2,6 +2,8 @@
 
 The first lines also have a random salt. So the checksum, which the ledger and the journals have, does not help to guess a
 password.
+
+Earlier releases refuse a key that they do not know. So a newer key is stored behind a mark, which makes it a comment for them.
 """
 
 import hashlib
@@ -20,6 +22,8 @@ NAME = "shared settings"
 HEAD = re.compile(rb"# corolistener: version (\d{1,15}) of the shared settings, ([^\n]*)\n# [^\n]* Salt: [0-9a-f]+\n")
 MOST = SETTINGS_MOST - 1024
 """Maximum size in bytes, without the first lines."""
+MARK = b"#0.4.0: "
+NEWER_KEY = rb"(?=[ \t]*(?:fencing\.)?isolation_watchdog_ms[ \t]*=)"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,14 +61,25 @@ def origin(text: bytes) -> str:
     return head[2].decode(errors="replace") if (head := HEAD.match(text)) else ""
 
 
+def marked(text: bytes) -> bytes:
+    """Return the text as every release can read it."""
+    return re.sub(rb"(?m)^" + NEWER_KEY, MARK, text)
+
+
+def unmarked(text: bytes) -> bytes:
+    """Undo `marked`."""
+    return re.sub(rb"(?m)^" + re.escape(MARK) + NEWER_KEY, b"", text)
+
+
 def body(text: bytes, path: str = NAME) -> str:
     """Return the text without its first lines. Raises ConfigError."""
+    text = unmarked(text)
     return text_files.decode(text[head.end() :] if (head := HEAD.match(text)) else text, path)
 
 
 def stamped(toml: str, version: int, by: str) -> bytes:
     """Return the text of a new version. Raises ConfigError if it is too long."""
-    if len(encoded := toml.encode()) > MOST:
+    if len(encoded := marked(toml.encode())) > MOST:
         raise ConfigError(NAME, 0, f"{len(encoded)} bytes are too many: at most {MOST}")
     head = f"# corolistener: version {version} of the shared settings, {time.strftime('%Y-%m-%d %H:%M:%S %z')}, from {by}\n"
     return f"{head}# Change them only with `corolistener settings`. Salt: {secrets.token_hex(16)}\n".encode() + encoded

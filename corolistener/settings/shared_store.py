@@ -50,7 +50,7 @@ class SharedStore:
             return own
         from corolistener.settings import editing  # tomlkit is not needed otherwise
 
-        return editing.combined(shared.body(own), shared.body(text)).encode()
+        return shared.marked(editing.combined(shared.body(own), shared.body(text)).encode())
 
     def stage(self, text: bytes) -> None:
         """Store an offered version, so that it survives a loss of power."""
