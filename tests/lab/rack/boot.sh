@@ -6,7 +6,9 @@ export PATH=/usr/local/sbin:/usr/sbin:/usr/bin
 busybox mount --bind "${0%/*}" /mnt
 . /mnt/facts
 mkdir -p "$checkout" /lib/modules
-busybox mount --bind /mnt/product "$checkout"
+product=/mnt/product
+[ ! -d "$product-$name" ] || product=$product-$name
+busybox mount --bind "$product" "$checkout"
 busybox mount --bind "/media$venv" "$checkout/.venv"
 busybox mount --bind "/media$kernel/usr/lib/uml/modules" /lib/modules
 busybox umount -l /media

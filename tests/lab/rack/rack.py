@@ -70,6 +70,15 @@ def calm_token(example: Path) -> str:
     return example.read_text()
 
 
+def copy_product(source: Path, target: Path) -> None:
+    """Copy what a node runs. A node prefers `product-NAME` in the lab's directory to `product`."""
+    compileall.compile_dir(source / "corolistener", quiet=1)
+    for name in ("corolistener", "conf", "vmmgr_hooks"):
+        shutil.copytree(source / name, target / name)
+    subprocess.run(["chmod", "-R", "go-w", target], check=True)  # else the daemon refuses its hooks
+    (target / ".venv").mkdir()
+
+
 def on_all(computers: Iterable[Computer], action: Callable[[Computer], T]) -> list[T]:
     """Do something on several computers at once."""
     with ThreadPoolExecutor() as pool:
@@ -108,11 +117,7 @@ class Rack:
             self.lab.ip(f"link add {network.bridge} up type bridge forward_delay 0")
         self.lab.ip(f"address add {CONTROL.prefix}.1/24 dev {CONTROL.bridge}")
         directory = self.lab.directory
-        compileall.compile_dir(self.source / "corolistener", quiet=1)
-        for name in ("corolistener", "conf", "vmmgr_hooks"):
-            shutil.copytree(self.source / name, directory / "product" / name)
-        subprocess.run(["chmod", "-R", "go-w", directory / "product"], check=True)  # else the daemon refuses its hooks
-        (directory / "product/.venv").mkdir()
+        copy_product(self.source, directory / "product")
         shutil.copy(Path(__file__).with_name("boot.sh"), directory)
         facts = {"checkout": CHECKOUT, "venv": Path(sys.prefix).resolve(), "kernel": KERNEL.resolve()}
         facts |= {f"net{place}": network.prefix for place, network in enumerate(NETWORKS)}

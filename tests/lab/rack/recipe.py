@@ -11,7 +11,7 @@ from released import trees
 from lab import manual
 from lab.install.test_install import invitation
 from lab.rack.computer import RING, Computer
-from lab.rack.rack import INSTALL, Rack, calm_token, on_all
+from lab.rack.rack import INSTALL, Rack, calm_token, copy_product, on_all
 from lab.rack.storages import Nfs
 from lab.rack.witness import Witness
 
@@ -123,3 +123,11 @@ class EarlierRecipe(Recipe):
     def await_short_watchdogs(self) -> None:
         """It has none, so wait only for the arbiter."""
         self.wait_for(lambda: self.ask("status").get("arbiter", {}).get("state") == "ready", "the arbiter is ready")
+
+
+class MixedRecipe(Recipe):
+    """The checkout makes the cluster, and a host with 0.3.0 joins it."""
+
+    def _boot(self) -> None:
+        copy_product(trees.tree("9b847e69"), self.lab.directory / "product-n2")
+        super()._boot()

@@ -8,7 +8,7 @@ import pytest
 from lab.rack import linux_guest
 from lab.rack.computer import RING
 from lab.rack.rack import cannot
-from lab.rack.recipe import Recipe
+from lab.rack.recipe import SHARE, Recipe
 from lab.rack.storages import Ganesha, Nfs
 
 RACKS = {"two-linux": (2, Nfs), "three-ganesha": (3, Ganesha), "two-ganesha": (2, Ganesha), "three-linux": (3, Nfs)}
@@ -40,9 +40,9 @@ def real(founded):
 class Before:
     """The state at the beginning of a story."""
 
-    def __init__(self, rack):
+    def __init__(self, rack, holder=None):
         self.rack = rack
-        self.holder = rack.wait_for(rack.holder, "the VM runs")
+        self.holder = holder or rack.wait_for(rack.holder, "the VM runs")
         self.others = [node for node in rack.nodes if node is not self.holder]
         self.starts = rack.witness.counts.starts
         self.boots = {node: node.boots() for node in rack.nodes}
@@ -152,6 +152,39 @@ def test_the_switch_fails_during_a_migration(real):
     cut_all(real)
     time.sleep(40)
     before.assert_unharmed()
+
+
+def test_the_switch_fails_during_a_start(real):
+    holder = real.settle()
+    holder.sh("corolistener vm stop web --force")
+    before = Before(real, holder)
+    holder.sh("systemd-run corolistener vm start web; timeout 60 sh -c 'until pgrep -f [g]uest=web; do sleep 0.1; done'")
+    cut_all(real)
+    time.sleep(40)
+    before.starts += 1
+    before.assert_unharmed()
+
+
+def test_the_nas_is_slow(real):
+    """Each write takes longer than the watchdog's timeout."""
+    before = Before(real)
+    real.storage.server.sh(f"for _ in 1 2 3 4; do fsfreeze -f {SHARE}; sleep 14; fsfreeze -u {SHARE}; sleep 0.2; done")
+    before.assert_unharmed()
+
+
+def test_an_unmanaged_vm_on_the_nas_outlasts_an_outage(real):
+    before = Before(real)
+    before.holder.sh(f"""
+        virt-install --name own --memory 32 --import --osinfo generic --network none --graphics none --noautoconsole \\
+            --disk {SHARE}/own.qcow2,size=0.01
+    """)
+    real.wait_for(lambda: before.holder.succeeds("corolistener vm set own --manage no"), "the VM is unmanaged")
+    before.await_log("watchdog timeout_ms=120000", before.holder)
+    cut_all(real)
+    time.sleep(40)
+    before.assert_unharmed()
+    assert before.holder.sh("virsh domstate own") == "running"
+    before.holder.sh(f"virsh destroy own; virsh undefine own; rm {SHARE}/own.qcow2")
 
 
 def test_the_nas_reboots(real):

@@ -1,0 +1,31 @@
+"""The README's cluster with a host that runs 0.3.0."""
+
+import pytest
+
+from lab.rack.computer import RING
+from lab.rack.rack import cannot
+from lab.rack.recipe import MixedRecipe
+from lab.rack.test_isolation import Before, cable_returns
+
+
+def takes_over(rack):
+    def ready():
+        status = rack.ask("status")
+        timeouts = [node["watchdog_ms"] for node in status["nodes"]]
+        return timeouts == [10_000, 120_000] and status["arbiter"]["state"] == "ready"
+
+    rack.wait_for(ready, "only the newer host has the short watchdog")
+    before = Before(rack)
+    before.holder.cut(RING)
+    before.await_log("isolated", before.holder)
+    before.await_boot_of_guest()
+    cable_returns(rack, before)
+    rack.witness.assert_no_step_back()
+
+
+def test_an_earlier_release_joins_and_takes_over_from_an_isolated_host():
+    if reason := cannot():
+        pytest.skip(f"no rack here: {reason}")
+    with MixedRecipe() as rack:
+        rack.found()
+        takes_over(rack)
