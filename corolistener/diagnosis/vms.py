@@ -97,6 +97,12 @@ def _single_losses(answers: Answers) -> list[Loss]:
 
 @rule("failover-blocked", WARNING)
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in obstacles(answers, names):
+        yield Fault(f"a failover is not certain: {each.text}", each.remedy)
+
+
+def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
+    """Yield what the loss of one node would cost, for each kind of gap."""
     kinds = defaultdict[str, list[tuple[int, Gap]]](list)
     for loss in () if answers["panic"] else _single_losses(answers):
         for gap in loss["gaps"]:
@@ -104,8 +110,7 @@ def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
     for why, found in kinds.items():
         which = " or ".join(names(node) for node, _ in found) if len(found) < len(answers["nodes"]) else "any node"
         about = Gap(why=why, nodes=sorted({node for _, gap in found for node in gap["nodes"]}))
-        cost, _, remedy = vm_text.gap(about, names.by_id).partition(": ")
-        yield Fault(f"a failover is not certain: if {which} were lost, {cost}", remedy or "see `corolistener plan --any 1`")
+        yield Fault(f"if {which} were lost, {vm_text.gap_cost(about, names.by_id)}", vm_text.gap_remedy(about, names.by_id))
 
 
 @rule("no-room-for-failover", WARNING)

@@ -143,38 +143,49 @@ DISARMED = {
 }
 """The text for each step of a node after `disarm` (core/model/arming)."""
 GAPS = {
-    "disarmed": "nothing would be restarted, because the cluster is disarmed and protects no VM: run `corolistener arm`",
-    "no-quorum": "the nodes that are left would have no quorum, and nothing would be started: start or add more nodes, or give "
-    "an even number of nodes a quorum device (`corolistener config qdevice HOST`)",
-    "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES: start "
-    "corosync-qdevice there, and check that it reaches corosync-qnetd",
-    "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote: `corolistener status` says why",
-    "no-ledger": "the nodes that are left could not change the ledger, so no VM would start: start or add more nodes",
-    "state-disk": "no VM might start, because NODES cannot write to the state directory: free up space there, or repair the "
-    "file system",
-    "old-release": "half of the nodes could not go on alone: upgrade corolistener on NODES",
-    "not-in-sync": "the ledger would not let NODES go on alone yet: wait until the master has recorded them as in sync",
-    "link-dead": "nothing would be taken over, because NODES cannot tell a lost node from its own dead public link: repair "
-    "that link",
-    "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node: add a fence "
-    "agent for NODES (`corolistener fence agent add NODE PROGRAM`), or add a quorum device "
-    "(`corolistener config qdevice HOST`)",
-    "no-proof": "the failover would wait for an operator, because nothing could prove that a lost node is off: add a "
-    "hardware watchdog, or a fence agent (`corolistener fence agent add NODE PROGRAM`), for NODES",
-    "no-replica": "the service would stay down, because no other node has the database: run "
-    "`corolistener database setup` on another node",
-    "no-standby": "the database's commits would hang until a standby is back: add a replica, or replicate asynchronously",
-    "not-streaming": "the database would stay down, hang or lose rows, because the standby on NODES does not follow the "
-    "primary: `corolistener status` says why",
-    "image-locks": "VMs would wait until the lost node boots again, because their storage keeps its locks: use NFS 4, or set "
-    "[vms] release_locks",
-    "old-console": "a VM whose console listens on its node's address might not start: upgrade corolistener on NODES",
-    "not-known-yet": "it is not known yet whether the VMs could start on NODES: ask again in a few seconds",
-    "panic": "no VM would be restarted, because the cluster is in a panic: run `corolistener recover`",
-    "no-master": "the service would stay down, because no node that is left (NODES) could run it as master: `corolistener "
-    "status` says why",
+    "disarmed": "nothing would be restarted, because the cluster is disarmed and protects no VM",
+    "no-quorum": "the nodes that are left would have no quorum, and nothing would be started",
+    "no-device": "the nodes that are left would have no quorum, because the quorum device does not vote on NODES",
+    "no-arbiter": "the nodes that are left might not get the heartbeat disk's vote",
+    "no-ledger": "the nodes that are left could not change the ledger, so no VM would start",
+    "state-disk": "no VM might start, because NODES cannot write to the state directory",
+    "old-release": "half of the nodes could not go on alone",
+    "not-in-sync": "the ledger would not let NODES go on alone yet",
+    "link-dead": "nothing would be taken over, because NODES cannot tell a lost node from its own dead public link",
+    "no-agent": "nothing would be taken over without an operator, because no timeout is a proof with two_node",
+    "no-proof": "the failover would wait for an operator, because nothing could prove that a lost node is off",
+    "no-replica": "the service would stay down, because no other node has the database",
+    "no-standby": "the database's commits would hang until a standby is back",
+    "not-streaming": "the database would stay down, hang or lose rows, because the standby on NODES does not follow the primary",
+    "image-locks": "VMs would wait until the lost node boots again, because their storage keeps its locks",
+    "old-console": "a VM whose console listens on its node's address might not start",
+    "not-known-yet": "it is not known yet whether the VMs could start on NODES",
+    "panic": "no VM would be restarted, because the cluster is in a panic",
+    "no-master": "the service would stay down, because no node that is left (NODES) could run it as master",
 }
-"""The text for each obstacle to a failover, and what to add (core/status/failover). NODES stands for the nodes' names."""
+"""What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
+GAP_REMEDIES = {
+    "disarmed": "run `corolistener arm`",
+    "no-quorum": "start or add more nodes, or give an even number of nodes a quorum device (`corolistener config qdevice HOST`)",
+    "no-device": "start corosync-qdevice there, and check that it reaches corosync-qnetd",
+    "no-arbiter": "`corolistener status` says why",
+    "no-ledger": "start or add more nodes",
+    "state-disk": "free up space there, or repair the file system",
+    "old-release": "upgrade corolistener on NODES",
+    "not-in-sync": "wait until the master has recorded them as in sync",
+    "link-dead": "repair that link",
+    "no-agent": "add a fence agent for NODES (`corolistener fence agent add NODE PROGRAM`), or add a quorum device "
+    "(`corolistener config qdevice HOST`)",
+    "no-proof": "add a hardware watchdog, or a fence agent (`corolistener fence agent add NODE PROGRAM`), for NODES",
+    "no-replica": "run `corolistener database setup` on another node",
+    "no-standby": "add a replica, or replicate asynchronously",
+    "not-streaming": "`corolistener status` says why",
+    "image-locks": "use NFS 4, or set [vms] release_locks",
+    "old-console": "upgrade corolistener on NODES",
+    "not-known-yet": "ask again in a few seconds",
+    "panic": "run `corolistener recover`",
+    "no-master": "`corolistener status` says why",
+}
 CLOSED = {
     "left": "it is not here",
     "no-quorum": "this node has no quorum",

@@ -215,7 +215,19 @@ def lines(pairs: Iterable[tuple[str, str]]) -> Iterator[str]:
 
 def gap(found: Gap, names: dict[int, str]) -> str:
     """Return what would prevent a failover, and what to add."""
-    return render.word(render.GAPS, found["why"]).replace("NODES", enumerated([called(names, each) for each in found["nodes"]]))
+    return f"{gap_cost(found, names)}: {gap_remedy(found, names)}"
+
+
+def gap_cost(found: Gap, names: dict[int, str]) -> str:
+    return _with_nodes(render.word(render.GAPS, found["why"]), found, names)
+
+
+def gap_remedy(found: Gap, names: dict[int, str]) -> str:
+    return _with_nodes(render.GAP_REMEDIES.get(found["why"], "see `corolistener status`"), found, names)
+
+
+def _with_nodes(text: str, found: Gap, names: dict[int, str]) -> str:
+    return text.replace("NODES", enumerated([called(names, each) for each in found["nodes"]]))
 
 
 def loses(placement: Placement, names: dict[int, str]) -> Iterator[str]:

@@ -38,7 +38,7 @@ NAMES: dict[type, str] = {
         "belongings? unprotected? unresumed?"
     ),
     reports.InventoryChange: "base inventory gone",
-    reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable",
+    reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged?",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
     rows.Placed: "vm node generation to on frozen live tried asked later",
     rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",

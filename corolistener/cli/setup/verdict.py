@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.core.fencing import kinds
 from corolistener.core.model.config import ProofKind
+from corolistener.diagnosis.rule import Names
+from corolistener.diagnosis.vms import obstacles
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted
 
@@ -23,9 +25,9 @@ def lines(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
             yield _missing(f"corolistener init --vms {shlex.quote(vms.uri or 'qemu:///system')} --shared-storage DIRECTORY")
     elif alone:
         yield from _forecast(found, status, weak)
-    elif blocked := [each for each in status["problems"] if each["code"] == "failover-blocked"]:
-        yield f"{NO}, {blocked[0]['text'].partition(': ')[2]}."
-        yield f"Missing: {blocked[0]['remedy']}"
+    elif obstacle := next(obstacles(status, Names(status)), None):
+        yield f"{NO}, {obstacle.text}."
+        yield f"Missing: {obstacle.remedy}"
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
         yield f"{YES}. The VMs of a dead node are restarted {restarted(figures)}."
 

@@ -1,6 +1,8 @@
 """Functions that draw conclusions from the members' reports about their VMs."""
 
 from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.levels import DIVERGED_SINCE
+from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Report, Trouble
 from corolistener.core.model.rows import Placed, same_term
 from corolistener.ids import NodeId, VmName
@@ -24,6 +26,17 @@ def lag_of(s: LedgerScope, row: Placed) -> Trouble | None:
     peer = s.group.peers.get(row.node) if row.to else None
     troubles = peer.inventory.troubles if peer is not None else ()
     return next((each for each in troubles if each.name == row.vm.name and each.lag), None)
+
+
+def fails_anywhere(s: LedgerScope, row: Placed, source: Report | None) -> bool:
+    """Return whether the VM's move fails for a reason that another target would not change."""
+    if moves.cancelled(row):
+        return True
+    if source is None:
+        return False
+    if s.group.level < DIVERGED_SINCE:  # an earlier release sends only the sentence
+        return source.stuck.startswith(moves.DIVERGES)
+    return source.diverged
 
 
 def knows(s: LedgerScope, name: VmName, node: NodeId) -> bool:

@@ -63,3 +63,5 @@ CEPH_SINCE = 5
 
 COPIES_SINCE = 6
 """The first level that copies the belongings of VMs (core/vms/belongings)."""
+DIVERGED_SINCE = 6
+"""The first level that sends `Report.diverged`."""

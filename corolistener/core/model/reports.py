@@ -54,6 +54,7 @@ class Report:
     - `pause`: why the instance is suspended, as a `Pause` value, if known. A newer daemon may send an unknown value.
     - `unkept`: why the member cannot store the VM's definition. Other nodes need the definition to start the VM.
     - `immovable`: why the hypervisor would refuse to migrate the instance, and how to correct that.
+    - `diverged`: True if the migration is `stuck` because it did not converge.
     """
 
     vm: Vm
@@ -66,6 +67,7 @@ class Report:
     pause: str = ""
     unkept: str = ""
     immovable: str = ""
+    diverged: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,6 +53,7 @@ class Followed:
     - `stranded`: True if the VM's storage had failed on its node. A move may then include a fence of that node.
     - `moving`: the moves in progress, each with its target and the error that the source has reported.
     - `failures`: for each VM, the reasons of the moves that have failed since the grant.
+    - `final`: the VMs whose move would fail with any target.
     - `targets`: for `balance`, the node on which each VM of the agenda should end.
     - `done_at`: the version of the ledger in which the goal was reached.
     """
@@ -65,6 +66,7 @@ class Followed:
     stranded: bool = False
     moving: dict[VmName, tuple[NodeId, str]] = field(default_factory=dict)
     failures: dict[VmName, list[str]] = field(default_factory=dict)
+    final: set[VmName] = field(default_factory=set)
     targets: dict[VmName, NodeId] = field(default_factory=dict)
     done_at: Version | None = None
 

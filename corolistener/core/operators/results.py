@@ -203,6 +203,8 @@ def _watch(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> No
         report = member_reports.report_of(s, name, source) if member_reports.knows(s, name, source) else None
         why = moves.cancelled(row) or (report.stuck if report else "")
         each.moving[name] = row.to, why or each.moving.get(name, (row.to, ""))[1]
+        if member_reports.fails_anywhere(s, row, report):
+            each.final.add(name)
     elif name in each.moving:
         to, why = each.moving.pop(name)
         if row.node == source:
@@ -301,7 +303,7 @@ def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId
     stay = {row.vm.name: f"frozen: it {row.frozen}" for row in left if row.frozen}
     for row in left:
         failures = each.failures.get(row.vm.name, [])
-        spent = len(failures) >= DRAIN_ATTEMPTS or any(map(moves.is_final, failures))
+        spent = len(failures) >= DRAIN_ATTEMPTS or (bool(failures) and row.vm.name in each.final)
         if why := _hung(s, row) or (failures[-1] if spent else ""):
             stay[row.vm.name] = f"it could not be moved: {why}"
     # A job that has paused its VM ends soon, so the drain waits for it.

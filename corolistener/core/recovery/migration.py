@@ -87,7 +87,7 @@ def _not_moved(s: RecoveryScope, row: Placed, here: Report, lost: set[NodeId], n
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     if row.live and not _is_current(s, row, here):
         s.planning.retry_at.pop(row.vm.name, None)  # it must boot again, and a drained node does not start it
-    elif moves.is_final(why):
+    elif member_reports.fails_anywhere(s, row, here):
         s.planning.retry_at[row.vm.name] = Instant(now + FINAL_AGAIN_MS)
     elif row.to not in s.replica.ledger.maintenance:  # no back-off if the target is in maintenance: the retry uses another node
         s.planning.back_off(row.vm.name, Instant(now + AGAIN_MS))

@@ -233,6 +233,7 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         generation=instance.generation,
         rogue=instance.rogue,
         stuck=instance.stuck,
+        diverged=bool(instance.stuck) and instance.transfer is not None and instance.transfer.diverged,
         unmanaged=instance.unmanaged,
         let_go=instance.let_go,
         pause="" if instance.doubt else REPORTED.get(instance.pause, instance.pause).value,

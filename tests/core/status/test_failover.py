@@ -182,7 +182,7 @@ def test_a_lone_node_says_what_helps(nodes, commands, said) -> None:
 
 
 def test_every_gap_has_a_text() -> None:
-    assert set(render.GAPS) == {each.value for each in Lack}
+    assert set(render.GAPS) == set(render.GAP_REMEDIES) == {each.value for each in Lack}
 
 
 @pytest.mark.parametrize(

@@ -26,8 +26,3 @@ def cancelled(row: Placed) -> str:
     """Return a text that says who has cancelled the row's move, or ''."""
     by = dict(row.later).get(KEY) if row.to else None
     return f"{CANCELLED} {json.loads(by)}" if by else ""
-
-
-def is_final(why: str) -> bool:
-    """Return whether a migration has failed for a reason that another target would not change."""
-    return why.startswith((CANCELLED, DIVERGES))

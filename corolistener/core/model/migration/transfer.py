@@ -80,10 +80,13 @@ class Progress:
     def stalls(self, now: Instant) -> bool:
         return now >= self.moved_at + SLOW_MS
 
+    def has_stalled(self, timeout_ms: int, memory_kib: int, now: Instant) -> bool:
+        still_ms = timeout_ms if self.last.round else START_TIMEOUTS * timeout_ms
+        return now >= self.moved_at + still_ms + (memory_kib >> 20) * GIB_MS
+
     def hopeless(self, timeout_ms: int, memory_kib: int, now: Instant) -> str:
         """Return why the migration must be given up, or ''."""
-        still_ms = timeout_ms if self.last.round else START_TIMEOUTS * timeout_ms
-        if now >= self.moved_at + still_ms + (memory_kib >> 20) * GIB_MS:
+        if self.has_stalled(timeout_ms, memory_kib, now):
             where = f"after {self.last.sent // MIB} MiB" if self.last.sent else "before the first page"
             return f"it has stalled {where}: nothing was sent for {(now - self.moved_at) // 1000} s"
         tried = self.last.sent - self.mark >= ROUNDS_MOST * self.most * SHRINKS
@@ -114,3 +117,4 @@ class Transfer:
     ending_at: Instant | None = None
     lag: str = ""
     note: str = ""
+    diverged: bool = False

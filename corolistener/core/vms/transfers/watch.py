@@ -120,5 +120,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
             transfer.progress.take(outcome.counters, now)
         timeout_ms = s.config.vms.migration.timeout_ms
         if timeout_ms and instance.sending and (why := transfer.progress.hopeless(timeout_ms, instance.vm.memory_kib, now)):
+            if not transfer.why:
+                transfer.diverged = not transfer.progress.has_stalled(timeout_ms, instance.vm.memory_kib, now)
             _abort(s, instance, transfer, why, now)
     return True

@@ -56,7 +56,7 @@ def test_rounds_that_are_counted_before_their_end_are_progress():
 def test_rounds_that_do_not_shrink_are_given_up(size, wobble):
     sizes = (int(size * (1 + wobble * (number % 3))) for number in range(10_000))
     second, why = verdict(rounds(sizes, MIB))
-    assert moves.is_final(why)
+    assert why.startswith(moves.DIVERGES)
     assert 60 <= second <= 70 + 8 * size / MIB
 
 
@@ -68,7 +68,7 @@ def test_each_step_of_the_throttle_gets_its_rounds():
 
 def test_the_target_of_a_large_vm_gets_time_to_prepare():
     second, why = verdict(((second, Counters()) for second in range(999)), 512 * GIB)
-    assert (second, moves.is_final(why)) == (812, False)
+    assert (second, why.startswith(moves.DIVERGES)) == (812, False)
 
 
 def test_a_cancellation_belongs_to_one_move():
