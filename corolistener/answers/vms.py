@@ -131,6 +131,7 @@ class Vm(Wishes):
     why: Annotated[
         str, "Why the VM is not being started, if `owed` is true. Otherwise an empty string.", "text.render.NOT_STARTED"
     ]
+    kind: Annotated[str, "Why the VM needs attention, as in vms.notable of the status, or an empty string."]
     refusals: Annotated[list[Refusal], "If the reason is no-room: why no node can take the VM."]
     agent_said: Annotated[
         str, "If the reason is no-proof: why a fence agent could not switch the node off, or an empty string."

@@ -4,23 +4,57 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
-from corolistener.answers.vms import Gap, Loss, Notable
+from corolistener.answers.vms import Gap, Loss, Notable, Vm
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
-from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
+from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
+from corolistener.history.overview import waits
 from corolistener.text import render, vm_text
 
 LIST = "see `corolistener vm list`"
 NODES_MOST = 3
 """The number of nodes for which a lack of room is shown."""
+CODES = {
+    **dict.fromkeys(render.NOT_STARTED, "vms-down"),
+    "soon": "vms-starting",
+    "starting": "vms-starting",
+    "suspended": "vms-suspended",
+    "unplaced": "vms-suspended",
+    "in-doubt": "vms-in-doubt",
+    "troubled": "vms-troubled",
+    "unkept": "vms-unprotected",
+    "bound": "vms-unprotected",
+    "local": "vms-unprotected",
+}
+"""The problem of each `Notable.kind`."""
 
 
-def _groups(answers: Answers, *kinds: str) -> list[Notable]:
-    """Return the groups of VMs of these kinds. An older daemon only counts the VMs that are down."""
+def _code(kind: str, vms: list[Vm]) -> str:
+    """Return the code of the problem that VMs of this kind have, or ''."""
+    if kind == "starting" and any(vm["troubles"] or vm["advice"] or vm["storage_problem"] for vm in vms):
+        return "vms-held-up"
+    return CODES.get(kind, "")
+
+
+def level_of_vm(vm: Vm) -> str:
+    """Return the level of the problem that includes this VM, or ''."""
+    kind = vm["kind"] or vm["why"]
+    if not kind and waits(vm):  # an older daemon sends no kind
+        kind = vm["state"]
+    if code := _code(kind, [vm]):
+        return RULES[code].level
+    if vm["storage_problem"]:
+        return RULES["storage-failed"].level
+    return RULES["vms-misplaced"].level if vm["breaches"] else ""
+
+
+def _groups(answers: Answers, code: str) -> list[Notable]:
+    """Return the groups of VMs that have this problem. An older daemon only counts the VMs that are down."""
     if "vms" not in answers:
         return []
     counted = {why: Notable(kind=why, count=count, vms=[]) for why, count in answers["vms"]["owed"].items()}
-    return [each for kind, each in (counted | {it["kind"]: it for it in answers["vms"]["notable"]}).items() if kind in kinds]
+    groups = counted | {each["kind"]: each for each in answers["vms"]["notable"]}
+    return [each for kind, each in groups.items() if _code(kind, each["vms"]) == code]
 
 
 def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
@@ -40,43 +74,39 @@ def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fau
     return Fault(f"{text}: {why}" if why else text, remedy, subject=subject)
 
 
-def _held_up(group: Notable) -> bool:
-    return any(vm["troubles"] or vm["advice"] or vm["storage_problem"] for vm in group["vms"])
-
-
 @rule("vms-down", ERROR)
 def _vms_down(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, *render.NOT_STARTED.keys() - {"soon"}):
+    for group in _groups(answers, "vms-down"):
         yield _about(group, names, "down")
 
 
 @rule("vms-held-up", WARNING)
 def _vms_held_up(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in filter(_held_up, _groups(answers, "starting")):
+    for group in _groups(answers, "vms-held-up"):
         yield _about(group, names, "slow to start")
 
 
 @rule("vms-suspended", WARNING)
 def _vms_suspended(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "suspended", "unplaced"):
+    for group in _groups(answers, "vms-suspended"):
         yield _about(group, names, "suspended", "its node has no lease, or is not readmitted yet")
 
 
 @rule("vms-in-doubt", WARNING)
 def _vms_in_doubt(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "in-doubt"):
+    for group in _groups(answers, "vms-in-doubt"):
         yield _about(group, names, "in doubt", vm_text.IN_DOUBT)
 
 
 @rule("vms-troubled", WARNING)
 def _vms_troubled(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "troubled"):
+    for group in _groups(answers, "vms-troubled"):
         yield _about(group, names, "in trouble")
 
 
 @rule("vms-unprotected", WARNING)
 def _vms_unprotected(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "unkept", "bound", "local"):
+    for group in _groups(answers, "vms-unprotected"):
         yield _about(group, names, "not protected")
 
 
@@ -132,9 +162,8 @@ def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("vms-starting", NOTE)
 def _vms_starting(answers: Answers, names: Names) -> Iterator[Fault]:
-    for group in _groups(answers, "soon", "starting"):
-        if group["kind"] == "soon" or not _held_up(group):
-            yield _about(group, names, "starting")
+    for group in _groups(answers, "vms-starting"):
+        yield _about(group, names, "starting")
 
 
 @rule("vms-pinned", NOTE)

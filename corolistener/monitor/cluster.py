@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.answers.vms import Vm
 from corolistener.diagnosis.problems import level_of
+from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import NodeFacts, overview
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import node_text, vm_text
@@ -18,8 +19,6 @@ TONES = ("bad", "warn", "ok", "idle")
 """The most urgent tone is first."""
 LEVELS = {"": "ok", "note": "idle", "warning": "warn", "error": "bad", "critical": "bad", "info": "idle"}
 """The tones of the levels of problems and of the log."""
-STATES = {"running": "ok", "off": "idle", "starting": "warn", "suspended": "warn"}
-"""The tones of VMs. Any other state is bad."""
 
 
 class VmRow(NamedTuple):
@@ -37,20 +36,21 @@ class Fleet:
     def __init__(self, snapshot: Snapshot) -> None:
         names = vm_text.names_of(snapshot.carriers.values())
         self.revision = snapshot.revision
-        self.rows = sorted((judged(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
-        self.troubled = [row for row in self.rows if row.tone in ("bad", "warn")]
+        self.rows = sorted((row_of(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
+        self.troubled = [row for row in self.rows if level_of_vm(row.vm) or (row.reasons and row.vm["on"])]
         self.on = defaultdict[int, list[VmRow]](list)
         for row in self.rows:
             self.on[row.vm["node"]].append(row)
 
 
-def judged(vm: Vm, names: dict[int, str]) -> VmRow:
-    """Return the row of a VM."""
-    state, reasons = vm_text.state(vm), tuple(vm_text.reasons(vm, names))
-    tone = STATES.get(state, "bad")
-    return VmRow(
-        vm, state, "warn" if reasons and tone == "ok" else tone, reasons or (vm_text.IN_DOUBT,) * (state == "in-doubt")
-    )
+def row_of(vm: Vm, names: dict[int, str]) -> VmRow:
+    """Return the row of a VM. It has the tone of its problem."""
+    state = vm_text.state(vm)
+    reasons = tuple(vm_text.reasons(vm, names))
+    if not reasons and state == "in-doubt":
+        reasons = (vm_text.IN_DOUBT,)
+    level = level_of_vm(vm)
+    return VmRow(vm, state, LEVELS[level] if level or state == "running" else "idle", reasons)
 
 
 class NodeRow(NamedTuple):

@@ -111,7 +111,7 @@ class View:
         )
         candidates = (explained.value or {}).get("candidates", ()) if self.status["quorate"] else ()
         return {
-            "row": cluster.judged(vm, self.names),
+            "row": cluster.row_of(vm, self.names),
             "plan": plan,
             "candidates": sorted(candidates, key=lambda each: (bool(each["obstacle"]), -each["free_mib"])),
             "decision": decision,

@@ -10,6 +10,7 @@ from corolistener.answers.vms import Carrier, Vm
 from corolistener.cli import status as status_verb
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
 from corolistener.diagnosis.problems import level_of, sentence, well_duties
+from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import Snapshot
 from corolistener.text import database_text, event_text, health_text, history_text, incident_text, node_text, render, vm_text
@@ -135,14 +136,14 @@ def _vms(snapshot: Snapshot, status: Status, names: Names) -> Section:
     """Return the VMs that are not as they should be. Those that no node starts come first, then those that wait longest."""
     ages: Mapping[str, int] = snapshot.statistics["waiting_ms"] if snapshot.statistics else {}
     debts = {each["node"]: each for each in status["owed"]}
-    found = [vm for vm in snapshot.vms.values() if waits(vm) or next(vm_text.reasons(vm, names), "")]
+    found = [vm for vm in snapshot.vms.values() if level_of_vm(vm) or next(vm_text.reasons(vm, names), "")]
     found.sort(key=lambda vm: (not vm["owed"], not waits(vm), vm["to"] is None, -ages.get(vm["name"], 0) // 10_000))
     rows = []
     for vm in found[:ROWS_MOST]:
         age = render.duration(ages[vm["name"]]) if waits(vm) and vm["name"] in ages else ""
         why = "; ".join([*_countdown(vm, debts.get(vm["node"])), *vm_text.reasons(vm, names)])
         cells = (vm["name"], vm_text.called(names, vm["node"]), vm_text.state(vm), age)
-        rows.append(Row(cells, why, "error" if waits(vm) and vm["state"] != "starting" else "warning"))
+        rows.append(Row(cells, why, level_of_vm(vm)))
     title = _title(Row(("VM", "node", "state", "for")), rows)
     return Section(rows, title, "`corolistener vm list`", share=4, total=len(found))
 

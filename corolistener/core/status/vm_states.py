@@ -89,6 +89,11 @@ def _unprotected(row: Placed, members: MemberReports) -> str:
     return BOUND if row.on and bound_by(row, members, lacks_of(row, members)) else ""
 
 
+def kind_of(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
+    """Return the first group in which `surveyed` lists a VM that is not down, or ''."""
+    return _unprotected(row, members) or _kind(s, row, state, members)
+
+
 def _kind(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
     """Return the `Notable.kind` of a VM that is not down, or ''."""
     reports = members.reports[row.vm.name]

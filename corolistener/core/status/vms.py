@@ -27,6 +27,7 @@ from corolistener.core.status.vm_states import (
     MemberReports,
     Survey,
     bound_by,
+    kind_of,
     lacks_of,
     reports_about,
     state_of,
@@ -148,6 +149,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "copies": [{**each, "stray": each["rogue"]} for each in instances],
         "owed": bool(why),
         "why": why,
+        "kind": why or kind_of(s, row, state, members),
         "refusals": listed(refusals),
     }
 
