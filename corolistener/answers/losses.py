@@ -18,6 +18,7 @@ class Tolerance(TypedDict):
     tolerate: Annotated[int, "The setting `[vms] tolerate` of this node."]
     load_percent: Annotated[int | None, "How full the memory would be without the biggest node. Null if no node would be left."]
     pinned: Annotated[list[str], "VMs that cannot fail over, and so are not covered."]
+    covered: Annotated[int, "Number of the other VMs that should run."]
     short: Annotated[list[Shortfall], "The single losses after which VMs would not fit, the worst first."]
     blocked: Annotated[
         list[Loss], "A single loss after which the VMs might not start although they fit. Empty if none is known."

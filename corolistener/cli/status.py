@@ -171,7 +171,13 @@ def _vms(status: Diagnosed) -> Iterator[tuple[str, str]]:
 
 def tolerated(found: Tolerance) -> str:
     """Return the losses that the cluster survives."""
-    return loss_of(found["any"]) if found["any"] else "no loss for certain; see `corolistener plan --any 1`"
+    if not found["any"]:
+        return "no loss for certain; see `corolistener plan --any 1`"
+    if not found["pinned"]:
+        return loss_of(found["any"])
+    if not found["covered"]:
+        return "no loss of a node with VMs: no VM can fail over"
+    return f"{loss_of(found['any'])}, except for {vm_text.count(len(found['pinned']))} that cannot fail over"
 
 
 def nodes(status: Status) -> Iterator[str]:

@@ -35,7 +35,7 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     if info and info["votes"] < info["quorum"]:
         text += f" (votes present: {info['votes']}, needed: {info['quorum']})"
     left = render.wait_left(answers)
-    yield Fault(text, f"wait for about {left}" if left else "start the other nodes, or repair the network")
+    yield Fault(text, f"that ends by itself in about {left}" if left else "start the other nodes, or repair the network")
 
 
 @rule("cannot-go-on-alone", ERROR, local=True)

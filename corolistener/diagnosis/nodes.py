@@ -52,7 +52,7 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
             f"if you are certain that {names(node)} is off, `corolistener fence --confirm {names.word(node)}` confirms that"
         )
         if left := render.wait_left(answers):
-            remedy = f"wait for about {left}"
+            remedy = f"that ends by itself in about {left}"
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
 

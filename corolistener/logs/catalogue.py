@@ -670,7 +670,7 @@ CATALOGUE: dict[str, Entry] = {
     "proof-missing": Entry(
         WARNING,
         "There is no proof yet that a lost node runs nothing. Its VMs are not started elsewhere, and half of a cluster waits.",
-        "If the node is off, run `corolistener fence --confirm NODE`. Otherwise, switch it off or bring it back online.",
+        "`corolistener status` says when the proof comes by itself, or else what to do.",
         fields=("node", "vms", "minutes"),
     ),
     "proof-refuted": Entry(
@@ -1099,6 +1099,9 @@ CATALOGUE: dict[str, Entry] = {
         INFO,
         "The state of the watchdog has changed. It is stopped while the node is idle: not master, and without VMs.",
         fields=("mode", "identity", "timeout_ms", "asked_ms", "adopted", "kept", "stoppable", "unused", "idle"),
+    ),
+    "watchdog-accepted": Entry(
+        INFO, "The watchdog is weak, and is accepted as proof because of `weak_watchdogs`.", fields=("why",)
     ),
     "watchdog-missing": Entry(
         ERROR,

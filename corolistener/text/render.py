@@ -268,8 +268,15 @@ continued without this node."""
 
 
 def first_lines(status: Status) -> list[str]:
-    """Return the warnings that precede any output about the cluster: panic mode, a loss of quorum, and a lone node."""
-    return ([panic(status["panic"])] if status["panic"] else []) + ([] if status["quorate"] else [NO_QUORUM]) + alone(status)
+    """Return the warnings that precede any output about the cluster: panic mode, a loss of quorum, and a wait."""
+    return ([panic(status["panic"])] if status["panic"] else []) + ([] if status["quorate"] else [NO_QUORUM]) + waiting(status)
+
+
+def waiting(status: Status) -> list[str]:
+    """Return the line of a lone node, or the line that says when a failover goes on by itself."""
+    if not status["alone"] and (left := wait_left(status)) and status["verdict"]["why"] == "proof":
+        return [f"the failover goes on by itself in about {left}: {status['verdict']['text']}"]
+    return alone(status)
 
 
 def alone(status: Status) -> list[str]:

@@ -24,6 +24,7 @@ def summary(answer: Layout) -> Tolerance:
         "tolerate": answer["tolerate"],
         "load_percent": layout.load_percent(pinned),
         "pinned": sorted(pinned),
+        "covered": sum(vm.name not in pinned for vm, _ in layout.vms),
         "blocked": [] if answer["bearable"] else [{"lose": answer["lose"], "gaps": answer["gaps"]}],
         "short": [{"node": node, "vms": short[node]} for node in sorted(short, key=lambda node: (-short[node], node))],
     }

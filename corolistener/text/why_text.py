@@ -60,7 +60,6 @@ def proof(node: NodeFacts, names: dict[int, str]) -> Iterator[str]:
         if owed["witness"]:
             yield f"its fence agent waits: {owed['witness']}"
             yield f"`corolistener fence {commands.node_word(node['id'], names)}` fences it at once"
-        yield confirm(node["id"], names)
 
 
 def rule(code: str, joined: str) -> str:

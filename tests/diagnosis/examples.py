@@ -25,7 +25,7 @@ def _healthy():
     teller.play(["nodes 3", "vms boots=never agents", "boot", "settle", "vm create web on n3", "settle", "advance 10s"])
     daemon = teller.w.daemons[1]
     core = daemon.pump.core
-    tolerance = {"any": 1, "tolerate": 1, "load_percent": 10, "pinned": [], "short": [], "blocked": []}
+    tolerance = {"any": 1, "tolerate": 1, "load_percent": 10, "pinned": [], "covered": 1, "short": [], "blocked": []}
     answers = core.status(daemon.now()) | {"vms": counts(core.vms(Selection(most=0))), "failover": core.failover()}
     answers |= {"info": filled(Info, {}), "tolerance": tolerance}
     for node in (*answers["nodes"], *answers["vms"]["nodes"], answers["node"]):

@@ -18,6 +18,7 @@ from corolistener.cli.notify import texts
 from corolistener.cli.top import sections
 from corolistener.diagnosis.problems import problems
 from corolistener.diagnosis.rule import RULES
+from corolistener.diagnosis.vms import level_of_vm
 from corolistener.monitor.metrics import Metrics
 from corolistener.monitor.pages import Pages
 from corolistener.monitor.snapshot import Snapshot
@@ -126,3 +127,15 @@ def test_each_code_has_its_remedy_in_the_manual():
     table = page.partition("\n## Problems\n")[2].partition("\n## ")[0]
     rows = re.findall(r"^\| `([a-z-]+)` \| (\w+) \| .+ \| .+ \|$", table, re.MULTILINE)
     assert sorted(rows) == sorted((code, rule.level) for code, rule in RULES.items())
+
+
+def test_no_loss_is_tolerated_if_no_vm_can_fail_over():
+    given = answers("vms-pinned")["tolerance"]
+    assert status.tolerated(given) == "the loss of any node, except for 1 VM that cannot fail over"
+    assert status.tolerated(given | {"covered": 0}).startswith("no loss")
+
+
+@pytest.mark.parametrize("code", [code for code, example in EXAMPLES.items() if "vms.notable" in example])
+def test_a_vm_has_the_level_of_its_problem(code):
+    (group,) = answers(code)["vms"]["notable"]
+    assert level_of_vm(group["vms"][0] | {"kind": group["kind"]}) == RULES[code].level

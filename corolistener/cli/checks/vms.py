@@ -169,6 +169,13 @@ def _agents(found: Found) -> Iterator[Finding]:
     me = node_here(nodes)
     served = {node for agent in found.settings.agents for node in agent.nodes}
     without = [node.name or str(node.nodeid) for node in nodes if node.nodeid != me and not {node.nodeid, node.name} & served]
-    if without:
+    if without and _timeouts_prove(found):
+        yield Finding(NOTE, "vms", f"no fence agent for {', '.join(without)}: failover waits for the watchdog's timeout")
+    elif without:
         text = f"no fence agent for {', '.join(without)}: failover must wait for a watchdog or an operator's confirmation"
         yield Finding(WARNING, "vms", text)
+
+
+def _timeouts_prove(found: Found) -> bool:
+    figures = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
+    return figures is not None and figures["failover_ms"] is not None

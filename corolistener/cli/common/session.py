@@ -170,14 +170,14 @@ def head_listing(config: str | None) -> None:
 
 
 def tell_state(status: Status, as_json: bool) -> None:
-    """Print warnings if the cluster is in panic mode or this node has no quorum, or waits as one of two nodes.
+    """Print warnings if the cluster is in panic mode or this node has no quorum, or waits for a vote or a proof.
 
     The panic warning always goes to stderr. The others go to stderr if `as_json` is set, else to stdout.
     """
     tell_panic(status)
     if not status["quorate"]:
         (complain if as_json else print)(render.NO_QUORUM)
-    for line in render.alone(status):
+    for line in render.waiting(status):
         (complain if as_json else print)(line)
 
 

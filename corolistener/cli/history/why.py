@@ -70,7 +70,7 @@ def run(args: argparse.Namespace) -> int:
             cluster, nodes = overview(status := daemon.status(), session.summary(daemon)["nodes"])
         session.tell_panic(status)
         found = session.vm(args.config, vm) if vm is not None else None
-        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(render.alone(status)))
+        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(render.waiting(status)))
     for line in chain(facts.alone, {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts)):
         print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0
@@ -186,5 +186,8 @@ def _failures(facts: Facts, node: int) -> Iterator[str]:
 def _absence(facts: Facts, node: NodeFacts) -> Iterator[str]:
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
-    elif not facts.alone:  # that line has the command that helps
-        yield from why_text.proof(node, vm_text.names_of(facts.nodes))
+        return
+    names = vm_text.names_of(facts.nodes)
+    yield from why_text.proof(node, names)
+    if node["owed"] and not node["proof"] and not facts.alone:  # that line has the time, or the command that helps
+        yield why_text.confirm(node["id"], names)

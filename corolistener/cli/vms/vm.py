@@ -142,7 +142,7 @@ def _show(args: argparse.Namespace) -> int:
         print(json.dumps(found, indent=2))
     else:
         with session.reader(args.config) as daemon:
-            waits = [("waits", line) for line in render.alone(daemon.status())]
+            waits = [("waits", line) for line in render.waiting(daemon.status())]
         print_lines(vm_text.lines([*vm_text.facts(found, names), *waits]))
     return 0
 

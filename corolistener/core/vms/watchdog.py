@@ -48,7 +48,11 @@ def _expects_isolation(s: VmsScope) -> bool:
 def unannounced_ms(s: VmsScope) -> int:
     """Return how long the watchdog starves before the log and `status` announce the reset."""
     grace_ms = s.config.timing.grace_ms
-    return s.watchdog.timeout_ms - grace_ms if _expects_isolation(s) else grace_ms
+    if _expects_isolation(s):
+        return s.watchdog.timeout_ms - grace_ms
+    if not s.lease.ever_held:  # a new daemon starves it until the hypervisor or a quorum has answered
+        return max(grace_ms, s.watchdog.timeout_ms // 2)
+    return grace_ms
 
 
 def _wanted_ms(s: VmsScope) -> int:

@@ -254,7 +254,9 @@ class VmEffects:
             found = dict(self.watchdog.found)
             self._log.say("watchdog", **found)
             self.weak = weakness(found.get("identity", "") if timeout_ms else "")
-            if self.weak:
+            if self.weak and self.settings.fencing.weak_watchdogs:
+                self._log.say("watchdog-accepted", why=self.weak)
+            elif self.weak:
                 self._log.say("watchdog-weak", why=self.weak)
         except EffectError as error:
             self._bar(error)
