@@ -116,3 +116,9 @@ class LogLevel(TypedDict):
 
     room: Annotated[str, "The component."]
     level: Annotated[str, "Its new log level."]
+
+
+class Checked(TypedDict):
+    """The answer to `checked`."""
+
+    changed: Annotated[bool, "Whether this node now reports other findings than before."]

@@ -232,6 +232,15 @@ class RingLink(TypedDict):
     link: Annotated[int, "Number of the link: N of ringN_addr."]
 
 
+class NodeFinding(TypedDict):
+    """What `check` has found on a member."""
+
+    node: Annotated[int, "Id of the member."]
+    code: Annotated[str, "The code of its problem."]
+    subject: Annotated[str, "The VM, node, file or topic that it is about."]
+    text: Annotated[str, "The finding as a sentence."]
+
+
 class Health(TypedDict):
     """What works in the cluster, as the members report it."""
 
@@ -244,6 +253,8 @@ class Health(TypedDict):
     slow: Annotated[list[SlowStorage], "Storage that works, but answers slowly."]
     full: Annotated[list[str], "Shared storage that is nearly full."]
     devices: Annotated[list[FailedDevice], "Disks and network ports that have failed for one VM, at most 64 of each member."]
+    findings: Annotated[list[NodeFinding], "What the self-checks of the members have found."]
+    checked: Annotated[list[int], "The members whose daemon has the result of a self-check."]
 
 
 class Replica(TypedDict):

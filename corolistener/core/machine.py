@@ -60,6 +60,7 @@ from corolistener.core.protocol.events import (
     RequestMade,
     RingChanged,
     RingLinksChanged,
+    SelfChecked,
     SendingLost,
     SettingsAsked,
     Speaking,
@@ -173,6 +174,7 @@ class Core(Questions):
             case (
                 HoldingsFound()
                 | Probed()
+                | SelfChecked()
                 | CorosyncConfigVersion()
                 | WatchdogArmed()
                 | Linked()
@@ -274,7 +276,7 @@ class Core(Questions):
 
     def _told(
         self,
-        event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
+        event: HoldingsFound | Probed | SelfChecked | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
         now: Instant,
     ) -> None:
         """Handle an event that reports a change on the local machine."""
@@ -286,6 +288,8 @@ class Core(Questions):
             case Probed():
                 ability.probed(s, event, now)
                 state_disk.probed(s, event)
+            case SelfChecked():
+                ability.self_checked(s, event)
             case CorosyncConfigVersion():
                 s.recount.started(event)
                 s.local_file.loaded(

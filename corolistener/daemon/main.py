@@ -26,6 +26,7 @@ from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.restart_job import host_reboots, host_stops, restart_job, stop_jobs
 from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, take_kept
 from corolistener.daemon.programs.notifications import Notifications
+from corolistener.daemon.programs.self_check import SelfCheck
 from corolistener.daemon.programs.services import Services
 from corolistener.daemon.requests import cman
 from corolistener.daemon.requests.history import Past
@@ -144,6 +145,7 @@ async def _live(
     Past(node, control.sessions)
     services = Services(node, control.sessions)
     notifications = Notifications(node, control.sessions, history.findings)
+    self_check = SelfCheck(node, control.sessions)
     shutdown = cman.serve(operators, control.sessions)
     await control.start()
     node.unusable = str(wrong or "")
@@ -151,6 +153,7 @@ async def _live(
     connecting = asyncio.create_task(node.membership.keep_connected())
     listening = [asyncio.create_task(_listen(pull, settings, node))] if pull is not None else []
     endless = {**_endless(node, operators, history, shutdown), **services.endless(), "notifications": notifications.run()}
+    endless["self-check"] = self_check.run()
     tasks = [connecting, *listening, *(_begin(node, name, work) for name, work in endless.items())]
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)

@@ -150,6 +150,10 @@ CATALOGUE: dict[str, Entry] = {
         "Report the bug and include the traceback from the log entry.",
         fields=("action", "trace", "why"),
     ),
+    "check-found": Entry(
+        WARNING, "The self-check has found a fault on this node.", "Run `corolistener check` here.", fields=("problem", "why")
+    ),
+    "check-mended": Entry(INFO, "A finding of the self-check is gone.", fields=("problem", "subject")),
     "closing": Entry(
         WARNING,
         "A cleanup step failed or timed out during shutdown.",

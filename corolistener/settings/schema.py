@@ -70,6 +70,7 @@ class Cluster:
     key_file: Annotated[str, kinds.PATH, RESTART | LOCAL] = "/etc/corolistener/key"
     pull_port: Annotated[int, kinds.PORT, RESTART | SAME | LOCAL] = PORT
     on_takeover: Annotated[OnTakeover, kinds.ON_TAKEOVER, LIVE | SAME] = OnTakeover.SWAP
+    self_check_s: Annotated[int, kinds.TIMEOUT_OR_NEVER, LIVE] = 120
 
 
 @dataclass(frozen=True, slots=True)

@@ -156,9 +156,11 @@ GAPS = {
     "no-proof": "the failover would wait for an operator, because nothing could prove that a lost node is off",
     "no-replica": "the service would stay down, because no other node has the database",
     "no-standby": "the database's commits would hang until a standby is back",
-    "not-streaming": "the database would stay down, hang or lose rows, because the standby on NODES does not follow the primary",
+    "not-streaming": "the database would stay down, hang or lose rows, because the standby on NODES does "
+    "not follow the primary",
     "image-locks": "VMs would wait until the lost node boots again, because their storage keeps its locks",
     "old-console": "a VM whose console listens on its node's address might not start",
+    "finding": "the failover might fail, because `check` has found a fault on NODES",
     "not-known-yet": "it is not known yet whether the VMs could start on NODES",
     "panic": "no VM would be restarted, because the cluster is in a panic",
     "no-master": "the service would stay down, because no node that is left (NODES) could run it as master",
@@ -166,7 +168,8 @@ GAPS = {
 """What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
 GAP_REMEDIES = {
     "disarmed": "run `corolistener arm`",
-    "no-quorum": "start or add more nodes, or give an even number of nodes a quorum device (`corolistener config qdevice HOST`)",
+    "no-quorum": "start or add more nodes, or give an even number of nodes a quorum device "
+    "(`corolistener config qdevice HOST`)",
     "no-device": "start corosync-qdevice there, and check that it reaches corosync-qnetd",
     "no-arbiter": "`corolistener status` says why",
     "no-ledger": "start or add more nodes",
@@ -182,6 +185,7 @@ GAP_REMEDIES = {
     "not-streaming": "`corolistener status` says why",
     "image-locks": "use NFS 4, or set [vms] release_locks",
     "old-console": "upgrade corolistener on NODES",
+    "finding": "`corolistener status` names it",
     "not-known-yet": "ask again in a few seconds",
     "panic": "run `corolistener recover`",
     "no-master": "`corolistener status` says why",

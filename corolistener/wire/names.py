@@ -3,7 +3,7 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, disk, edits, health, later, reports, rows, view, vm, xapi
+from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, xapi
 from corolistener.core.model.migration import belongings
 from corolistener.core.placement import layout
 from corolistener.core.protocol import messages, requests
@@ -28,8 +28,11 @@ NAMES: dict[type, str] = {
     edits.SetPriorities: "priorities",
     edits.BumpVersion: "",
     edits.AddNodes: "nodes",
+    findings.NodeFinding: "code subject text blocks vm fenced",
     health.DutyHealth: "duty condition why failures",
-    health.Health: "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined? full?",
+    health.Health: (
+        "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined? full? findings?"
+    ),
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",
     layout.Layout: "hosts takers vms frozen absent leaving",

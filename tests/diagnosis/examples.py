@@ -6,6 +6,7 @@ import json
 
 from corolistener.answers.members import Info
 from corolistener.core.status.vms import Selection
+from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import counts
 from corolistener.sim.runs.script import Teller
 from corolistener.wire.control.older import filled
@@ -16,6 +17,7 @@ AFFECTED = {"node": 3, "why": "it is broken", "count": 1, "vms": ["web"]}
 ARBITER = {"why": "the disk hangs", "holders": [], "without": []}
 PANIC = {"reason": "a drill", "evidence": "", "at": "2026-01-01T00:00:00Z"}
 DEBT = {"node": 3, "vms": 1, "proof": None, "agent_waits_ms": 1000, "proof_ms": 2000, "agent_said": "no route"}
+FINDING = {"node": 3, "subject": "web", "text": "/srv/vms/web.qcow2: it cannot be opened"}
 AWAY = {"nodes.2.member": False, "nodes.2.status": "left"}
 
 
@@ -93,6 +95,7 @@ EXAMPLES = {
     "node-takes-no-vms": {"vms.nodes.2.why": "hypervisor-silent"},
     "node-without-vote": {"info.voteless": [3]},
     "maintenance": {"vms.nodes.2.maintenance": {"drained": True, "by": "root", "leaving": False}},
+    **{code: {"health.findings": [FINDING | {"code": code}]} for code in self_checks.KINDS},
     "hook-silent": {"hook": "silent"},
     "settings-unusable": {"unusable": "line 3: no such table"},
     "settings-differ": {"differences": [{"node": 3, "setting": "vms.tolerate", "here": "1", "there": "2"}]},

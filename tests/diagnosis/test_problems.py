@@ -32,6 +32,7 @@ INFORMATION = {
     "lease": "ms_left duration_ms",
     "nodes": "ip role priority replication config_version eligible fences watchdog_ms disk_beat_ms",
     "address": "ip prefix device state",
+    "health": "checked",
     "health.devices": "restarts",
     "database": "system primary synchronous replicas overrulable",
     "ledger": "version stored committed stable placements owner without",

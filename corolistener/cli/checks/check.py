@@ -15,6 +15,8 @@ from concurrent.futures import Future
 from functools import partial
 from pathlib import Path
 
+import msgspec
+
 from corolistener.answers.diagnosis import Diagnosed
 from corolistener.cli.checks import (
     daemon,
@@ -27,6 +29,7 @@ from corolistener.cli.checks import (
     notify,
     permissions,
     ports,
+    report,
     shared_settings,
     vmmanager,
     vms,
@@ -58,19 +61,29 @@ from corolistener.settings import last_good
 from corolistener.settings import schema as settings_module
 
 LEVELS = {Severity.ERROR: ERROR, Severity.WARNING: WARNING, Severity.INFO: NOTE}
+NICE = 5
 FUTURE_S = 60
 """A file timestamp more than this many seconds in the future indicates a wrong clock."""
 
 
 def arguments(parser: Parser) -> None:
-    """Add the argument --json."""
+    """Add --json, and the arguments of the self-check (daemon/programs/self_check)."""
+    parser.add_argument("--no-agents", action="store_true", help=argparse.SUPPRESS)
+    parser.add_argument("--for-daemon", action="store_true", help=argparse.SUPPRESS)
     parser.add_argument("--json", action="store_true", help="print JSON; keys are stable")
 
 
 def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there is an error, else 0."""
+    if args.for_daemon:
+        os.nice(NICE)
+        print(msgspec.json.encode(report.of(list(findings(args.config, not args.no_agents)), args.config)).decode())
+        return 0
+    found = list(findings(args.config))
+    if report.send(found, args.config):
+        found = _diagnosed_again(found, args.config)
     # Report a loss of quorum first, because it is the cause of most other findings.
-    found = sorted(findings(args.config), key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
+    found.sort(key=lambda each: (each.topic, each.level) != ("quorum", ERROR))
     if args.json:
         shown = [
             outputs.Finding(level=it.level, topic=it.topic, text=it.text, path=it.path, line=it.line, code=it.code)
@@ -82,7 +95,16 @@ def run(args: argparse.Namespace) -> int:
     return int(any(finding.level == ERROR for finding in found))
 
 
-def findings(config: str | None) -> Iterator[Finding]:
+def _diagnosed_again(found: list[Finding], config: str | None) -> list[Finding]:
+    """Replace the problems of the cluster, because they follow from this node's findings too."""
+    status, silence = _daemon(started(lambda: _ask_daemon(last_good.run_directory(config))), time.monotonic())
+    local = [each for each in found if each.local]
+    place = next((at for at, each in enumerate(found) if not each.local), len(found))
+    local[place:place] = daemon.problems(status) if status is not None else silence
+    return local
+
+
+def findings(config: str | None, agents: bool = True) -> Iterator[Finding]:
     """Yield all findings, in the order in which they should be corrected."""
     local_s()
     try:
@@ -113,7 +135,10 @@ def findings(config: str | None) -> Iterator[Finding]:
     status, of_daemon = _daemon(answers, began)
     yield from (*of_file, *of_corosync, *of_daemon)
     found = Found(settings, document, facts, ring, status)
-    yield from run_all([*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found)], found)
+    checks = [*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found)]
+    if agents:
+        checks.append(fencing.answering(found))
+    yield from run_all(checks, found)
 
 
 def _ask_daemon(run: str) -> Diagnosed:

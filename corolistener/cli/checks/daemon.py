@@ -1,12 +1,14 @@
 """Lays out the diagnosis of the cluster as findings, and compares the daemon's status with this machine."""
 
 import hashlib
+import os
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.cli.checks import disk, xapi
 from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
 from corolistener.core.protocol import commands
+from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import sentence, well_duties
 from corolistener.host.local_node import devices_with
 
@@ -39,9 +41,16 @@ def look(found: Found) -> Iterator[Finding]:
     """Yield the problems of the cluster, and what works."""
     if (status := found.status) is None:
         return
-    yield from (Finding(each["level"], _topic(each), sentence(each), code=each["code"]) for each in status["problems"])
+    yield from problems(status)
     yield from _working(status)
     yield from (*disk.beat(found, status), *xapi.stage(status))
+
+
+def problems(status: Diagnosed) -> Iterator[Finding]:
+    for each in status["problems"]:
+        if each["code"] in self_checks.KINDS and each["node"] == status["node"]["id"] and os.geteuid() == 0:
+            continue  # the other checks have newer results
+        yield Finding(each["level"], _topic(each), sentence(each), code=each["code"], local=False)
 
 
 def _working(status: Diagnosed) -> Iterator[Finding]:

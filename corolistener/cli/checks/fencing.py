@@ -1,15 +1,17 @@
 """Checks that a lost node can be replaced: the votes and proofs, the fence agents of all nodes, and this node's watchdog."""
 
+import asyncio
 import os
 from collections.abc import Iterator, Sequence
 
 from corolistener.answers.status import Node
-from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.client import ClientError, connect_to_read
+from corolistener.core.model import findings as codes
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
-from corolistener.effects.fencing import agent_facts
+from corolistener.effects.fencing import agent_facts, trial
 from corolistener.effects.fencing import agents as fence
 from corolistener.effects.fencing.watchdog_device import objection
 from corolistener.host.local_node import node_here
@@ -91,6 +93,34 @@ def _covered(rows: Sequence[Node], node: int, names: dict[int, str], here: bool,
 def _mend(rows: Sequence[Node], unable: Sequence[int]) -> str:
     lacking = vm_text.enumerated([vm_text.called(vm_text.names_of(rows), node) for node in unable])
     return f"no agent for it is on {lacking}; `corolistener fence agent add NODE PROGRAM` adds one everywhere"
+
+
+def answering(found: Found) -> Check:
+    """Return the check that asks the agents. They get their own timeouts, because slow is not broken."""
+    more_s = sum((each.timeout_s + fence.METADATA_S + fence.END_S) * len(each.nodes) for each in found.settings.agents)
+    return Check(TOPIC, _answers, "the fence agents", more_s=more_s)
+
+
+def _answers(found: Found) -> Iterator[Finding]:
+    """Ask only about members. A question about a lost node could hold up its fence."""
+    status = found.status
+    if status is None or os.geteuid() != 0 or any(each["proof"] is None for each in status["owed"]):
+        return
+    agents = found.settings.agents
+    names = {each["id"]: each["name"] for each in status["nodes"] if each["member"] and each["id"] != status["node"]["id"]}
+    nodes = [node for node, name in names.items() if fence.levels(agents, node, name)]
+    for node, answers in asyncio.run(trial.power_states(agents, names, nodes)).items():
+        yield from (_answer(each, node, found.called(node)) for each in answers)
+
+
+def _answer(asked: fence.Asked, node: int, name: str) -> Finding:
+    if not asked.ok:
+        text = f"the power of {name} cannot be read: {asked.words}"
+    elif asked.words == "off":
+        text = f"{name} runs, but {asked.program} reports it as off: correct the plug or address"
+    else:
+        return Finding(OK, TOPIC, f"{asked.program} reports {name} as on")
+    return Finding(WARNING, TOPIC, text, code=codes.AGENT, fenced=node)
 
 
 def tested(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[Finding]:

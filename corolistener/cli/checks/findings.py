@@ -28,7 +28,7 @@ class Finding:
     """A finding is one line of the output of `check`.
 
     `path` and `line` locate the problem in a file. They are "" and 0 if the finding is not about a file. `code` is that of a
-    problem of the diagnosis.
+    problem of the diagnosis. `vm` and `fenced` are as in `NodeFinding`. `local` is False if the diagnosis has supplied it.
     """
 
     level: str
@@ -37,6 +37,9 @@ class Finding:
     path: str = ""
     line: int = 0
     code: str = ""
+    vm: str = ""
+    fenced: int = 0
+    local: bool = True
 
     def __str__(self) -> str:
         where = f"{self.path}:{self.line}: " if self.line else f"{self.path}: " if self.path else ""
@@ -86,12 +89,14 @@ class Check(NamedTuple):
     - `look`: the function that performs the check.
     - `asks`: the component that the check queries. The timeout message names this component.
     - `grave`: True if a timeout is an error, False if it only leaves something unchecked.
+    - `more_s`: how much longer than the others it may take.
     """
 
     topic: str
     look: Callable[[Found], Iterable[Finding]]
     asks: str = "a disk"
     grave: bool = False
+    more_s: float = 0
 
 
 def within(what: str, function: Callable[[], T]) -> T:
@@ -107,7 +112,7 @@ def run_all(checks: Sequence[Check], found: Found) -> Iterator[Finding]:
     began, unchecked = time.monotonic(), list[str]()
     for check, result in [(check, started(partial(_looked, check, found))) for check in checks]:
         try:
-            yield from awaited(result, check.asks, began)
+            yield from awaited(result, check.asks, began + check.more_s)
         except (TimeoutError, subprocess.TimeoutExpired):
             if check.grave:
                 yield Finding(ERROR, check.topic, f"{check.asks}: {silent()}")

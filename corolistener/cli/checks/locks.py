@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from corolistener.cli.checks.findings import NOTE, OK, WARNING, Finding
 from corolistener.cli.checks.patience import local_s
+from corolistener.core.model import findings as codes
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.effects.vm.storages import LOCAL_LOCKS, lasting
@@ -37,7 +38,8 @@ def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
         yield Finding(WARNING, TOPIC, text, path)
     lock_ms = dict(lasting(kind, [path], {})).get(path)
     if local := LOCAL_LOCKS.intersection(options):
-        yield Finding(WARNING, TOPIC, f"with the option {max(local)}, {SECOND}: mount it with vers=4.2, and without that", path)
+        text = f"with the option {max(local)}, {SECOND}: mount it with vers=4.2, and without that"
+        yield Finding(WARNING, TOPIC, text, path, code=codes.LOCKS)
     elif lock_ms == UNTIL_BOOT:
         text = "NFSv3 keeps the locks of a dead node until it has booted, so its VMs may stay down: mount it with vers=4.2"
         yield Finding(WARNING, TOPIC, text, path)
@@ -53,4 +55,5 @@ def tried(storage: str, image: str, node: str) -> Finding:
         return Finding(NOTE, TOPIC, f"its lock cannot be tried: {(done.stderr.splitlines() or ['no answer'])[-1]}", image)
     if done.stdout.strip() == "locked":
         return Finding(OK, TOPIC, f"this node sees the lock that {node} holds on {image}", storage)
-    return Finding(WARNING, TOPIC, f"this node does not see the lock that {node} holds on {image}: {SECOND}", storage)
+    text = f"this node does not see the lock that {node} holds on {image}: {SECOND}"
+    return Finding(WARNING, TOPIC, text, storage, code=codes.LOCKS)

@@ -12,6 +12,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Fi
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import modules, session
 from corolistener.client import ClientError, connect_to_read
+from corolistener.core.model import findings as codes
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.settings import has_libvirt, kind_of
 from corolistener.effects.vm.storages import POOL, Disk, storage_of, written_disks
@@ -23,6 +24,7 @@ from corolistener.ids import VmName
 from corolistener.text import vm_text
 
 NAMES_MOST = 5
+NO_PROGRAM = "no program exists at this path, or it is not executable"
 
 
 def checks(found: Found) -> list[Check]:
@@ -79,8 +81,9 @@ def _texts(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:
 
 
 def _disks(found: Found) -> Iterator[Finding]:
-    """Check that QEMU can open the disks of every VM that may start here, managed or not."""
-    if not has_libvirt() or os.geteuid() != 0 or not ownership.is_off():
+    """Check that QEMU can open the disks of every VM that may start here. If libvirt leaves the owners alone, as
+    earlier releases have set it up, that includes unmanaged VMs."""
+    if not has_libvirt() or os.geteuid() != 0:
         return
     from corolistener.effects.vm.audit import uses
     from corolistener.effects.vm.connections import Fault
@@ -88,14 +91,16 @@ def _disks(found: Found) -> Iterator[Finding]:
     told, me = _ask(found), node_here(found.facts.nodes) if found.facts is not None else None
     coming = [vm for vm in told["vms"] if vm["nodes"] is None or me in vm["nodes"]] if told else []
     with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
-        yield from ownership.disks(uses(str(found.settings.vms.uri), _texts(found, coming).values()))
+        texts = _texts(found, coming)
+        disks = uses(str(found.settings.vms.uri), texts.values())
+        yield from ownership.disks(disks if ownership.is_off() else [each for each in disks if each.vm in texts])
 
 
 def _locks(found: Found) -> Iterator[Finding]:
     """Try one lock on each shared file system. A VM that runs on another node holds it, so nothing is written or locked."""
     settings = found.settings.vms
     if settings.release_locks and not os.access(settings.storage_hook, os.X_OK):
-        yield Finding(ERROR, "locks", "no program exists at this path, or it is not executable", settings.storage_hook)
+        yield Finding(ERROR, "locks", NO_PROGRAM, settings.storage_hook, code=codes.LOCKS)
     if not has_libvirt() or found.facts is None or (told := _ask(found)) is None:
         return
     me, pools = node_here(found.facts.nodes), _pools(found)
@@ -132,30 +137,36 @@ def _of_one(vm: Vm, me: int | None, differs: bool, missing: Sequence[str]) -> It
         text = f"{name} is defined here with another text than on {owner}, whose text replaces it when the VM comes here"
         yield Finding(WARNING, "vms", f"{text}: edit it on {owner}, and undefine it here")
     for what in missing if vm["nodes"] is None or me in vm["nodes"] else ():
-        yield Finding(WARNING, "vms", f"{name} does not start here: there is no {what}")
+        yield Finding(WARNING, "vms", f"{name} does not start here: there is no {what}", code=codes.DISK_MISSING, vm=name)
 
 
 def _volumes(found: Found) -> Iterator[Finding]:
     """Check the storage hook, and that each member has exactly the volumes of its VMs active."""
     settings = found.settings.vms
     if not os.access(settings.storage_hook, os.X_OK):
-        yield Finding(ERROR, "volumes", "no program exists at this path, or it is not executable", settings.storage_hook)
+        yield Finding(ERROR, "volumes", NO_PROGRAM, settings.storage_hook, code=codes.VOLUMES)
     if (told := _ask(found)) is None:
         return
     names, members = vm_text.names_of(told["nodes"]), [node for node in told["nodes"] if node["storages"] is not None]
     lost = [(node["id"], each) for node in members for each in settings.volume_groups() if each not in (node["storages"] or ())]
-    wrong = [Finding(WARNING, "volumes", f"{vm_text.called(names, node)} does not reach {group}") for node, group in lost]
-    wrong += [each for vm in told["vms"] if vm["to"] is None for each in _misplaced(vm, names)]
+    wrong = [_of_volume(found, node, f"{vm_text.called(names, node)} does not reach {group}") for node, group in lost]
+    wrong += [each for vm in told["vms"] if vm["to"] is None for each in _misplaced(found, vm, names)]
     yield from wrong or [Finding(OK, "volumes", "each volume is active only where its VM runs")]
 
 
-def _misplaced(vm: Vm, names: dict[int, str]) -> Iterator[Finding]:
+def _of_volume(found: Found, node: int, text: str, vm: str = "") -> Finding:
+    """Every member sees the volumes of all, but reports only its own."""
+    here = found.status is not None and found.status["node"]["id"] == node
+    return Finding(WARNING, "volumes", text, code=codes.VOLUMES if here else "", vm=vm)
+
+
+def _misplaced(found: Found, vm: Vm, names: dict[int, str]) -> Iterator[Finding]:
     there = {each["node"] for each in vm["instances"]}
     allowed = there | ({vm["node"]} if vm["state"] == "starting" else set())
     for volume in vm["volumes"]:
         for node in sorted(set(volume["active"]) - allowed):
             text = f"{volume['path']} is active on {vm_text.called(names, node)}, where {vm['name']} does not run"
-            yield Finding(WARNING, "volumes", f"{text}; if that lasts, the log there has the reason (volume-failed)")
+            yield _of_volume(found, node, f"{text}; if that lasts, the log there has the reason (volume-failed)", vm["name"])
         for node in sorted(there.difference(volume["active"])):
             text = f"{vm_text.called(names, node)} has {vm['name']}, but has not reported {volume['path']} as active"
             yield Finding(WARNING, "volumes", text)

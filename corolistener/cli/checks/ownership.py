@@ -13,6 +13,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, 
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.cli.common.libvirt_defaults import MOST
+from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
 from corolistener.host import files
 from corolistener.integrations.libvirt_hook.sources import ids_of
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from corolistener.effects.vm.audit import Use
 
 SETTING = re.compile(rb"^[ \t]*dynamic_ownership[ \t]*=[ \t]*([0-9]+)", re.MULTILINE)
-OPENS = 'while [ $# -gt 0 ]; do test -r "$2" && test "$1" "$2"; echo $?; shift 2; done'
+OPENS = 'while [ $# -gt 0 ]; do test "$1" "$2" && { test "$1" != -w || test -r "$2"; }; echo $?; shift 2; done'
 """Asks the kernel, and so an NFS server too. An `open` could recall a delegation, and makes udev renew a device."""
 
 
@@ -63,7 +64,7 @@ def check(found: Found) -> Iterator[Finding]:
         yield Finding(NOTE, "vms", f"{harm}: {mend}", libvirt_defaults.QEMU_CONF)
     elif (hook := _hook()) and PROTECTS not in hook:
         harm = "libvirt takes a shared image from the VM that runs elsewhere when an old instance ends here"
-        yield Finding(ERROR, "vms", f"{harm}: `corolistener hooks install`", libvirt_defaults.QEMU_CONF)
+        yield Finding(ERROR, "vms", f"{harm}: `corolistener hooks install`", libvirt_defaults.QEMU_CONF, code=codes.HOOK)
 
 
 def _hook() -> str:
@@ -85,18 +86,28 @@ def _is_given(use: "Use") -> bool:
     return use.given and Path(use.path).is_block_device()
 
 
+def _access(use: "Use", chowns: bool) -> str:
+    """Return the option of `test`. QEMU's user must only reach a disk that libvirt can give to it."""
+    if chowns and os.access(use.path, os.W_OK):
+        return "-e"
+    return "-w" if use.writes else "-r"
+
+
 def _closed(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
     """Try the disks of one user. In libvirt's `label`, USER:GROUP, a plus sign marks a number."""
     try:
         uid, gid = ids_of(label)
     except KeyError:
-        yield Finding(ERROR, "vms", f"a VM must run as {label}, and this node has no such user or group")
+        yield Finding(
+            ERROR, "vms", f"a VM must run as {label}, and this node has no such user or group", code=codes.DISK_UNUSABLE
+        )
         return
     user = str(uid)
     with contextlib.suppress(KeyError):
         user = pwd.getpwuid(uid).pw_name
+    chowns = not is_off()
     own = [use for use in uses if use.user == label]
-    words = ["/bin/sh", "-c", OPENS, "sh", *(word for use in own for word in ("-w" if use.writes else "-r", use.path))]
+    words = ["/bin/sh", "-c", OPENS, "sh", *(word for use in own for word in (_access(use, chowns), use.path))]
     groups = os.getgrouplist(user, gid)
     said = subprocess.check_output(words, user=uid, group=gid, extra_groups=groups, cwd="/", text=True, timeout=local_s())
     for use, status in zip(own, said.split(), strict=True):
@@ -105,4 +116,4 @@ def _closed(label: str, uses: Sequence["Use"]) -> Iterator[Finding]:
                 "`corolistener hooks install`" if _is_given(use) else f"chown {user} it, and let that user enter its directory"
             )
             text = f"{use.vm} does not start here, because QEMU's user {user} cannot open this disk: {mend}"
-            yield Finding(ERROR, "vms", text, use.path)
+            yield Finding(ERROR, "vms", text, use.path, code=codes.DISK_UNUSABLE, vm=use.vm)

@@ -12,6 +12,7 @@ from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import libvirt_defaults
+from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
 from corolistener.host import kernel, systemd
 from corolistener.host.local_node import node_here
@@ -125,7 +126,7 @@ def _hook(found: Found) -> Iterator[Finding]:
     if not os.access(hook, os.X_OK):
         harm = "users can start VMs on the wrong node, and libvirt may take an image from a VM that runs elsewhere"
         text = f"libvirt's hook is not installed, so {harm}: `corolistener hooks install`"
-        yield Finding(WARNING if kind.locks else ERROR, "vms", text, hook)
+        yield Finding(WARNING if kind.locks else ERROR, "vms", text, hook, code=codes.HOOK)
         return
     written = os.stat(hook).st_ctime
     if older := [name for name, since in _hypervisors(kind.daemon).items() if since < written]:

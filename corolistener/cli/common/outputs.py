@@ -42,7 +42,7 @@ class Finding(TypedDict):
     text: Annotated[str, "The result as human-readable text."]
     path: Annotated[str, "The file that the result refers to, or an empty string."]
     line: Annotated[int, "The line in this file, or 0."]
-    code: Annotated[str, "The code of a problem, as in `status`. Empty for a finding about this machine."]
+    code: Annotated[str, "The code of a problem, as in `status`. Empty for most findings about this machine."]
 
 
 class ConfigVersion(FileVersion):

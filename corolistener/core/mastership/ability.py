@@ -16,7 +16,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.health import WHY_MOST, Condition, Health
 from corolistener.core.model.levels import UNABLE_SINCE
 from corolistener.core.protocol.actions import Multicast
-from corolistener.core.protocol.events import Probed, UplinksChanged
+from corolistener.core.protocol.events import Probed, SelfChecked, UplinksChanged
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Able
 from corolistener.ids import Instant, NodeId
@@ -38,6 +38,10 @@ for the longest time. The bar must end, because only a new attempt can show that
 def probed(s: MastershipScope, event: Probed, now: Instant) -> None:
     """Record the result of a check (probe) of this node's machine."""
     s.ability.machine.observed("; ".join(event.problems)[:WHY_MOST], now)
+
+
+def self_checked(s: MastershipScope, event: SelfChecked) -> None:
+    s.ability.findings = event.findings
 
 
 def uplinks_changed(s: MastershipScope, event: UplinksChanged, now: Instant) -> None:
@@ -141,6 +145,7 @@ def health(s: MastershipScope) -> Health:
         database=bool(database_hosts.recorded(s)),
         server=s.config.serving.promotes,
         full=s.storages.full,
+        findings=ability.findings,
         slow=(*s.storages.slow, SLOW_DISK) if s.disk.slow else s.storages.slow,
         examined=s.config.vms.examined,
     )

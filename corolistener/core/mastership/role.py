@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.model.config import Timing
+from corolistener.core.model.findings import Findings
 from corolistener.core.model.lifecycle import Phase
 from corolistener.core.model.rows import Version
 from corolistener.core.model.view import Epoch
@@ -100,6 +101,7 @@ class Ability:
     handovers: int = 0
     fencing: str = ""
     settings: str = ""
+    findings: Findings | None = None
     told: tuple[Epoch, Able] | None = None
 
     @property

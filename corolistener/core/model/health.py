@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from corolistener.core.model.findings import Findings
 from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NeedsId, NodeId, VmName
@@ -68,6 +69,7 @@ class Health:
     - `database`: True if the member's ledger says that the cluster has a database (core/mastership/database_hosts).
     - `server`: True if the member's settings name a PostgreSQL server.
     - `examined`: the needs of VMs that the member's capacity answers for (core/model/needs); '' from an earlier release.
+    - `findings`: the result of the member's self-check; None before the first.
     """
 
     gave_up: bool = False
@@ -82,6 +84,7 @@ class Health:
     slow: tuple[str, ...] = ()
     examined: NeedsId = NeedsId("")
     full: tuple[str, ...] = ()
+    findings: Findings | None = None
 
     @property
     def cut_off(self) -> dict[str, str]:

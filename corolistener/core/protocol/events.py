@@ -6,6 +6,7 @@ from enum import Enum
 from corolistener.core.model.config import Cluster, Config, ConfigId
 from corolistener.core.model.disk import Reading
 from corolistener.core.model.edits import Change
+from corolistener.core.model.findings import Findings
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.migration.transfer import Counters
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -194,6 +195,13 @@ class Probed:
     problems: tuple[str, ...] = ()
     state_disk: str = ""
     """Why data cannot be stored in the state directory, or ''."""
+
+
+@dataclass(frozen=True, slots=True)
+class SelfChecked:
+    """The findings of `corolistener check` on this node. Sent when they change."""
+
+    findings: Findings
 
 
 @dataclass(frozen=True, slots=True)
@@ -574,6 +582,7 @@ Event = (
     | UplinksChanged
     | StoragesChanged
     | RingLinksChanged
+    | SelfChecked
     | CorosyncConfigVersion
     | AddressGone
     | AddressAppeared

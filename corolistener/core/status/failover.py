@@ -21,6 +21,7 @@ from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
 from corolistener.core.model.vm import Vm
+from corolistener.core.status import findings
 from corolistener.core.status.database import database_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
@@ -55,6 +56,7 @@ class Lack(Enum):
     STREAM = "not-streaming"
     LOCKS = "image-locks"
     CONSOLE = "old-console"
+    FINDING = "finding"
     UNKNOWN = "not-known-yet"
 
 
@@ -261,6 +263,12 @@ def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent
     if targets & silent and any(map(needs.needs_of, vms)):
         found.append(_gap(Lack.UNKNOWN, targets & silent))
     return found
+
+
+def finding_gaps(s: StatusScope, lost: Collection[NodeId], vms: Collection[Vm]) -> list[Gap]:
+    """Return what the self-checks of the other members have against the failover of these VMs."""
+    doubted = findings.doubted(s, lost, vms)
+    return [_gap(Lack.FINDING, doubted)] if doubted else []
 
 
 def _device_helps(s: StatusScope, rest: frozenset[NodeId]) -> bool:

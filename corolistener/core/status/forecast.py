@@ -20,7 +20,8 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
     rows, plan = s.replica.ledger.placements, what_if(s, nodes, drained)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))
     targets = {each.node for each in plan.placements}
-    starts = failover.start_gaps(s, [each.vm for each in plan.placements], targets, failover.unanswered(s))
+    vms = [each.vm for each in plan.placements]
+    starts = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, nodes, vms)
     return {
         "placements": [_placement(each, rows[each.vm.name].node) for each in plan.placements],
         "owed": [

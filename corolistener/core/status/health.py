@@ -5,6 +5,7 @@ from corolistener.core.ledger import state_disk
 from corolistener.core.mastership import health
 from corolistener.core.model import needs
 from corolistener.core.model.health import DutyHealth
+from corolistener.core.status import findings
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.status.storages import devices_of, failed_of
 from corolistener.ids import NodeId
@@ -36,6 +37,8 @@ def health_of(s: StatusScope, most: int | None = NAMES_MOST) -> Health:
         "slow": [{"node": node, "storage": name} for node, each in members.items() for name in each.slow],
         "full": sorted({name for each in members.values() for name in each.full}),
         "devices": devices_of(s),
+        "findings": findings.listed(s),
+        "checked": sorted(findings.by_member(s)),
     }
 
 

@@ -25,7 +25,7 @@ def snapshot_of(s: StatusScope) -> tuple[Layout, failover.Bearable]:
     takers, silent = {each.node for each in layout.takers}, failover.unanswered(s)
     for node in s.group.present if bearable.losses else ():
         vms = [row.vm for row in s.replica.ledger.on(node) if row.on]
-        if gaps := failover.start_gaps(s, vms, takers - {node}, silent):
+        if gaps := failover.start_gaps(s, vms, takers - {node}, silent) + failover.finding_gaps(s, (node,), vms):
             return layout, failover.Bearable(0, (node,), tuple(gaps))
     return layout, bearable
 

@@ -1,9 +1,9 @@
-"""Asks a fence agent that is not in the settings yet about itself. Nothing is switched."""
+"""Runs fence agents for commands, without the daemon."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from corolistener.effects.fencing.agent_facts import Facts
-from corolistener.effects.fencing.agents import Agent, FenceAgents
+from corolistener.effects.fencing.agents import Agent, Asked, FenceAgents
 from corolistener.ids import NodeId
 
 
@@ -26,8 +26,17 @@ async def validate(agent: Agent, names: Mapping[int, str], facts: Facts) -> None
         await runner.close()
 
 
-def _runner(names: Mapping[int, str]) -> FenceAgents:
+async def power_states(agents: Sequence[Agent], names: Mapping[int, str], nodes: Sequence[int]) -> dict[int, list[Asked]]:
+    """Ask for the power of these nodes. They are asked in turn, because a PDU may allow only one session."""
+    runner = _runner(names, agents)
+    try:
+        return {node: await runner.test(NodeId(node)) for node in nodes}
+    finally:
+        await runner.close()
+
+
+def _runner(names: Mapping[int, str], agents: Sequence[Agent] = ()) -> FenceAgents:
     async def linked(node: NodeId) -> bool:
         return True
 
-    return FenceAgents((), {NodeId(node): name for node, name in names.items()}, NodeId(0), linked, lambda *_: None)
+    return FenceAgents(agents, {NodeId(node): name for node, name in names.items()}, NodeId(0), linked, lambda *_: None)

@@ -13,6 +13,7 @@ from corolistener.effects.vm.domain_xml import canonical
 from corolistener.effects.vm.inspection import DEFINITION
 from corolistener.effects.vm.storages import POOL
 
+FILE_POOLS = ("dir", "fs", "netfs")
 DAC = "seclabel[@model='dac']"
 
 
@@ -104,18 +105,28 @@ def _missing(connection: Connection, top: ElementTree.Element, groups: Collectio
         path, pool = source.get("file") or source.get("dev"), source.get("pool")
         if source.get("startupPolicy") == "optional":
             continue
-        if path and os.path.dirname(path) not in groups and not os.path.exists(path):
+        if path and os.path.dirname(path) not in groups and _is_absent(path):
             yield f"disk {path}"
         elif pool and (lack := _lack(connection, pool, source.get("volume", ""))):
             yield lack
 
 
+def _is_absent(path: str) -> bool:
+    try:
+        os.stat(path)
+    except OSError as error:
+        return not isinstance(error, PermissionError)  # a share that squashes root may still admit QEMU
+    return False
+
+
 def _lack(connection: Connection, name: str, volume: str) -> str:
-    """Return what is missing of a pool and its volume, or ''."""
+    """Return what is missing of a pool and its volume, or ''. libvirt's list may be old, and a start refreshes it."""
     lack = f"active pool {name}"
     with contextlib.suppress(libvirt.libvirtError):
         if (pool := connection.storagePoolLookupByName(name)).isActive():
             lack = f"volume {volume} in pool {name}"
-            pool.storageVolLookupByName(volume)
+            top = ElementTree.fromstring(pool.XMLDesc())
+            if top.get("type") in FILE_POOLS and _is_absent(os.path.join(top.findtext("target/path", ""), volume)):
+                pool.storageVolLookupByName(volume)
             return ""
     return lack

@@ -1,0 +1,109 @@
+"""Runs `corolistener check` regularly, as a process of its own, and gives its findings to the core (design.md#self-check)."""
+
+import asyncio
+import os
+
+import msgspec
+
+from corolistener.answers.changes import Checked
+from corolistener.core.model import findings
+from corolistener.core.model.findings import Findings, NodeFinding
+from corolistener.core.protocol.events import SelfChecked
+from corolistener.daemon.control.sessions import Request, Sessions
+from corolistener.daemon.control.verbs import verb
+from corolistener.daemon.node.node import Node
+from corolistener.daemon.process.clock import now
+from corolistener.diagnosis.rounds import Rounds
+from corolistener.errors import RequestRefused
+from corolistener.host.programs import Programs, how, own_command
+from corolistener.host.ticks import tick
+from corolistener.settings.schema import PATH
+from corolistener.wire.control.self_check import CheckReport
+
+TICK_S = 5.0
+LIMIT_S = 900
+"""Longer than `check` waits on the busiest machine."""
+
+
+class SelfCheck:
+    """Also takes the findings of a `check` that root has typed."""
+
+    def __init__(self, node: Node, sessions: Sessions) -> None:
+        self._node = node
+        self._path = os.path.abspath(node.settings.path or PATH)
+        self._programs = Programs()
+        self._rounds = Rounds(now())
+        self._told: Findings | None = None
+        sessions.serve(self)
+
+    @verb("checked", polled=True)
+    async def _checked(self, request: Request) -> Checked:
+        """Take the `findings` of `corolistener check`, if it has read the daemon's file of `settings`."""
+        try:
+            report = msgspec.convert(request.args, CheckReport)
+        except msgspec.ValidationError as error:
+            raise RequestRefused("bad-request", f"checked: {error}") from None
+        if self._node.settings.cluster.self_check_s and report.settings == self._path and self._is_calm():
+            self._rounds.typed(report, now())
+        return {"changed": self._tell()}
+
+    async def run(self) -> None:
+        """Run until cancelled."""
+        try:
+            while True:
+                await tick(TICK_S)
+                every_ms = self._node.settings.cluster.self_check_s * 1000
+                if not every_ms:
+                    self._rounds.typed(CheckReport("", ()), now())
+                elif self._rounds.is_due(every_ms, now()) and self._is_calm():
+                    await self._round(every_ms)
+                self._tell()
+        finally:
+            self._programs.close()
+
+    def _is_calm(self) -> bool:
+        """Return False during an outage. The diagnosis shows it anyway, and findings about it would outlast it."""
+        status = self._node.status()
+        if status["mode"] != "running" or not status["lease"]["valid"] or status["verdict"]["state"] == "waits":
+            return False
+        return all(each["node"] != status["node"]["id"] for each in status["health"]["storages"])
+
+    async def _round(self, every_ms: int) -> None:
+        node = self._node
+        began = now()
+        agents = self._rounds.asks_agents(every_ms * (len(node.core.files().nodes) - 1), began)
+        report = await self._check(agents)
+        if self._is_calm():
+            self._rounds.ran(report, agents, began, now())
+
+    async def _check(self, agents: bool) -> CheckReport:
+        words = [*own_command(self._node.settings.path), "check", "--for-daemon"]
+        if not agents:
+            words.append("--no-agents")
+        try:
+            async with asyncio.timeout(LIMIT_S):
+                program, answer = await self._programs.output(words, b"")
+            return msgspec.json.decode(answer, type=CheckReport)
+        except TimeoutError:
+            why = f"has not ended within {LIMIT_S} s"
+        except OSError as error:
+            why = f"cannot be started: {error.strerror}"
+        except msgspec.DecodeError:
+            why = f"has ended with {how(program.code)}"
+        return CheckReport("", (NodeFinding(findings.OTHER, "check", f"`corolistener check` {why}"),), complete=False)
+
+    def _tell(self) -> bool:
+        """Log and report a change. Return whether the findings differ."""
+        found = self._rounds.findings
+        if found is None or found == self._told:
+            return False
+        before = {each.key for each in self._told or ()}
+        current = {each.key for each in found}
+        for each in found:
+            if each.key not in before:
+                self._node.log.say("check-found", problem=each.code, why=each.text)
+        for code, subject in sorted(before - current):
+            self._node.log.say("check-mended", problem=code, subject=subject)
+        self._told = found
+        self._node.take([SelfChecked(found)])
+        return current != before
