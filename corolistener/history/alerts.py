@@ -9,6 +9,8 @@ from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, REPLICATION, VMS_WA
 
 Due = dict[str, dict[str, int]]
 """For each topic, its current subjects, each with the time from which it is due. A topic is missing while it is unknown."""
+NEVER = 2**62
+"""The time of a subject that is current, and must not be sent yet."""
 STORED_MS = 2000
 """The time that the nodes get to store the end of an incident, because its text is read from their stores."""
 ENDED_MOST, ENDED_MS = 50, 24 * 3_600_000

@@ -14,7 +14,7 @@ from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import Action, Answer, BeatDisk, FeedWatchdog, Multicast, SetDeadline
 from corolistener.core.protocol.events import Delivered, Event, Finished, InstanceChanged, TimePassed
-from corolistener.core.protocol.log_codes import Note
+from corolistener.core.protocol.log_codes import NodeLost, Note
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.questions import Questions
 from corolistener.core.status.vms import Selection
@@ -75,6 +75,8 @@ class Chronicle:
             if isinstance(action, Note):
                 if action.loss is not None:
                     self._tracker.lost(action.loss, step.now, lambda node: self._heard.get(node, step.now))
+                if isinstance(action.loss, NodeLost):
+                    self._findings.lost.add(action.loss.node)
                 news = True
             elif isinstance(action, SetDeadline):  # the master's pulse: the reason why a VM waits may change with time
                 news = news or bool(self._waiting)
@@ -106,6 +108,7 @@ class Chronicle:
         self.flush()
         status, page = self._status(), self._core.vms(Selection(most=PAGE))
         cluster, nodes = overview(status, page["nodes"])
+        self._findings.lost -= {node["id"] for node in nodes if node["member"]}
         self._answer("cluster-state", None, cluster, epoch=cluster["epoch"] or "0.0")
         for node in nodes:
             self._answer("node-state", node["id"], node, node=node["id"])

@@ -49,6 +49,7 @@ class Findings:
 
     - `ended`: the ids of incidents that have ended and were not collected yet.
     - `stuck`: the VMs that should run, and that no node starts.
+    - `lost`: the nodes whose present absence has begun with an incident.
     - `wanted`: True if notifications need the chronicle, even without a store.
 
     Two kinds of incidents are omitted. If the cluster has continued without this node, the other nodes report the incident. If
@@ -61,6 +62,15 @@ class Findings:
         self.ended: deque[str] = deque(maxlen=100)
         self.stuck: tuple[str, ...] = ()
         self.wanted = False
+        self.lost: set[NodeId] = set()
+
+    @property
+    def has_outage(self) -> bool:
+        return self._memory.outage is not None and self._ours(self._memory.outage)
+
+    @property
+    def has_failed_links(self) -> bool:
+        return self._memory.network is not None and self._ours(self._memory.network)
 
     def open(self) -> list[str]:
         """Return the id of the latest failure of each open incident."""

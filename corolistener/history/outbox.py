@@ -12,8 +12,23 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from corolistener.history.alerts import ENDED_MS, Due
-from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, TOPICS, Claim, Job, Notice, Outcome, Result, Tested, Told
+from corolistener.history.alerts import ENDED_MS, NEVER, Due
+from corolistener.wire.notices import (
+    ANNOUNCES,
+    NO_QUORUM,
+    OPEN,
+    OVER,
+    PROBLEM,
+    PROBLEM_OVER,
+    TOPICS,
+    Claim,
+    Job,
+    Notice,
+    Outcome,
+    Result,
+    Tested,
+    Told,
+)
 
 RETRIES_MS = (5000, 15_000, 60_000, 180_000, *[600_000] * 5)
 """The pauses between the attempts of the whole cluster. After the last attempt, the notification is given up."""
@@ -28,7 +43,7 @@ SETTLE_MS = 2000
 """The pause after a node has joined, in which the nodes exchange what they have sent."""
 BURST, BURST_MS, GAP_MS = 3, 3_600_000, 900_000
 """After BURST notifications of a topic within BURST_MS, the next ones are GAP_MS apart. Each has all new subjects."""
-FORGET_MS = {NO_QUORUM: 0, OVER: ENDED_MS}
+FORGET_MS = {NO_QUORUM: 0, OVER: ENDED_MS, PROBLEM_OVER: ENDED_MS}
 FORGET_OTHERS_MS = 60_000
 """A subject can be notified again when it has been gone for this time."""
 MEMORY = "notifications"
@@ -50,6 +65,7 @@ class Kept(msgspec.Struct):
     ended: list[str] = []
     told: dict[str, dict[str, list[str]]] = {}
     failures: dict[str, Failure] = {}
+    witnessed: list[str] = []
 
 
 def recalled(data: object, age_s: float) -> Kept:
@@ -58,7 +74,7 @@ def recalled(data: object, age_s: float) -> Kept:
         kept = msgspec.convert(data, Kept)
     except msgspec.ValidationError:
         return Kept()
-    return kept if age_s * 1000 < ENDED_MS else Kept([], kept.told, kept.failures)
+    return kept if age_s * 1000 < ENDED_MS else Kept([], kept.told, kept.failures, kept.witnessed)
 
 
 @dataclass(slots=True)
@@ -69,6 +85,7 @@ class Slot:
     - `holder`, `until`: the winner of the claim, and when the claim expires. `asked`: the time of this node's unheard claim.
     - `failures`, `own_failures`, `retry_at`: the failed attempts of all nodes and of this node, and the end of the pause.
     - `sent`: the times of the last notifications.
+    - `witnessed`: the told problems that this node has seen itself. Only such a node can know of the end.
     """
 
     told: set[str]
@@ -81,6 +98,7 @@ class Slot:
     own_failures: int = 0
     retry_at: int = 0
     sent: deque[int] = field(default_factory=lambda: deque(maxlen=BURST))
+    witnessed: set[str] = field(default_factory=set)
 
     def rests(self, now: int) -> bool:
         limited = len(self.sent) == BURST and now < min(self.sent[0] + BURST_MS, self.sent[-1] + GAP_MS)
@@ -101,6 +119,8 @@ class Outbox:
         self._slots: dict[tuple[str, str], Slot] = {}
         self._due: Due = {}
         self._quiet_until = 0
+        self._delay_ms = FORGET_OTHERS_MS
+        self._witnessed = kept.witnessed
         self.failures = dict(kept.failures)
 
     def configure(self, channels: Collection[str], ended: Collection[str]) -> None:
@@ -111,26 +131,36 @@ class Outbox:
             for channel in channels
             for topic in TOPICS
         }
+        for channel in channels:
+            self._slots[channel, PROBLEM].witnessed.update(self._witnessed)
+        self._witnessed = []
         self._kept = {}
         self.failures = {channel: each for channel, each in self.failures.items() if channel in channels}
 
-    def told(self) -> dict[str, dict[str, list[str]]]:
-        """Return the value for `Kept.told`."""
+    def _told(self) -> dict[str, dict[str, list[str]]]:
         found: dict[str, dict[str, list[str]]] = {}
         for (channel, topic), slot in self._slots.items():
             found.setdefault(channel, {})[topic] = sorted(slot.told)
         return found
 
-    def tick(self, due: Due, now: int) -> Iterator[Notice | Job]:
-        """Claim what is due. Call this about once a second."""
+    def kept(self, ended: Collection[str]) -> Kept:
+        """Return what the next process needs."""
+        witnessed = {each for slot in self._slots.values() for each in slot.witnessed}
+        return Kept(list(ended), self._told(), dict(self.failures), sorted(witnessed))
+
+    def tick(self, due: Due, now: int, delay_ms: int = FORGET_OTHERS_MS) -> Iterator[Notice | Job]:
+        """Claim what is due. Call this about once a second. A problem is over when it has been gone for `delay_ms`."""
+        self._delay_ms = delay_ms
         self._due = due
         for (channel, topic), slot in self._slots.items():
-            if topic in due:
-                _forget(slot, due[topic], now, FORGET_MS.get(topic, FORGET_OTHERS_MS))
+            if topic == PROBLEM:
+                slot.witnessed = slot.told & {*slot.witnessed, *due.get(PROBLEM, ())}
+            if (current := self._current(channel, topic)) is not None:
+                _forget(slot, current, now, FORGET_MS.get(topic, FORGET_OTHERS_MS))
             if slot.holder is not None and now >= slot.until:
                 slot.holder = None
             claim = Claim(channel, topic, slot.salt or f"{self._seed}.{now}")
-            if slot.holder is not None or now < self._quiet_until or not self._subjects(slot, topic, now):
+            if slot.holder is not None or now < self._quiet_until or not self._subjects(slot, claim, now):
                 slot.asked = None
             elif slot.asked is None:
                 slot.asked = now
@@ -138,9 +168,28 @@ class Outbox:
             elif now >= slot.asked + UNHEARD_MS:
                 yield from self._claimed(slot, self._me, claim, now)
 
-    def _subjects(self, slot: Slot, topic: str, now: int) -> tuple[str, ...]:
+    def _current(self, channel: str, topic: str) -> Mapping[str, int] | None:
+        """Return the subjects of a topic with their times; None while they are unknown."""
+        if topic != PROBLEM_OVER or PROBLEM not in self._due:
+            return self._due.get(topic)
+        problems = self._slots[channel, PROBLEM]
+        return {each: at + self._delay_ms for each, at in problems.gone.items() if each in problems.witnessed}
+
+    def _mark(self, channel: str, topic: str, subjects: Collection[str]) -> None:
+        """Record that subjects need no notification. The beginning and the end of a problem make each other due again."""
+        self._slots[channel, topic].told.update(subjects)
+        if topic == PROBLEM:
+            self._slots[channel, PROBLEM_OVER].told.difference_update(subjects)
+        elif topic == PROBLEM_OVER:
+            self._slots[channel, PROBLEM].told.difference_update(subjects)
+            self._slots[channel, PROBLEM].witnessed.difference_update(subjects)
+        elif topic in ANNOUNCES:
+            self._mark(channel, PROBLEM, [ANNOUNCES[topic]])
+
+    def _subjects(self, slot: Slot, claim: Claim, now: int) -> tuple[str, ...]:
         """Return the subjects to send now. If one is due, all others go with it, so a mass failure is one message."""
-        untold = {name: at for name, at in self._due.get(topic, {}).items() if name not in slot.told}
+        current = self._current(claim.channel, claim.topic) or {}
+        untold = {name: at for name, at in current.items() if name not in slot.told and at != NEVER}
         return tuple(untold) if untold and min(untold.values()) <= now and not slot.rests(now) else ()
 
     def heard(self, node: int, notice: Notice, now: int) -> Iterator[Notice | Job]:
@@ -152,9 +201,14 @@ class Outbox:
         elif isinstance(notice, Claim):
             yield from self._claimed(slot, node, notice, now)
         elif isinstance(notice, Told):
-            slot.told.update(notice.subjects)
+            self._informed(notice)
         elif node != self._me:  # `finished` has applied this node's result
             self._ended(slot, node, notice, now)
+
+    def _informed(self, told: Told) -> None:
+        """A node that was cut off may know only the end of an earlier episode of a current problem."""
+        lasting = self._due.get(PROBLEM, {}) if told.topic == PROBLEM_OVER else {}
+        self._mark(told.channel, told.topic, [each for each in told.subjects if each not in lasting])
 
     def _claimed(self, slot: Slot, node: int, claim: Claim, now: int) -> Iterator[Notice | Job]:
         if slot.holder is not None:
@@ -162,7 +216,7 @@ class Outbox:
         slot.holder, slot.until, slot.salt, slot.asked = node, now + CLAIM_MS, claim.salt, None
         if node != self._me:
             return
-        if subjects := self._subjects(slot, claim.topic, now):
+        if subjects := self._subjects(slot, claim, now):
             salt = "" if claim.topic in (OVER, OPEN) else claim.salt  # the id of an incident does not recur
             digest = hashlib.sha256(repr((self._cluster, salt, sorted(subjects))).encode()).hexdigest()
             yield Job(claim.channel, claim.topic, subjects, f"{claim.topic}.{digest[:20]}")
@@ -177,6 +231,8 @@ class Outbox:
         result = Result(job.channel, job.topic, job.subjects if final else (), outcome.why)
         if slot is not None:
             self._ended(slot, self._me, result, now)
+            if job.topic == PROBLEM:  # it may have ended during the attempt
+                slot.witnessed.update(result.subjects)
         return result
 
     def _ended(self, slot: Slot, node: int, result: Result, now: int) -> None:
@@ -187,7 +243,7 @@ class Outbox:
         elif result.subjects:
             self.failures.pop(result.channel, None)
         if result.subjects:
-            slot.told.update(result.subjects)
+            self._mark(result.channel, result.topic, result.subjects)
             slot.sent.append(now)
             slot.reset()
         elif result.why:
@@ -204,13 +260,14 @@ class Outbox:
                 yield from [Claim(channel, topic, slot.salt)] * bool(joined)
             elif slot.holder not in members:
                 slot.holder = None
-            if joined and speaks and (current := sorted(slot.told & self._due.get(topic, {}).keys())):
-                yield Told(channel, topic, tuple(current))
+            current = slot.told if topic == PROBLEM_OVER else slot.told & self._due.get(topic, {}).keys()
+            if joined and speaks and current:
+                yield Told(channel, topic, tuple(sorted(current)))
 
 
 def _forget(slot: Slot, current: Mapping[str, int], now: int, after_ms: int) -> None:
     """Forget the subjects that are over, and the attempts if nothing is left to send."""
     slot.gone = {each: slot.gone.get(each, now) for each in slot.told - current.keys()}
-    slot.told -= {each for each, since in slot.gone.items() if now >= since + after_ms}
-    if slot.holder is None and slot.told >= current.keys():
+    slot.told -= {each for each, since in slot.gone.items() if now >= since + after_ms} - slot.witnessed
+    if slot.holder is None and all(each in slot.told or at == NEVER for each, at in current.items()):
         slot.reset()

@@ -7,8 +7,14 @@ import msgspec
 
 GROUP = "corolistener.notify"
 MAIL, WEBHOOK = CHANNELS = ("mail", "webhook")
-OVER, OPEN, NO_QUORUM, VMS_WAIT, REPLICATION = TOPICS = ("incident", "incident-open", "no-quorum", "vms-wait", "replication")
-"""The topics. Their subjects are: ids of incidents (twice), one fixed word, names of VMs, and ids of nodes."""
+OVER, OPEN, NO_QUORUM, VMS_WAIT, REPLICATION = ("incident", "incident-open", "no-quorum", "vms-wait", "replication")
+"""Their subjects are: ids of incidents (twice), one fixed word, names of VMs, and ids of nodes."""
+PROBLEM = "problem"
+PROBLEM_OVER = "problem-over"
+"""The subjects of these two are keys of problems (diagnosis/lasting)."""
+TOPICS = (OVER, OPEN, NO_QUORUM, VMS_WAIT, REPLICATION, PROBLEM, PROBLEM_OVER)
+ANNOUNCES = {VMS_WAIT: "vms-down", REPLICATION: "replication-broken"}
+"""The problems whose beginning has a topic of its own."""
 
 
 class Claim(msgspec.Struct, frozen=True, tag="Claim"):

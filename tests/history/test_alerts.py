@@ -6,11 +6,20 @@ from itertools import pairwise
 import msgspec
 import pytest
 from daemon.chronicled import Chronicled
+from diagnosis.examples import DUTY, answers
 
+from corolistener.answers.members import Info
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.status.vms import Selection
+from corolistener.diagnosis.lasting import Key, Lasting, look_ms
+from corolistener.diagnosis.problems import diagnosed, problems
+from corolistener.diagnosis.rule import RULES
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
+from corolistener.history.memory import Findings, Memory
 from corolistener.wire import notices
+from corolistener.wire.control.layout import layout_frame
+from corolistener.wire.control.older import filled
 from corolistener.wire.notices import Job, Outcome
 
 DELAY_MS = 60_000
@@ -24,6 +33,25 @@ class Member:
         self.daemon, self.me, self.group = scribe.daemon, scribe.daemon.config.me, set()
         self.alerts = Alerts(scribe.core, scribe.findings, self.daemon.now(), kept.ended)
         self.outbox = outbox.Outbox(self.me, "c", str(id(self)), kept)
+        self.lasting = Lasting(scribe.findings, self.daemon.now(), kept.witnessed)
+        self.looked_at = self.daemon.now()
+
+    def tick(self):
+        now = self.daemon.now()
+        if now >= self.looked_at + look_ms(DELAY_MS):
+            self.looked_at = now
+            self.lasting.look(diagnosed(self.request), now, DELAY_MS)
+        return self.outbox.tick(self.alerts.look(now, DELAY_MS) | self.lasting.due, now, DELAY_MS)
+
+    def request(self, verb, args):
+        core = self.daemon.pump.core
+        return {
+            "status": lambda: core.status(self.daemon.now()),
+            "vms": lambda: core.vms(Selection(most=0)),
+            "info": lambda: filled(Info, {}),
+            "failover": core.failover,
+            "layout": lambda: layout_frame(core),
+        }[verb]()
 
 
 class Notified(Chronicled):
@@ -52,11 +80,11 @@ class Notified(Chronicled):
             if old != each.group:
                 joined = {it.me for it in each.group - old} if old else {each.me}
                 queue += ((each, it) for it in each.outbox.regrouped({it.me for it in each.group}, joined, each.daemon.now()))
-            queue += ((each, it) for it in each.outbox.tick(each.alerts.look(each.daemon.now(), DELAY_MS), each.daemon.now()))
+            queue += ((each, it) for it in each.tick())
         while queue:
             queue += self._do(*queue.popleft())
         for each in alive:
-            self.kept[each.me] = msgspec.to_builtins(outbox.Kept(list(each.alerts.ended), each.outbox.told()))
+            self.kept[each.me] = msgspec.to_builtins(each.outbox.kept(each.alerts.ended))
         self.teller.w.heap.after(1000, self._tick)
 
     def _do(self, member, it):
@@ -154,6 +182,60 @@ def test_broken_replication_is_reported_once(tmp_path):
     assert cluster.run("fault server-cut n3", "advance 20s", "fault-ends server-cut n3", "advance 70s") == []
     assert cluster.run("fault server-cut n3", "advance 150s") == ["replication"]
     assert cluster.sent[0][2].subjects == ("3",)
+    assert cluster.run("fault-ends server-cut n3", "advance 120s") == ["problem-over", "replication"]
+
+
+def test_a_lasting_problem_and_its_end_are_sent_once_whoever_restarts(cluster):
+    assert cluster.run("disarm n1 cables", "advance 40s", "arm n1", "advance 70s") == []
+    assert cluster.run("disarm n1 cables", "advance 90s") == ["problem"]
+    assert cluster.sent[0][2].subjects == ("disarmed",)
+    assert cluster.run(*restarts(1, 2, 3), "advance 120s") == ["problem"]
+    assert cluster.run("arm n1", *restarts(1, 2, 3), "advance 180s") == ["problem", "problem-over"]
+    assert cluster.run("disarm n1 cables", "advance 90s") == ["problem", "problem", "problem-over"]
+
+
+def test_two_read_only_slaves_are_one_message(cluster):
+    assert cluster.run("fault read-only n2", "fault read-only n3", "advance 200s") == ["problem"]
+    assert {"state-disk-failed 2 n2", "state-disk-failed 3 n3"} <= set(cluster.sent[0][2].subjects)
+
+
+def test_a_node_that_has_missed_the_end_does_not_repeat_it(cluster):
+    cluster.run("panic n1 smoke", "advance 90s", "daemon-stop n3", "advance 10s", "kill n3", "recover n1", "advance 100s")
+    assert cluster.run("power n3", "advance 150s") == ["problem", "problem-over"]
+
+
+def test_a_node_that_stays_away_is_reported_unless_an_incident_has_done_that(cluster):
+    assert cluster.run("kill n3", "advance 700s", "power n3", "advance 30s") == ["incident"]
+    assert cluster.run("daemon-stop n3", "advance 20s", "kill n3", "advance 540s") == ["incident"]
+    assert cluster.run("advance 90s") == ["incident", "problem"]
+    assert "node-absent 3 n3" in cluster.sent[1][2].subjects
+
+
+@pytest.mark.parametrize("code", sorted(RULES.keys() - {"no-quorum", "no-lease", "daemon-broken", *notices.ANNOUNCES.values()}))
+def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
+    """The other codes have topics of their own."""
+    lasting = Lasting(Findings(Memory()), 0)
+    well, unwell = answers(), answers(code)
+    if code == "duty-doubtful":
+        unwell["health"]["duties"] = [DUTY | {"state": "unwatched"}]
+    well["health"]["checked"] = [1, 2, 3]
+
+    def due_at(now):
+        if now % look_ms(DELAY_MS) == 0:
+            given = unwell if 0 < now < 800_000 else well
+            lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+        return lasting.due
+
+    sent = [(at, job.topic) for at, job in alone(due_at, 1000)[0] for each in job.subjects if Key.parsed(each).code == code]
+    if RULES[code].level == "error":
+        assert sent == [(80, "problem"), (860, "problem-over")]
+    else:
+        assert [topic for _, topic in sent] == ([] if RULES[code].level == "note" else ["problem", "problem-over"])
+
+
+def test_a_broken_daemon_is_reported(cluster):
+    cluster.run("at 0ms poisoned n3 one", "advance 90s")
+    assert (3, "no-quorum") in [(node, job.topic) for _, node, job in cluster.sent]
 
 
 def alone(due_at, seconds, why="", hears=True):

@@ -13,13 +13,14 @@ from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import diagnosed, sentence
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import started
 from corolistener.text import database_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
-from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, REPLICATION, VMS_WAIT, Job
+from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, PROBLEM, PROBLEM_OVER, REPLICATION, VMS_WAIT, Job
 from corolistener.wire.pull import TEXT_MOST
 
 TEST = "test"
@@ -82,18 +83,21 @@ def _kind(job: Job, node: str) -> tuple[str, Callable[[str | None, Sequence[str]
     The function yields a better subject or '', and then the lines of the body.
     """
     names, count = vm_text.enumerated(job.subjects, 3), len(job.subjects)
+    codes = vm_text.enumerated(sorted({Key.parsed(each).code for each in job.subjects}), 3)
     kinds = {
         OVER: (f"incident {names} is over" if count == 1 else f"incidents {names} are over", _incidents, "incident list"),
         OPEN: (f"incident {names} is not over", _incidents, "incident list"),
         NO_QUORUM: (f"no quorum on {node}", _quorum, "status"),
         VMS_WAIT: (f"{vm_text.count(count)} should run and cannot: {names}", _vms, "vm list"),
         REPLICATION: ("the replication of the database is broken", _replication, "database status"),
+        PROBLEM: (f"a problem lasts: {codes}", _lasting, "status"),
+        PROBLEM_OVER: (f"no longer a problem: {codes}", _mended, "status"),
     }
     return kinds.get(job.topic, (f"test message from {node}", _test, "status"))
 
 
 def _test(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
-    yield from ("", "This is a test. Notifications about incidents, waiting VMs, replication and quorum arrive in this way.")
+    yield from ("", "This is a test. Notifications about incidents and lasting problems arrive in this way.")
 
 
 def _incidents(config: str | None, ids: Sequence[str]) -> Iterator[str]:
@@ -115,6 +119,33 @@ def _quorum(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
     yield f"No quorum or no lease on {vm_text.enumerated(here)}: {stopped} not run there."
     if len(here) < len(names):
         yield "If the other nodes have a quorum, they go on."
+
+
+def _lasting(config: str | None, keys: Sequence[str]) -> Iterator[str]:
+    with session.reader(config) as daemon:
+        status = diagnosed(daemon.request)
+    found = [each for each in status["problems"] if str(Key.of(each)) in keys]
+    more = f" (and {len(keys) - 1} more)" if len(keys) > 1 else ""
+    yield f"{found[0]['level']}{more}: {found[0]['text']}" if found else ""
+    yield "These problems are new, and last:"
+    yield from _named(keys, vm_text.names_of(status["nodes"]))
+
+
+def _mended(config: str | None, keys: Sequence[str]) -> Iterator[str]:
+    yield ""
+    yield "These problems are over:"
+    yield from _named(keys, session.node_names(config))
+
+
+def _named(keys: Sequence[str], names: dict[int, str]) -> Iterator[str]:
+    for key in sorted(map(Key.parsed, keys)):
+        name = vm_text.called(names, key.node)
+        if not key.node:
+            yield f"- {key.code}"
+        elif key.subject == name:
+            yield f"- {key.code}: {name}"
+        else:
+            yield f"- {key.code}: {key.subject} on {name}"
 
 
 def _problems(config: str | None) -> list[str]:

@@ -1,4 +1,4 @@
-"""Connects the decisions about notifications (history/alerts, history/outbox) to corosync, the disk and the sending processes.
+"""Connects the decisions about notifications (history/alerts, diagnosis/lasting, history/outbox) to corosync and processes.
 
 Each attempt is a process of its own, `corolistener notify deliver`. It has ordinary priority, and reads its job and the
 receiver's secrets from standard input.
@@ -16,6 +16,7 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.ring.side_group import SideGroup
+from corolistener.diagnosis.lasting import Lasting, look_ms
 from corolistener.effects.store.last_words import WordsFile, load
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
@@ -58,9 +59,11 @@ class Notifications:
         kept = outbox.recalled(data, time.time() - written)
         self._outbox = outbox.Outbox(node.config.me, node.config.cluster.name, node.incarnation, kept)
         file = WordsFile(node.settings.paths.state, lambda why: node.log.say("notifications-not-kept", why=why), outbox.MEMORY)
+        lasting = Lasting(self._findings, now(), kept.witnessed)
         try:
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._decide(Alerts(node.core, self._findings, now(), kept.ended), file))
+                tasks.create_task(self._decide(Alerts(node.core, self._findings, now(), kept.ended), lasting, file))
+                tasks.create_task(self._diagnose(lasting))
                 tasks.create_task(self._group.run())
                 while True:
                     tasks.create_task(self._deliver(await self._jobs.get()))
@@ -68,13 +71,28 @@ class Notifications:
             file.close(0.1)
             self._programs.close()
 
-    async def _decide(self, alerts: Alerts, file: WordsFile) -> None:
+    async def _diagnose(self, lasting: Lasting) -> None:
+        """Look at the problems through `corolistener status`, because its search for the worst loss would hold the loop."""
+        while True:
+            delay_ms = int(self._node.settings.notify.delay_s * 1000)
+            await asyncio.sleep(look_ms(delay_ms) / 1000)
+            if not self._node.settings.notify.channels():
+                continue
+            try:
+                async with asyncio.timeout(outbox.ATTEMPT_MS / 1000):
+                    _, answer = await self._programs.output([*own_command(self._node.settings.path), "status", "--json"], b"")
+                lasting.look(msgspec.json.decode(answer), now(), delay_ms)
+            except (OSError, msgspec.DecodeError):  # the other nodes report, also that this one cannot run its self-check
+                lasting.due = {}
+
+    async def _decide(self, alerts: Alerts, lasting: Lasting, file: WordsFile) -> None:
         saved = None
         while True:
             settings = self._node.settings.notify
             self._outbox.configure(settings.channels(), alerts.ended)
-            self._do(self._outbox.tick(alerts.look(now(), int(settings.delay_s * 1000)), now()))
-            if (kept := outbox.Kept(list(alerts.ended), self._outbox.told(), dict(self._outbox.failures))) != saved:
+            delay_ms = int(settings.delay_s * 1000)
+            self._do(self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms))
+            if (kept := self._outbox.kept(alerts.ended)) != saved:
                 file.put(msgspec.to_builtins(saved := kept))
             await tick(TICK_S)
 

@@ -1,0 +1,158 @@
+"""Decides which problems have lasted long enough for a notification (design.md#notifications). Pure."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from corolistener.answers.diagnosis import Diagnosed, Problem
+from corolistener.diagnosis import self_checks
+from corolistener.diagnosis.rule import NOTE
+from corolistener.history.alerts import NEVER, STARTING, Due
+from corolistener.history.memory import Findings
+from corolistener.wire.notices import ANNOUNCES, PROBLEM
+
+OF_ABSENCE = {
+    "node-absent",
+    "failover-blocked",
+    "no-room-for-failover",
+    "reserve-too-small",
+    "arbiter-not-ready",
+    "vms-unprotected",
+    "vms-misplaced",
+}
+"""The problems that follow from a node that is away or in maintenance."""
+OF_UPGRADE = {"versions-differ", "settings-differ"}
+OF_OUTAGE = {
+    "proof-missing",
+    "waits-to-go-on",
+    "cannot-go-on-alone",
+    "needs-operator",
+    "no-master",
+    "duty-failed",
+    "duty-waits",
+    "duty-doubtful",
+    "vms-down",
+    "vms-held-up",
+    "vms-in-doubt",
+    "vms-suspended",
+}
+OF_LINKS = {"storage-failed", "device-failed", "vms-cut-off", "ring-link-down"}
+OF_STORAGE = {"heartbeat-disk-lost", "heartbeat-missing", "arbiter-not-ready", "failover-blocked", "vms-suspended"}
+LOOK_MOST_MS = 20_000
+
+
+class Key(NamedTuple):
+    """Identifies a problem on all nodes. One about no node is known by its code, because its subject may count VMs."""
+
+    code: str
+    node: int = 0
+    subject: str = ""
+
+    def __str__(self) -> str:
+        return f"{self.code} {self.node} {self.subject}" if self.node else self.code
+
+    @staticmethod
+    def of(problem: Problem) -> "Key":
+        return Key(problem["code"], problem["node"], problem["subject"]) if problem["node"] else Key(problem["code"])
+
+    @staticmethod
+    def parsed(text: str) -> "Key":
+        code, _, rest = text.partition(" ")
+        node, _, subject = rest.partition(" ")
+        return Key(code, int(node), subject) if node.isdecimal() else Key(code)
+
+
+@dataclass(slots=True)
+class Watched:
+    """A problem that this node has seen `since` then. It is `due` once a look at `due_at` or later has shown it."""
+
+    since: int
+    due_at: int
+    due: bool = False
+
+
+def look_ms(delay_ms: int) -> int:
+    """Return the time between two looks at the diagnosis."""
+    return min(LOOK_MOST_MS, max(1000, delay_ms // 3))
+
+
+class Lasting:
+    """The problems as one node sees them. `sent`: those whose end an earlier process has left to report."""
+
+    def __init__(self, incidents: Findings, now: int, sent: Iterable[str] = ()) -> None:
+        self._incidents = incidents
+        self._watched = {Key.parsed(each): Watched(now, now, due=True) for each in sent}
+        self._started = now
+        self._all_seen = False
+        self.due: Due = {}
+        """Empty while the problems are unknown. The topic `no-quorum` then has them."""
+
+    def look(self, status: Diagnosed, now: int, delay_ms: int) -> None:
+        """Renew `due`."""
+        self._all_seen |= not _absent(status)
+        starting = not self._all_seen and now < self._started + STARTING * delay_ms
+        if starting or status["mode"] != "running" or not (status["quorate"] and status["lease"]["valid"]):
+            self._watched = {key: each for key, each in self._watched.items() if each.due}
+            self.due = {}
+            return
+        current = self._current(status, now, delay_ms)
+        _mature(list(current.values()), now, delay_ms)
+        hidden = {key: each for key, each in self._watched.items() if each.due and _is_hidden(key, status)}
+        self._watched = hidden | current
+        sendable = {key for key, each in current.items() if each.due and key.code not in ANNOUNCES.values()}
+        self.due = {PROBLEM: {str(key): now if key in sendable else NEVER for key in self._watched}}
+
+    def _current(self, status: Diagnosed, now: int, delay_ms: int) -> dict[Key, Watched]:
+        covered = self._covered(status)
+        planned = _planned(status)
+        current = {}
+        for key in (Key.of(each) for each in status["problems"] if each["level"] != NOTE):
+            watched = self._watched.get(key) or Watched(now, now + delay_ms)
+            if key.code in planned:
+                watched.due_at = min(now + delay_ms, watched.since + STARTING * delay_ms)
+            if watched.due or key.code not in covered:
+                current[key] = watched
+        return current
+
+    def _covered(self, status: Diagnosed) -> set[str]:
+        """Return the codes that the messages about an incident have, or will have."""
+        incidents = self._incidents
+        covered = set[str]()
+        if incidents.lost & _absent(status):
+            covered |= OF_ABSENCE
+        if incidents.has_outage:
+            covered |= OF_OUTAGE
+        if incidents.has_failed_links:
+            covered |= OF_LINKS
+        if incidents.has_failed_links and status["health"]["storages"]:
+            covered |= OF_STORAGE
+        if all(each["state"] == "ok" for each in status["health"]["duties"]):
+            covered.add("duty-doubtful")  # it only counts the failures, each of which was an incident
+        return covered
+
+
+def _mature(watched: list[Watched], now: int, delay_ms: int) -> None:
+    """If a problem is due, so are those that have lasted half as long. One cause then makes one message."""
+    if any(not each.due and now >= each.due_at for each in watched):
+        for each in watched:
+            each.due |= now + delay_ms // 2 >= each.due_at
+
+
+def _absent(status: Diagnosed) -> set[int]:
+    return {each["id"] for each in status["nodes"] if not each["member"]}
+
+
+def _planned(status: Diagnosed) -> set[str]:
+    """Return the codes that planned work may explain now."""
+    maintenance = "vms" in status and any(each["maintenance"] for each in status["vms"]["nodes"])
+    return OF_UPGRADE | OF_ABSENCE if maintenance or _absent(status) else OF_UPGRADE
+
+
+def _is_hidden(key: Key, status: Diagnosed) -> bool:
+    """Return whether the diagnosis may lack this problem although it lasts."""
+    unchecked = {each["id"] for each in status["nodes"]}.difference(status["health"]["checked"])
+    if key.code in self_checks.KINDS:
+        return key.node in unchecked
+    if key.code in OF_ABSENCE and not key.node:
+        return bool(status["panic"]) or sum(each["member"] for each in status["nodes"]) < min(2, len(status["nodes"]))
+    return key.node in _absent(status)
