@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from corolistener.core.model import edits, reports
 from corolistener.core.model.config import ConfigId, NodeEntry, ProofKind, SharedUse
+from corolistener.core.model.drill import DrillEcho, DrillOrder, DrillStep
 from corolistener.core.model.later import Extra
 from corolistener.core.model.rows import Known, Maintenance, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.view import Epoch, RingId
@@ -39,6 +40,7 @@ _vms = st.builds(
     st.none() | st.frozensets(_few_ids, max_size=3),
     _text,
 )
+_drills = st.builds(DrillOrder, _ids, _text, st.sampled_from(DrillStep), _text)
 _capacities = st.builds(Capacity, _ids, _counts, _counts, _words, st.integers(0, 100), _counts, st.none() | _counts)
 VERSIONS = st.builds(Version, _counts, _counts, _counts, _text)
 
@@ -83,6 +85,7 @@ _orders = st.one_of(
     st.builds(requests.MoveRequest, _names, _ids, st.booleans()),
     st.builds(requests.PolicyRequest, _names, _policies),
     st.builds(requests.MaintenanceRequest, _ids, st.booleans(), st.booleans(), st.booleans()),
+    st.builds(requests.DrillRequest, _ids, _text, st.booleans(), _text, _text),
     st.builds(requests.FenceRequest, _ids),
 )
 _added = st.builds(edits.AddNode, _text, _ids, _text, _counts, st.none() | st.booleans())
@@ -136,6 +139,8 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.HostReport: st.builds(
         messages.HostReport, _text, _text, stage=st.sampled_from(HostStage), dead=_nodes, error=_text
     ),
+    DrillOrder: _drills,
+    DrillEcho: st.builds(DrillEcho, _drills, _text, _counts, _counts, _unique(_text, None)),
     messages.PoolInvalid: st.builds(messages.PoolInvalid, _text),
     messages.SettingsOffer: st.builds(messages.SettingsOffer, st.builds(ConfigId), st.builds(ConfigId), st.builds(Version)),
     messages.SettingsVote: st.builds(messages.SettingsVote, st.builds(ConfigId), _text),

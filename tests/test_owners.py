@@ -25,6 +25,7 @@ OWNERS = {
     "recovery": {"arming", "planning"},
     "xapi": {"xapi", "guard"},
     "operators": {"requests"},
+    "drill": {"drill"},
     "status": {"remind_at"},
     "machine": {"config", "pace", "adopt_until"},
     "": {"out", "mode", "why_not"},

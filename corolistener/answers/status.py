@@ -297,6 +297,16 @@ class Isolation(TypedDict):
     why: Annotated[str, "For slow and resetting: the reason, as text. Otherwise empty."]
 
 
+class DrillResult(TypedDict):
+    """The last drill of one means of a node."""
+
+    node: Annotated[int, "Id of the node."]
+    means: Annotated[str, "agent, watchdog or locks."]
+    passed: Annotated[bool, "Whether the means has kept its promise."]
+    at: Annotated[str, "The time, in UTC (ISO 8601). Empty if the command did not survive."]
+    text: Annotated[str, "The result as a sentence."]
+
+
 class Status(TypedDict):
     """The state of the cluster, as one node sees it."""
 
@@ -344,6 +354,7 @@ class Status(TypedDict):
     corosync_stopped: Annotated[bool, "Whether this node has stopped corosync until the other node is reachable again."]
     rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
+    drills: Annotated[list[DrillResult], "The stored results of `corolistener drill`."]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]
     reset_ms: NotRequired[Annotated[int, "Time until the watchdog has reset this node, in milliseconds. Missing if it is fed."]]

@@ -75,6 +75,14 @@ def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield "config", _config(status)
     yield "ledger", _ledger(status["ledger"], names)
     yield from _vms(status)
+    yield from _drills(status, names)
+
+
+def _drills(status: Status, names: dict[int, str]) -> Iterator[tuple[str, str]]:
+    for node, name in names.items():
+        if passed := [each for each in status["drills"] if each["node"] == node and each["passed"]]:
+            means = ", ".join(each["means"] for each in passed)
+            yield "drill", f"{name} has passed on {min(each['at'] for each in passed)[:10]}: {means}"
 
 
 def _disk(status: Status) -> Iterator[tuple[str, str]]:

@@ -5,10 +5,12 @@ from typing import assert_never
 from corolistener.core import reactions
 from corolistener.core.configuration import change_requests, coordinator, shared_settings
 from corolistener.core.disk import paths
+from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import proofs, vm_witness
 from corolistener.core.ledger import adopted, recovered, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
+from corolistener.core.model.drill import DrillEcho, DrillOrder
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.operators import vm_requests
@@ -99,6 +101,8 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             database.delivered(s, sender, message, now)
         case HostReport() | PoolInvalid():
             xapi.delivered(s, sender, message, now)
+        case DrillOrder() | DrillEcho():
+            drill_orders.delivered(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():

@@ -10,6 +10,7 @@ from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
 from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads, shared_settings
 from corolistener.core.disk import beats
+from corolistener.core.drill import orders as drill_orders
 from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, uplink, view_changes
@@ -39,6 +40,8 @@ from corolistener.core.protocol.events import (
     DefinitionsListed,
     Delivered,
     DeviceCame,
+    DrillAsked,
+    DrillPrepared,
     DutyChecked,
     Event,
     Finished,
@@ -204,6 +207,8 @@ class Core(Questions):
                 | AlarmAsked()
             ):
                 self._asked(event, now)
+            case DrillAsked() | DrillPrepared():
+                drill_orders.heard(s, event)
             case XapiRecalled() | XapiAsked():
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed():

@@ -2,10 +2,13 @@
 
 from collections.abc import Collection, Iterable, Mapping
 
+from corolistener.answers.drill import Prospect
 from corolistener.answers.status import Status
 from corolistener.answers.vms import Balance, Failover, Plan, Vms
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
+from corolistener.core.drill import orders as drill_orders
+from corolistener.core.drill.prospect import prospect_of
 from corolistener.core.mastership import delegation, health
 from corolistener.core.membership import connectivity
 from corolistener.core.model.config import ConfigId
@@ -88,6 +91,15 @@ class Questions:
     def serves_xapi(self) -> bool:
         """Whether the core is ready for the calls of xapi."""
         return self.state.xapi.stored is not None
+
+    @property
+    def prepares_drill(self) -> bool:
+        """Whether this node must get ready for a drill (`DrillPrepared`), and stay so."""
+        return self.broken is None and drill_orders.prepares(self.state)
+
+    def drill(self, node: NodeId, now: Instant) -> Prospect:
+        """Return whether a node may be drilled, and what this node hears of the drill."""
+        return prospect_of(self.state, node, now)
 
     def to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""

@@ -9,6 +9,7 @@ from functools import partial
 from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
+from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, start_grace, vm_witness
 from corolistener.core.ledger import abstention, recovered, replication, resignation, sync
 from corolistener.core.mastership import (
@@ -170,6 +171,11 @@ def _belongings(s: State, now: Instant) -> Deadlines:
     return custody.deadline(s)
 
 
+def _drill(s: State, now: Instant) -> Deadlines:
+    """Follow a drill. This step runs before the VM step, which feeds the watchdog."""
+    return drill_orders.proceed(s, now)
+
+
 def _vms(s: State, now: Instant) -> Deadlines:
     """Reconcile the VMs, then feed the watchdog and send the inventory.
 
@@ -214,7 +220,7 @@ def _recovery(s: State, now: Instant) -> Deadlines:
         judge = partial(tolerance.objection, s)
         rows = resignation.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
-        return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s)
+        return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
 
     relocation.decide(s, now, asked, partial(tolerance.kept, s))
     resignation.proceed(s)
@@ -251,6 +257,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _announcements,
     _ledger,
     _belongings,
+    _drill,
     _vms,
     _reminders,
     _fencing,

@@ -56,6 +56,15 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
 
+@rule("drill-failed", ERROR)
+def _drill_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for each in answers["drills"]:
+        if not each["passed"]:
+            text = f"{names(each['node'])} has failed the drill of its {each['means']}: {each['text']}"
+            remedy = f"repair that, and repeat `corolistener drill {names.word(each['node'])}`; its --clear drops the result"
+            yield Fault(text, remedy, each["node"], each["means"])
+
+
 @rule("cannot-be-master", ERROR)
 def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:

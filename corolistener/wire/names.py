@@ -3,7 +3,7 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, xapi
+from corolistener.core.model import config, disk, drill, edits, findings, health, later, reports, rows, view, vm, xapi
 from corolistener.core.model.migration import belongings
 from corolistener.core.placement import layout
 from corolistener.core.protocol import messages, requests
@@ -20,6 +20,8 @@ NAMES: dict[type, str] = {
     ),
     disk.Claim: "ballot mark marked",
     disk.Mail: "node token by incarnation cluster ledger",
+    drill.DrillOrder: "node token step boot",
+    drill.DrillEcho: "order why watchdog_ms starved_ms locked",
     edits.PushText: "text",
     edits.RevertTo: "version",
     edits.AddNode: "address id name priority replication",
@@ -115,6 +117,7 @@ NAMES: dict[type, str] = {
     requests.Policy: "priority start_order together apart nodes managed prefer? failback?",
     requests.MaintenanceRequest: "node on drain leaving overcommit? stay?",
     requests.BalanceRequest: "most overcommit",
+    requests.DrillRequest: "node means passed at text",
     requests.FenceRequest: "node",
     requests.ForgetRequest: "name",
     requests.CancelRequest: "name",

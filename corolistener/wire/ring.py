@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from corolistener.core.model import edits, reports
+from corolistener.core.model import drill, edits, reports
 from corolistener.core.protocol import messages, requests
 from corolistener.errors import PeerError
 from corolistener.ids import NodeId
@@ -63,6 +63,8 @@ TYPES: dict[int, type[messages.Message]] = {
     110: messages.SettingsOffer,
     111: messages.SettingsVote,
     112: messages.SettingsReport,
+    150: drill.DrillOrder,
+    151: drill.DrillEcho,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))
@@ -88,6 +90,7 @@ REQUESTS: dict[int, type[requests.OperatorRequest]] = {
     15: requests.AcceptLossRequest,
     37: requests.BalanceRequest,
     39: requests.CancelRequest,
+    40: requests.DrillRequest,
 }
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}

@@ -96,6 +96,7 @@ EXAMPLES = {
     "node-without-vote": {"info.voteless": [3]},
     "maintenance": {"vms.nodes.2.maintenance": {"drained": True, "by": "root", "leaving": False}},
     **{code: {"health.findings": [FINDING | {"code": code}]} for code in self_checks.KINDS},
+    "drill-failed": {"drills": [{"node": 3, "means": "watchdog", "passed": False, "at": "", "text": "it is late"}]},
     "hook-silent": {"hook": "silent"},
     "settings-unusable": {"unusable": "line 3: no such table"},
     "settings-differ": {"differences": [{"node": 3, "setting": "vms.tolerate", "here": "1", "there": "2"}]},

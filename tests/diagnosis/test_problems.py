@@ -37,6 +37,7 @@ INFORMATION = {
     "database": "system primary synchronous replicas overrulable",
     "ledger": "version stored committed stable placements owner without",
     "arbiter": "holders without",
+    "drills": "at",
     "verdict": "nodes",
 }
 """The keys that no rule reads, by their objects. A new key needs a rule, or a place here."""

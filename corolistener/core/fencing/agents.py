@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, proofs, side, start_grace, vm_witness
+from corolistener.core.fencing import alone, drill_results, proofs, side, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -68,9 +68,13 @@ def _patient_until(s: FencingScope, node: NodeId, now: Instant) -> Instant:
 
 
 def _to_fence(s: FencingScope) -> list[NodeId]:
-    """Return the lost nodes that need a proof and have a fence agent, sorted by id."""
+    """Return the lost nodes that need a proof and have a fence agent, sorted by id.
+
+    An agent that has failed its drill may switch another machine off.
+    """
     vms, fencing, ledger = s.config.vms, s.fencing, s.replica.ledger
     gone = sorted({*proofs.waited_for(s), *fencing.requested})
+    gone = [node for node in gone if not drill_results.has_failed(ledger, node, drill_results.AGENT)]
     return [n for n in gone if n in vms.agents and n in ledger.known and ledger.proven(n) is None]
 
 

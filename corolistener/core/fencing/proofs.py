@@ -1,6 +1,6 @@
 """Collects proofs that lost nodes run nothing, and tracks the VMs that cannot be restarted until such a proof exists."""
 
-from corolistener.core.fencing import evidence, kinds, start_grace
+from corolistener.core.fencing import drill_results, evidence, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
 from corolistener.core.membership import presence
@@ -49,10 +49,10 @@ def count_absence(s: FencingScope, now: Instant) -> None:
 
 
 def waited_for(s: FencingScope) -> set[NodeId]:
-    """Return the absent nodes about which a VM, the service or a half of the cluster needs a proof."""
+    """Return the absent nodes about which a VM, the service, a drill or a half of the cluster needs a proof."""
     half = sync.missing(s) if replication.stranded(s) else []
     hosts = s.guard.fenceable & s.guard.live.union(half) if s.config.xapi is not None else half
-    nodes = (*s.holders.unattended, *hosts)
+    nodes = (*s.holders.unattended, *hosts, *s.drill.struck)
     return {*awaiting_recovery(s), *(node for node in nodes if not presence.here(s, node))}
 
 
@@ -66,7 +66,9 @@ def _outside(s: FencingScope) -> list[NodeId]:
 
 def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
     """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
-    found, ledger, wanted = [], s.replica.ledger, {*awaiting_recovery(s), *s.fencing.requested, *s.guard.live}
+    found = []
+    ledger = s.replica.ledger
+    wanted = {*awaiting_recovery(s), *s.fencing.requested, *s.guard.live, *s.drill.struck}
     for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended, *sync.marked(ledger, sync.OUT)}):
         if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
             continue
@@ -134,6 +136,10 @@ def announced(s: FencingScope, node: NodeId) -> Known:
 def accepted(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     """Return the valid kinds of proof for this lost node. If the node has announced nothing, only an operator's confirmation is
     valid."""
+    return drill_results.trusted(s.replica.ledger, node, _suitable(s, node))
+
+
+def _suitable(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
     if node not in s.replica.ledger.known:
         return tuple(kind for kind in s.config.vms.proofs if kind is ProofKind.OPERATOR)
     disarmed = arming.notice_of(s.replica.ledger.known[node]) is not None

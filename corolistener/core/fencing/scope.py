@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.fencing.evidence import Fencing
 from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.drill import Drill
 from corolistener.core.protocol.messages import PingResult
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -33,3 +34,4 @@ class FencingScope(LedgerScope):
 
     fencing: Fencing = field(default_factory=Fencing)
     hearings: dict[NodeId, Hearing] = field(default_factory=dict)
+    drill: Drill = field(default_factory=Drill)

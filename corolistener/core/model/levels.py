@@ -65,3 +65,5 @@ COPIES_SINCE = 6
 """The first level that copies the belongings of VMs (core/vms/belongings)."""
 DIVERGED_SINCE = 6
 """The first level that sends `Report.diverged`."""
+DRILL_SINCE = 6
+"""The first level that knows `DrillOrder`, `DrillEcho` and `DrillRequest` (core/drill)."""

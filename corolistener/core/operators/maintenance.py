@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.membership import presence
+from corolistener.core.model.drill import MARK
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import EMPTY, Maintenance, Rows
 from corolistener.core.operators.overcommit import Admission
@@ -32,6 +33,8 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
     later = (homes.STAY,) * (request.stay and s.group.level >= VOLUNTARY_SINCE)
+    if s.drill.node == node and found is None:
+        later = (MARK, *later)
     return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, later),))
 
 

@@ -3,6 +3,7 @@
 from dataclasses import replace
 from typing import assert_never
 
+from corolistener.core.fencing import drill_results
 from corolistener.core.ledger import member_reports
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
@@ -28,6 +29,7 @@ from corolistener.core.protocol.requests import (
     AcceptLossRequest,
     BalanceRequest,
     CancelRequest,
+    DrillRequest,
     FenceRequest,
     FollowedRequest,
     ForgetRequest,
@@ -159,6 +161,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Pla
             | ForgetRequest()
             | MaintenanceRequest()
             | FenceRequest()
+            | DrillRequest()
             | ServiceRequest()
             | AcceptLossRequest()
             | BalanceRequest()
@@ -219,6 +222,10 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
         if not database.overrulable(s):
             raise Refusal("refused", "there is no loss to accept: no promotion is waiting for an operator")
         return EMPTY, s.me
+    if isinstance(request, DrillRequest):
+        if s.entry(request.node) is None:
+            raise Refusal("unknown-node", f"no node of the nodelist has the id {request.node}")
+        return Rows(extras=drill_results.changed(s.replica.ledger, request)), request.node
     if isinstance(request, ServiceRequest):
         changes = request.paused not in (None, bool(health.paused_by(s)))
         return Rows(extras=(health.pause_row(bool(request.paused), message.by),)) if changes else EMPTY, s.me
@@ -333,6 +340,9 @@ def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
         raise Refusal("no-agent", f"no fence agent is configured for {presence.called(s, node)}: {mend}")
     if node not in s.replica.ledger.known:
         raise Refusal("unknown-node", f"{presence.called(s, node)} never was part of this cluster's quorum")
+    if drill_results.has_failed(s.replica.ledger, node, drill_results.AGENT):
+        mend = f"`corolistener drill {presence.argument(s, node)} --clear` trusts it again"
+        raise Refusal("no-agent", f"the fence agent of {presence.called(s, node)} has failed its drill: {mend}")
     s.fencing.request(node)
     if (attempt := s.fencing.attempts.get(node)) is not None:
         attempt.retry_at = Instant(0)

@@ -5,6 +5,7 @@ from enum import Enum
 
 from corolistener.core.model.config import Cluster, Config, ConfigId
 from corolistener.core.model.disk import Reading
+from corolistener.core.model.drill import DrillOrder
 from corolistener.core.model.edits import Change
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.health import StorageFailure
@@ -498,6 +499,20 @@ class RequestMade:
 
 
 @dataclass(frozen=True, slots=True)
+class DrillAsked:
+    """`corolistener drill` on this node gives or repeats its order."""
+
+    order: DrillOrder
+
+
+@dataclass(frozen=True, slots=True)
+class DrillPrepared:
+    """This node has written its caches out for a drill, and holds a lock in these directories."""
+
+    locked: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
 class AlarmAsked:
     """An operator asks this node to start a panic, or to end it if `calm` is True. `at`: wall-clock time, for display only.
 
@@ -583,6 +598,8 @@ Event = (
     | StoragesChanged
     | RingLinksChanged
     | SelfChecked
+    | DrillAsked
+    | DrillPrepared
     | CorosyncConfigVersion
     | AddressGone
     | AddressAppeared

@@ -6,6 +6,7 @@ because an older peer ignores unknown fields. A field is never renamed and never
 from dataclasses import dataclass
 
 from corolistener.core.model.config import ConfigId, NodeEntry, SharedUse
+from corolistener.core.model.drill import DrillEcho, DrillOrder
 from corolistener.core.model.edits import Change
 from corolistener.core.model.health import DutyHealth, Health
 from corolistener.core.model.later import Later
@@ -542,4 +543,6 @@ Message = (
     | SettingsOffer
     | SettingsVote
     | SettingsReport
+    | DrillOrder
+    | DrillEcho
 )

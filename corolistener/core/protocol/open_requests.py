@@ -3,13 +3,14 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from corolistener.core.model.levels import CANCEL_SINCE, FORGET_SINCE, VOLUNTARY_SINCE, WATCHING_SINCE
+from corolistener.core.model.levels import CANCEL_SINCE, DRILL_SINCE, FORGET_SINCE, VOLUNTARY_SINCE, WATCHING_SINCE
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.messages import Proposed, RequestForwarded
 from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.requests import (
     BalanceRequest,
     CancelRequest,
+    DrillRequest,
     ForgetRequest,
     OperatorRequest,
     PolicyRequest,
@@ -35,6 +36,8 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
             return WATCHING_SINCE, "watch the service"
         case CancelRequest():
             return CANCEL_SINCE, "cancel a migration"
+        case DrillRequest():
+            return DRILL_SINCE, "store a drill"
         case BalanceRequest():
             return VOLUNTARY_SINCE, "balance VMs"
         case PolicyRequest(policy=policy) if policy.prefer is not None or policy.failback is not None:

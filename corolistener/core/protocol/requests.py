@@ -123,6 +123,17 @@ class AcceptLossRequest:
     """Promote the best database server that answers, although a better one may exist."""
 
 
+@dataclass(frozen=True, slots=True)
+class DrillRequest:
+    """Store the result of a drill. Without a `means`, clear the node's failures."""
+
+    node: NodeId
+    means: str = ""
+    passed: bool = False
+    at: str = ""
+    text: str = ""
+
+
 OperatorRequest = (
     ServiceRequest
     | AcceptLossRequest
@@ -135,6 +146,7 @@ OperatorRequest = (
     | BalanceRequest
     | FenceRequest
     | ForgetRequest
+    | DrillRequest
 )
 FollowedRequest = StartRequest | StopRequest | MoveRequest | CancelRequest | MaintenanceRequest | BalanceRequest
 """The requests whose work continues after the grant, and whose result an operator can wait for."""

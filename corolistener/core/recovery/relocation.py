@@ -7,7 +7,7 @@ relocation is lost when a master dies.
 from collections.abc import Callable
 from dataclasses import replace
 
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import drill_results, proofs
 from corolistener.core.ledger import copies, replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
@@ -53,7 +53,8 @@ def _dismissed(s: RecoveryScope) -> Rows:
         if node in ledger.known:
             s.out.note(NoteCode.DISMISSED, node=node)
         stays_out = node in out and node in ledger.known
-        return Rows(dismissed=(node,), extras=() if stays_out else sync.removed(s, node))
+        marks = () if stays_out else sync.removed(s, node)
+        return Rows(dismissed=(node,), extras=(*marks, *drill_results.removed(ledger, node)))
     return EMPTY
 
 

@@ -2,7 +2,7 @@
 
 import corolistener
 from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
-from corolistener.core.fencing import agents, proofs, side, side_text, start_grace, vm_witness
+from corolistener.core.fencing import agents, drill_results, proofs, side, side_text, start_grace, vm_witness
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, waiver
@@ -69,6 +69,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "corosync_stopped": s.connectivity.out,
         "rolled_back": _rolled_back(s, now),
         "panic": _panic(s),
+        "drills": drill_results.listed(s.replica.ledger),
     }
     if (arbiter := disk.arbiter_of(s, now)) is not None:
         status["arbiter"] = arbiter

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 
 from corolistener.answers.vms import Endurance
-from corolistener.core.fencing import endurance, kinds, side
+from corolistener.core.fencing import drill_results, endurance, kinds, side
 from corolistener.core.model.config import ProofKind
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms.isolation import nfs_locks
@@ -23,6 +23,11 @@ def after_loss(s: StatusScope, nodes: Collection[NodeId]) -> Endurance | None:
     return _of(s, hosts, {storage for row in rows for storage in row.vm.storages})
 
 
+def of_node(s: StatusScope, node: NodeId) -> Endurance | None:
+    """Return the figures for any VM that this node may get."""
+    return _of(s, [node], dict(s.config.vms.lock_ms)) if node in s.replica.ledger.known else None
+
+
 def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endurance | None:
     vms, locks = s.config.vms, _locks(s)
     if not hosts:
@@ -34,7 +39,7 @@ def _of(s: StatusScope, hosts: list[NodeId], storages: Collection[str]) -> Endur
 
 def _means(s: StatusScope, node: NodeId, locks: bool) -> endurance.Means:
     vms, known = s.config.vms, s.replica.ledger.known[node]
-    accepted = kinds.accepted(vms, known.weak)
+    accepted = drill_results.trusted(s.replica.ledger, node, kinds.accepted(vms, known.weak))
     agent = ProofKind.AGENT in accepted and all(node in side.fences(s, other) for other in s.group.present if other != node)
     return endurance.Means(s.config.timing, known, accepted, s.quorum.exclusive, agent, locks, s.has_disk)
 

@@ -6,7 +6,7 @@ that other nodes run its VMs. A timer replaces the evidence only to free an imag
 
 from dataclasses import replace
 
-from corolistener.core.fencing import endurance, kinds
+from corolistener.core.fencing import drill_results, endurance, kinds
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model.vm import Vm
@@ -58,6 +58,8 @@ def _patience_ms(s: VmsScope) -> int | None:
 
 def _has_agent(s: VmsScope) -> bool:
     """Return whether every other node can switch this node off. A node that has not reported is taken to be like this one."""
+    if drill_results.has_failed(s.replica.ledger, s.me, drill_results.AGENT):
+        return False
     others = (entry.id for entry in s.in_force.nodes if entry.id != s.me)
     return all(s.instances.fencers.get(node, bool(s.config.vms.fences)) for node in others)
 
@@ -80,7 +82,7 @@ def least_ms(s: VmsScope) -> int | None:
 def _means(s: VmsScope) -> endurance.Means:
     """Return what the other nodes have against this node. A new process may not have heard about two_node yet."""
     vms, exclusive = s.config.vms, s.quorum.exclusive and (bool(s.quorum.needed) or len(s.in_force.nodes) > 2)
-    accepted = () if s.arming.unwatched else kinds.accepted(vms, vms.weak)
+    accepted = () if s.arming.unwatched else drill_results.trusted(s.replica.ledger, s.me, kinds.accepted(vms, vms.weak))
     return endurance.Means(s.config.timing, admission.limits(s), accepted, exclusive, _has_agent(s))
 
 

@@ -107,7 +107,8 @@ def _track(s: VmsScope) -> None:
         if not presence.here(s, node):
             locks.holders.update((row.vm.name, node) for row in ledger.on(node) if row.on)
     locks.holders = {name: node for name, node in locks.holders.items() if name in ledger.placements and _is_lost(s, node)}
-    proven = (node for node in sorted(set(locks.holders.values())) if ledger.proven(node) is not None)
+    holders = {*locks.holders.values(), *(node for node in s.drill.struck if _is_lost(s, node))}
+    proven = (node for node in sorted(holders) if ledger.proven(node) is not None)
     locks.proven_at = {node: locks.proven_at.get(node, s.replica.version) for node in proven}
 
 
@@ -136,13 +137,19 @@ def _release(s: VmsScope, now: Instant) -> None:
 
 def may_release(s: VmsScope, row: Placed, node: NodeId) -> bool:
     """Return whether both the proof about an absent node and the VM's place on this node are committed."""
-    upto, proven_at = replication.committed(s), s.locks.proven_at.get(node)
-    if proven_at is None or node in s.group.ring_nodes or row.holders != (s.me,) or not row.on:
+    if not is_proven(s, node) or row.holders != (s.me,) or not row.on:
         return False
     if row.vm.definition and (row.vm.name, row.vm.definition) not in s.definitions.on_disk:
         return False
-    sure = not same_term(proven_at, s.replica.version) or upto >= proven_at.index
-    return sure and replication.is_committed(s, row.vm.name, upto)
+    return replication.is_committed(s, row.vm.name, replication.committed(s))
+
+
+def is_proven(s: VmsScope, node: NodeId) -> bool:
+    """Return whether the proof about an absent node is committed."""
+    proven_at = s.locks.proven_at.get(node)
+    if proven_at is None or node in s.group.ring_nodes:
+        return False
+    return replication.committed(s) >= (proven_at.index if same_term(proven_at, s.replica.version) else 0)
 
 
 def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

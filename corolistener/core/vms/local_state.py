@@ -39,6 +39,7 @@ class Watchdog:
 
     timeout_ms: int = 0
     feed_at: Instant = Instant(0)
+    fed_at: Instant = Instant(0)
     feeding: Ticket | None = None
     starving: Instant | None = None
     declared_off: bool = False

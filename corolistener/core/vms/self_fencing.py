@@ -71,7 +71,7 @@ def obstacle(s: VmsScope, node: NodeId) -> str:
         return "the other members would have no quorum"
     if ProofKind.SUSPEND in accepted:
         return "the proof `suspend` would restart the VM while the node still runs"
-    by_agent = all(node in (s.group.peers[each].fences or ()) for each in others)
+    by_agent = ProofKind.AGENT in accepted and all(node in (s.group.peers[each].fences or ()) for each in others)
     by_watchdog = ProofKind.WATCHDOG in accepted and s.quorum.exclusive and proofs.announced(s, node).watchdog_ms
     return "" if by_agent or by_watchdog else "the node has neither a fence agent nor a reliable watchdog"
 

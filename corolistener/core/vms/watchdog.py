@@ -1,6 +1,6 @@
 """Decides when this node feeds, starves or disarms its watchdog. Rules: safety.md, "The argument", point 2."""
 
-from corolistener.core.fencing import endurance, kinds, offers
+from corolistener.core.fencing import drill_results, endurance, kinds, offers
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, waiver
 from corolistener.core.membership.waiver import Waiver
@@ -20,6 +20,8 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.watchdog.private = s.watchdog.private and len(s.group.ring_nodes) <= 1
     _announce_new(s)
     if not s.watchdog.timeout_ms or s.watchdog.disarming or now < s.watchdog.feed_at or s.watchdog.feeding is not None:
+        return
+    if s.drill.starves:
         return
     s.watchdog.feed_at = Instant(now + s.config.timing.feed_ms(s.watchdog.timeout_ms))
     leased = _is_leased(s, now)
@@ -136,13 +138,14 @@ def guards_vms(s: VmsScope) -> bool:
 
 
 def waive(s: VmsScope) -> None:
-    """Withdraw the watchdog as a proof while this node's settings accept no timeout about it (safety rule 43).
+    """Withdraw the watchdog as a proof while this node accepts no timeout about itself (safety rule 43).
 
     The settings of the other nodes may differ, or change while this node is cut off. So only this node's row binds them. Each
     step waits until the one before is committed, and is on this node's disk for the next process.
     """
     dog, vms = s.watchdog, s.config.vms
-    timeout = endurance.deadline_ms(endurance.Means(s.config.timing, admission.limits(s), kinds.accepted(vms, vms.weak)))
+    accepted = drill_results.trusted(s.replica.ledger, s.me, kinds.accepted(vms, vms.weak))
+    timeout = endurance.deadline_ms(endurance.Means(s.config.timing, admission.limits(s), accepted))
     goal = Waiver.GRANTED if timeout is None and dog.timeout_ms and s.config.xapi is None else Waiver.NONE
     if dog.waiver is goal or s.mode is not Mode.RUNNING or dog.declared_off:
         return
@@ -171,6 +174,8 @@ def service_overruns(s: VmsScope, now: Instant) -> bool:
 def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Record that an action of the watchdog has finished. A failed feed is not retried, because the next feed follows soon."""
     dog = s.watchdog
+    if outcome.result is Result.DONE:
+        dog.fed_at = now
     if ticket != dog.switching:
         dog.feeding = None
         if facts := dict(outcome.facts):
@@ -213,6 +218,8 @@ def _relied_on(s: VmsScope) -> bool:
         return s.guard.armed  # otherwise the node announces no watchdog
     if s.isolation.active or retimes(s):
         return True  # only an armed device can be given a timeout
+    if s.drill.node == s.me and not s.arming.unwatched:
+        return True
     duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
     older = bool(s.group.peers) and s.group.level < PAUSED_SINCE  # an older member migrates a VM here without pausing it
     return not s.arming.unwatched and (duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)

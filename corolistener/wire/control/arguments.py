@@ -121,3 +121,11 @@ def choice_in(args: Frame, key: str, choices: list[str]) -> str:
     if not isinstance(value, str) or value not in choices:
         raise RequestRefused("bad-request", f"{key}: one of {', '.join(choices)}, not {shown(value)}")
     return value
+
+
+def line_in(args: Frame, key: str) -> str:
+    """Return a text argument without control characters. Raises RequestRefused `bad-request`."""
+    value = args.get(key)
+    if not isinstance(value, str):
+        raise RequestRefused("bad-request", f"{key}: expected a text, found {shown(value)}")
+    return one_line(value)

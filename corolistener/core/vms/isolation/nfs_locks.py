@@ -50,7 +50,9 @@ def _silent_at(s: VmsScope, node: NodeId) -> Instant | None:
 
 
 def _awaited(s: VmsScope, node: NodeId, now: Instant) -> set[tuple[str, str]]:
-    """Return the node's names on the storages on which a VM of this node waits for its locks."""
+    """Return the node's names on the storages on which a VM or a drill of this node waits for its locks."""
+    if node in s.drill.struck and s.drill.sender == s.me and image_locks.is_proven(s, node):
+        return set(_clients(s, node).items())
     rows = (s.replica.ledger.placements[name] for name, holder in s.locks.holders.items() if holder == node)
     waiting = (row for row in rows if image_locks.may_release(s, row, node) and image_locks.left_ms(s, row, node, now))
     storages = {storage for row in waiting for storage in row.vm.storages}

@@ -1,0 +1,151 @@
+"""Follows the orders of a drill. Each lapses unless the command repeats it, so a command that dies leaves nothing behind."""
+
+from corolistener.core.drill import prospect
+from corolistener.core.fencing import drill_results
+from corolistener.core.ledger import replication
+from corolistener.core.membership import presence
+from corolistener.core.model.drill import MARK, DrillEcho, DrillOrder, DrillStep
+from corolistener.core.model.levels import DRILL_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.rows import EMPTY, Rows
+from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.events import DrillAsked, DrillPrepared
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.requests import DrillRequest
+from corolistener.core.status.scope import StatusScope
+from corolistener.core.vms import watchdog
+from corolistener.ids import Instant, NodeId
+
+STARVE_MS = 2000
+"""The node feeds its watchdog again if the order is older."""
+LAPSE_MS = 10_000
+"""The drill ends if the order is older than this and a lease. No order is delivered while a ring forms."""
+ECHO_MS = 200
+IDLE_ECHO_MS = 1000
+
+
+def heard(s: StatusScope, event: DrillAsked | DrillPrepared) -> None:
+    if isinstance(event, DrillPrepared):
+        s.drill.locked = event.locked
+    elif _can_speak(s):
+        s.out.do(Multicast(event.order))
+
+
+def _can_speak(s: StatusScope) -> bool:
+    return s.group.joined and s.group.settled and s.group.level >= DRILL_SINCE
+
+
+def delivered(s: StatusScope, sender: NodeId, message: DrillOrder | DrillEcho, now: Instant) -> None:
+    """Record an echo or an order. Of two commands, the first one wins."""
+    drill = s.drill
+    if isinstance(message, DrillEcho):
+        if message.order == drill.order:
+            drill.echo = message
+            drill.echo_at = now
+        return
+    if drill.order is not None and drill.live and drill.order.token != message.token:
+        return
+    if message != drill.order:
+        s.out.note(NoteCode.DRILL, node=message.node, step=message.step.value)
+        drill.said_at = Instant(0)
+    drill.order = message
+    drill.sender = sender
+    drill.heard_at = now
+    drill.live = message.step is not DrillStep.END
+
+
+def prepares(s: StatusScope) -> bool:
+    """Return whether this node must be ready to lose its power."""
+    order = s.drill.order
+    if order is None or s.drill.node != s.me or order.boot != s.config.boot:
+        return False
+    return order.step in (DrillStep.PREPARE, DrillStep.STARVE, DrillStep.AGENT)
+
+
+def proceed(s: StatusScope, now: Instant) -> list[Instant]:
+    """Let the order lapse, or obey it. Return when to look again."""
+    drill = s.drill
+    drill.live = drill.live and now < _lapses_at(s)
+    drill.starves = False
+    if not prepares(s):
+        drill.locked = None
+    if not drill.live and drill.order is not None and drill.order.step is DrillStep.AGENT and presence.here(s, drill.sender):
+        drill.order = None  # the command has died, but not with its node
+    if drill.order is None or not drill.live:
+        return [_lapses_at(s)] if _left_over(s) else []
+    if drill.node != s.me or drill.order.boot != s.config.boot:
+        return [_lapses_at(s)]
+    return [_lapses_at(s), _obey(s, drill.order, now)]
+
+
+def _lapses_at(s: StatusScope) -> Instant:
+    """A daemon that has heard no order counts from its ring or its start, because the drill may have reset its node."""
+    since = s.drill.heard_at if s.drill.order is not None else max(s.group.ring_since, s.adopt_until or 0)
+    return Instant(since + s.config.timing.lease_ms + LAPSE_MS)
+
+
+def _obey(s: StatusScope, order: DrillOrder, now: Instant) -> Instant:
+    drill = s.drill
+    why = _hindrance(s, now) if prepares(s) else ""
+    drill.starves = order.step is DrillStep.STARVE and not why and now < drill.heard_at + STARVE_MS
+    every_ms = ECHO_MS if drill.struck else IDLE_ECHO_MS
+    if now >= drill.said_at + every_ms:
+        drill.said_at = now
+        starved_ms = now - s.watchdog.fed_at if drill.starves else 0
+        if _can_speak(s):
+            s.out.do(Multicast(DrillEcho(order, why, s.watchdog.timeout_ms, starved_ms, drill.locked or ())))
+    return Instant(drill.said_at + every_ms)
+
+
+def _hindrance(s: StatusScope, now: Instant) -> str:
+    """Return why this node must not go down now, or ''."""
+    if why := prospect.refusal(s, s.me) or _occupied(s):
+        return why
+    if s.mode is not Mode.RUNNING or not s.lease.valid(now) or replication.committed(s) < s.replica.version.index:
+        return "the members have not settled"
+    if prospect.gaps(s, s.me):
+        return "the cluster could not bear its loss"
+    probation = s.changes.probation
+    if s.changes.offer is not None or (probation is not None and now < probation.until):
+        return "its loss would undo a recent change of corosync.conf"
+    if not watchdog.reliable(s) or watchdog.retimes(s):
+        return "it arms its watchdog"
+    return "it writes its caches out" if s.drill.locked is None else ""
+
+
+def _occupied(s: StatusScope) -> str:
+    ledger = s.replica.ledger
+    if s.me not in ledger.maintenance:
+        return "it is not in maintenance"
+    placed = [row.vm.name for row in ledger.on(s.me) if row.on]
+    present = [name for name, each in s.instances.vms.items() if each.state is not None or each.doubt or each.risky]
+    if placed or present:
+        return f"it has the VM {min(placed + present)}"
+    if s.group.peers[s.me].inventory.belongings.unsaved:
+        return "it still copies the state of a VM"
+    return "" if s.config.serving.absent or s.duties.service_stopped else "it still runs the service"
+
+
+def next_rows(s: StatusScope, now: Instant) -> Rows:
+    """Return the master's change that clears up after a drill."""
+    drill = s.drill
+    if drill.order is not None and not drill.live and drill.order.step is DrillStep.AGENT:
+        order = drill.order
+        drill.order = None
+        survived = order.node in s.group.present and s.group.peers[order.node].boot == order.boot
+        if survived:
+            text = f"{presence.called(s, drill.sender)}, which ran it, went off instead"
+            return Rows(
+                extras=drill_results.changed(s.replica.ledger, DrillRequest(order.node, drill_results.AGENT, text=text))
+            )
+    nodes = _left_over(s)
+    if not nodes or (drill.order is None and now < _lapses_at(s)):
+        return EMPTY
+    for node in nodes:
+        s.out.note(NoteCode.READMITTED, node=node, by="the end of its drill")
+    return Rows(recalled=nodes)
+
+
+def _left_over(s: StatusScope) -> tuple[NodeId, ...]:
+    rows = s.replica.ledger.maintenance.values()
+    return tuple(sorted(row.node for row in rows if MARK in row.later and row.node != s.drill.node))

@@ -1,0 +1,79 @@
+"""Whether a node may be drilled, and what the command sees of it. The node itself asks the same before it obeys."""
+
+from corolistener.answers.drill import Echo, Prospect
+from corolistener.answers.vms import Gap
+from corolistener.core.fencing import drill_results, proofs
+from corolistener.core.fencing.drill_results import AGENT, WATCHDOG
+from corolistener.core.mastership import database_hosts
+from corolistener.core.membership import presence, waiver
+from corolistener.core.model.config import ProofKind
+from corolistener.core.model.levels import DRILL_SINCE
+from corolistener.core.status import failover, outages
+from corolistener.core.status.failover import Lack
+from corolistener.core.status.scope import StatusScope
+from corolistener.ids import Instant, NodeId
+
+
+def refusal(s: StatusScope, node: NodeId) -> str:
+    """Return what forbids a drill, apart from `gaps` and the VMs that a drain would move; '' if nothing does."""
+    name = presence.called(s, node)
+    if s.config.xapi is not None:
+        return "in xapi mode, corolistener does not know the VMs of a host"
+    if not s.quorate or not s.replica.open:
+        return "there is no quorum, or the ledger is not open"
+    if s.group.level < DRILL_SINCE:
+        return "a member runs an earlier release: upgrade all nodes first"
+    if node not in s.group.present:
+        return f"{name} is no member"
+    peer = s.group.peers[node]
+    if peer.hypervisor and not peer.inventory.complete:
+        return f"the VMs of {name} are unknown, because its hypervisor does not answer"
+    if peer.inventory.unprotected:
+        return f"unmanaged VMs would be left on {name}: shut them down; `corolistener vm list` there names them"
+    if s.elected.master == node and (not s.config.serving.absent or database_hosts.known(s)):
+        return f"{name} is master, and would take the service with it: `corolistener why master` shows how to move that"
+    return ""
+
+
+def gaps(s: StatusScope, node: NodeId) -> list[Gap]:
+    """Return why the cluster could not bear the node's loss. A means that has failed may be tried again without a proof."""
+    found = failover.gaps(s, frozenset({node}), any_time=True)
+    if any(drill_results.has_failed(s.replica.ledger, node, means) for means in (AGENT, WATCHDOG)):
+        return [each for each in found if each["why"] not in (Lack.PROOF.value, Lack.AGENT.value)]
+    return found
+
+
+def prospect_of(s: StatusScope, node: NodeId, now: Instant) -> Prospect:
+    why = refusal(s, node)
+    order = s.drill.order
+    return {
+        "refusal": why,
+        "gaps": [] if why else gaps(s, node),
+        "boot": s.group.peers[node].boot if node in s.group.present else "",
+        "watchdog_ms": _watchdog_ms(s, node),
+        "margin_ms": s.config.timing.margin_ms,
+        "endurance": outages.of_node(s, node),
+        "token": order.token if order is not None and s.drill.live else "",
+        "echo": _echo(s, now),
+    }
+
+
+def _watchdog_ms(s: StatusScope, node: NodeId) -> int:
+    known = proofs.announced(s, node)
+    if drill_results.has_failed(s.replica.ledger, node, WATCHDOG):
+        return waiver.device_ms(known)
+    return known.watchdog_ms if s.quorum.exclusive and ProofKind.WATCHDOG in proofs.accepted(s, node) else 0
+
+
+def _echo(s: StatusScope, now: Instant) -> Echo | None:
+    echo = s.drill.echo
+    if echo is None or echo.order != s.drill.order:
+        return None
+    return {
+        "step": echo.order.step.value,
+        "ms_ago": now - s.drill.echo_at,
+        "why": echo.why,
+        "watchdog_ms": echo.watchdog_ms,
+        "starved_ms": echo.starved_ms,
+        "locked": list(echo.locked),
+    }
