@@ -57,6 +57,7 @@ STORIES = {
     ],
     "heartbeat disk": ["disk a_node_that_is_cut_off_gives_its_vm_up_through_the_disk"],
     "an ordinary bad day": ["bad_day the_only_cable_of_a_node_is_pulled"],
+    "drill": ["drill a_node_passes_and_its_vm_does_not_notice"],
     "two nodes": ["two_nodes the_master_dies"],
     "lease": ["vms a_link_is_cut_and_the_lost_side_suspends_before_the_others_start"],
     "requests about VMs": [

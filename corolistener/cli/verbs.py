@@ -44,6 +44,7 @@ GROUPS = {
     "planned work": {
         "drain": "live-migrate all VMs off a node and put the node into maintenance",
         "maintenance": "turn maintenance on or off; a node in maintenance gets no new VMs",
+        "drill": "prove the failover: drain a node, take it down for real, and measure",
         "balance": "mend broken placement rules and even out memory by few live migrations",
         "service": "pause or resume the watching of service and database; clear: forget failures",
         "disarm": "let all VMs run unprotected, for work on network, storage or corosync: --reason TEXT",
@@ -76,7 +77,7 @@ GROUPS = {
 }
 """The verbs that --help lists, each with its description."""
 LISTED = tuple(verb for verbs in GROUPS.values() for verb in verbs)
-HIDDEN = ("run", "keeper", "let-go")
+HIDDEN = ("run", "keeper", "let-go", "hold-lock")
 """The verbs that only systemd and the daemon call. Help, suggestions and completion do not offer them."""
 VERBS = (*LISTED, *HIDDEN)
 """The subcommands (verbs). Each is a module of this package or of one of its folders (see `module_of`).
@@ -90,6 +91,7 @@ FOLDERS = {
     "vms": ("vm", "drain", "maintenance", "balance", "plan", "fence", "panic", "recover", "disarm", "arm"),
     "history": ("events", "incident", "why", "journal", "replay"),
     "cman": ("nodes", "services", "wait", "expected", "votes", "kill", "version", "debug"),
+    "drill": ("drill", "hold-lock"),
     "hooks": ("hooks",),
     "notify": ("notify",),
     "database": ("database",),

@@ -29,6 +29,7 @@ from corolistener.daemon.programs.notifications import Notifications
 from corolistener.daemon.programs.self_check import SelfCheck
 from corolistener.daemon.programs.services import Services
 from corolistener.daemon.requests import cman
+from corolistener.daemon.requests.drill import Drills
 from corolistener.daemon.requests.history import Past
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.restart import restart
@@ -146,6 +147,8 @@ async def _live(
     services = Services(node, control.sessions)
     notifications = Notifications(node, control.sessions, history.findings)
     self_check = SelfCheck(node, control.sessions)
+    drills = Drills(operators)
+    control.sessions.serve(drills)
     shutdown = cman.serve(operators, control.sessions)
     await control.start()
     node.unusable = str(wrong or "")
@@ -153,7 +156,7 @@ async def _live(
     connecting = asyncio.create_task(node.membership.keep_connected())
     listening = [asyncio.create_task(_listen(pull, settings, node))] if pull is not None else []
     endless = {**_endless(node, operators, history, shutdown), **services.endless(), "notifications": notifications.run()}
-    endless["self-check"] = self_check.run()
+    endless |= {"self-check": self_check.run(), "drills": drills.run()}
     tasks = [connecting, *listening, *(_begin(node, name, work) for name, work in endless.items())]
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)

@@ -20,7 +20,7 @@ from corolistener.host.other_managers import rivals
 from corolistener.settings.schema import Settings
 
 HOOKS = "/etc/libvirt/hooks"
-CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1])"
+CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1]).close()"
 PROC = Path("/proc")
 
 

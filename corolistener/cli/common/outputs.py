@@ -2,6 +2,7 @@
 
 from corolistener.answers.changes import Armed, Recovery, SettingsUser
 from corolistener.answers.diagnosis import Diagnosed
+from corolistener.answers.drill import Drilled
 from corolistener.answers.history import Event, Incident, Incidents, Report
 from corolistener.answers.losses import AnyLosses
 from corolistener.answers.members import Member, Versions
@@ -217,6 +218,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     "plan": (Plan, OBJECT),
     "plan --any": (AnyLosses, OBJECT),
     "recover": (Recovery, f"{OBJECT} It needs --without."),
+    "drill": (Drilled, OBJECT),
     "arm": (Armed, OBJECT),
     "events": (Event, LINES),
     "incident last": (Report, OBJECT),

@@ -76,10 +76,10 @@ def warn(answer: Mapping[str, object]) -> None:
         complain(f"warning: {answer['warning']}")
 
 
-def limit(parser: argparse.ArgumentParser) -> argparse.Action:
+def limit(parser: argparse.ArgumentParser, default_s: float = LIMIT_S) -> argparse.Action:
     """Add the argument --timeout."""
-    words = f"timeout: seconds, or a duration such as 2min (default: {LIMIT_S:g})"
-    return parser.add_argument("--timeout", type=_seconds, default=LIMIT_S, metavar="S", help=words)
+    words = f"timeout: seconds, or a duration such as 2min (default: {default_s:g})"
+    return parser.add_argument("--timeout", type=_seconds, default=default_s, metavar="S", help=words)
 
 
 def _seconds(text: str) -> float:

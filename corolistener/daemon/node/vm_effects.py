@@ -189,6 +189,12 @@ class VmEffects:
     def _pools(self) -> Mapping[str, str]:
         return self.hypervisor.pools if self.hypervisor is not None else {}
 
+    def shares(self) -> list[str]:
+        """Return the paths of the shared storages that hold files with locks."""
+        unlocking = self.config().unlocked
+        paths = (self._pools.get(each, each) for each in self.settings.vms.shared_storage if each not in unlocking)
+        return [each for each in paths if each.startswith("/") and not each.startswith("/dev/")]
+
     async def _fence(self, action: Fence | CancelFence | PingVms) -> Outcome:
         return await (ping(action) if isinstance(action, PingVms) else self.agents.perform(action))
 

@@ -214,24 +214,24 @@ class Operators:
         node, force = node_in(args, "node", optional=True), yes_in(args, "force", False)
         blank = yes_in(args, "blank_state", False)
         overcommit = yes_in(args, "overcommit", False)
-        return await self._order(request, StartRequest(requests.name_in(args), node, force or blank, overcommit, blank))
+        return await self.order(request, StartRequest(requests.name_in(args), node, force or blank, overcommit, blank))
 
     @verb("vm-stop")
     async def _stop(self, request: Request) -> Accepted:
         """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
-        return await self._order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
+        return await self.order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
 
     @verb("vm-move")
     async def _move(self, request: Request) -> Accepted:
         """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there."""
         args = request.args
         to, live = node_in(args, "to", optional=True), yes_in(args, "live", True)
-        return await self._order(request, MoveRequest(requests.name_in(args), to, live, yes_in(args, "overcommit", False)))
+        return await self.order(request, MoveRequest(requests.name_in(args), to, live, yes_in(args, "overcommit", False)))
 
     @verb("vm-cancel")
     async def _cancel(self, request: Request) -> Accepted:
         """Abort the live migration of `vm`, so that it stays on its node. Optional: `wait_ms`."""
-        return await self._order(request, CancelRequest(requests.name_in(request.args)))
+        return await self.order(request, CancelRequest(requests.name_in(request.args)))
 
     @verb("vm-set")
     async def _set(self, request: Request) -> Accepted:
@@ -247,27 +247,27 @@ class Operators:
         if self.edit is not None and wanted.name in dict(self.unmanaged()):
             await self.edit(wanted.name, wanted.policy)
             return {"node": self.node.config.me}
-        return await self._order(request, wanted)
+        return await self.order(request, wanted)
 
     @verb("vm-forget")
     async def _forget(self, request: Request) -> Accepted:
         """Remove the record of `vm`, and free its name. Refused for a running VM that would be adopted again."""
-        return await self._order(request, ForgetRequest(requests.name_in(request.args)))
+        return await self.order(request, ForgetRequest(requests.name_in(request.args)))
 
     @verb("service-pause")
     async def _pause(self, request: Request) -> Accepted:
         """Pause the repairs of the service and its database if `on` is true, else resume them."""
-        return await self._order(request, ServiceRequest(yes_in(request.args, "on")))
+        return await self.order(request, ServiceRequest(yes_in(request.args, "on")))
 
     @verb("service-clear")
     async def _clear(self, request: Request) -> Accepted:
         """Make all members forget the failures of their duties, so that they can be master again."""
-        return await self._order(request, ServiceRequest())
+        return await self.order(request, ServiceRequest())
 
     @verb("database-promote")
     async def _accept_loss(self, request: Request) -> Accepted:
         """Promote the best database server that answers. Refused unless the promotion waits for an operator."""
-        return await self._order(request, AcceptLossRequest())
+        return await self.order(request, AcceptLossRequest())
 
     @verb("maintenance")
     async def _maintenance(self, request: Request) -> Accepted:
@@ -276,20 +276,20 @@ class Operators:
         args, on = request.args, yes_in(request.args, "on")
         drain, overcommit = on and yes_in(args, "drain", False), yes_in(args, "overcommit", False)
         node, stay = node_in(args, "node"), yes_in(args, "stay", False)
-        return await self._order(request, MaintenanceRequest(node, on, drain, overcommit=overcommit, stay=stay))
+        return await self.order(request, MaintenanceRequest(node, on, drain, overcommit=overcommit, stay=stay))
 
     @verb("balance")
     async def _balance(self, request: Request) -> Accepted:
         """Mend broken rules and even out memory. Optional: `wait_ms`, `overcommit`, and `most` (100) migrations; 0 cancels."""
         most = requests.whole_in(request.args, "most", MOVES_MOST, MOVES)
-        return await self._order(request, BalanceRequest(most, yes_in(request.args, "overcommit", False)))
+        return await self.order(request, BalanceRequest(most, yes_in(request.args, "overcommit", False)))
 
     @verb("fence")
     async def _fence(self, request: Request) -> Accepted:
         """Run the fence agents of the lost `node` now."""
-        return await self._order(request, FenceRequest(node_in(request.args, "node")))
+        return await self.order(request, FenceRequest(node_in(request.args, "node")))
 
-    async def _order(self, request: Request, order: OperatorRequest) -> Accepted:
+    async def order(self, request: Request, order: OperatorRequest) -> Accepted:
         """Return the grant of a request or, with `wait_ms`, the result of its work (core/operators/results)."""
         asked = partial(RequestMade, body=order, by=self._by(request))
         if request.args.get("wait_ms") is None or not isinstance(order, FollowedRequest):
@@ -346,12 +346,12 @@ class Operators:
     @verb("panic")
     async def _panic(self, request: Request) -> Committed:
         """Stop all decisions about VMs. `reason` is one line of text."""
-        return await self._commit(request, partial(AlarmAsked, calm=False, reason=requests.reason_in(request.args), at=_date()))
+        return await self._commit(request, partial(AlarmAsked, calm=False, reason=requests.reason_in(request.args), at=date()))
 
     @verb("recover")
     async def _recover(self, request: Request) -> Committed:
         """End a panic."""
-        return await self._commit(request, partial(AlarmAsked, calm=True, reason="", at=_date()))
+        return await self._commit(request, partial(AlarmAsked, calm=True, reason="", at=date()))
 
     @verb("disarm")
     async def _disarm(self, request: Request) -> Followed:
@@ -372,7 +372,7 @@ class Operators:
         }
 
     async def _follow(self, request: Request, calm: bool, reason: str) -> Followed:
-        asked = partial(AlarmAsked, calm=calm, reason=reason, at=_date(), by=self._by(request))
+        asked = partial(AlarmAsked, calm=calm, reason=reason, at=date(), by=self._by(request))
         told = await self._ask(asked, request.progress)
         return {"in_force": "pending" not in told, "late": [int(node) for node in told.get("late", "").split(",") if node]}
 
@@ -479,7 +479,7 @@ async def _report_waiting(progress: Progress) -> None:
         progress({"code": "waiting"})
 
 
-def _date() -> str:
+def date() -> str:
     return datetime.now(UTC).isoformat(timespec="seconds")
 
 

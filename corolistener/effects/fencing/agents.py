@@ -182,7 +182,7 @@ class FenceAgents:
             failures = []
             for level in found:
                 try:
-                    await self._cut(level, node)
+                    await self.cut(level, node)
                 except EffectError as error:
                     failures.append(error.why)
                     self._tell("fence-agent-failed", {"node": str(node), "why": error.why})
@@ -206,7 +206,7 @@ class FenceAgents:
         finally:
             task.cancel()
 
-    async def _cut(self, level: Level, node: NodeId) -> None:
+    async def cut(self, level: Level, node: NodeId) -> None:
         """Switch off with every agent of a level. Raises EffectError unless the node is then certainly off.
 
         A supply that is already off stays off after a failure. Switching it on could undo the work of the next master.
@@ -236,6 +236,13 @@ class FenceAgents:
             else:
                 asked += [await self._status(agent, node, facts) for agent in level]
         return asked
+
+    async def restore(self, level: Level, node: NodeId) -> None:
+        """Switch on those supplies of a level that are off, whatever `then` says. Raises EffectError."""
+        facts = await self._vetted(level)
+        for agent in level:
+            if await self._switch(agent, node, "status", facts) == OFF:
+                await self._switch(agent, node, "on", facts)
 
     async def validate(self, agent: Agent, node: NodeId, facts: Facts) -> None:
         """Let an agent check its options for this node, if it has that action. Raises EffectError."""

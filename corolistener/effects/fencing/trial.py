@@ -1,9 +1,9 @@
 """Runs fence agents for commands, without the daemon."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 from corolistener.effects.fencing.agent_facts import Facts
-from corolistener.effects.fencing.agents import Agent, Asked, FenceAgents
+from corolistener.effects.fencing.agents import Agent, Asked, FenceAgents, Level
 from corolistener.ids import NodeId
 
 
@@ -31,6 +31,18 @@ async def power_states(agents: Sequence[Agent], names: Mapping[int, str], nodes:
     runner = _runner(names, agents)
     try:
         return {node: await runner.test(NodeId(node)) for node in nodes}
+    finally:
+        await runner.close()
+
+
+async def switch(level: Level, node: int, name: str, hears: Callable[[NodeId], Awaitable[bool]], on: bool) -> None:
+    """Switch a node off or on. Raises EffectError, also if a node that should be off is still heard."""
+    runner = FenceAgents(level, {NodeId(node): name}, NodeId(0), hears, lambda *_: None)
+    try:
+        if on:
+            await runner.restore(level, NodeId(node))
+        else:
+            await runner.cut(level, NodeId(node))
     finally:
         await runner.close()
 

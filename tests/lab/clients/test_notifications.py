@@ -7,7 +7,9 @@ from pathlib import Path
 
 from lab import debian_postgres as debian
 from lab import receivers
+from lab.agents import Manner
 from lab.cluster import stays, wait_for
+from lab.machine import SHARED
 from lab.stories import CALM, master_is, noted, settled
 from lab.vm_stories import vms
 
@@ -143,3 +145,34 @@ def test_broken_replication_is_reported_with_its_reason(make_cluster) -> None:
     mail = await_one(cluster, "mail", "the replication to n2 is broken or late")
     assert "n2: standby, not streaming" in mail["body"]
     assert got(cluster, "mail") == [mail]
+
+
+def test_a_disk_that_no_node_could_open_reaches_every_view_and_a_person() -> None:
+    with vms(notify={**NOTIFY, "delay_s": 6}, cluster={"self_check_s": 15}, before=listen) as made:
+        n1, n2, n3 = made.cluster.nodes
+
+        def messages(server, heading):
+            found = (each["body"].partition("The problems now")[0] for each in got(made.cluster, server))
+            return [each for each in found if heading in each and "disk-unusable: web on n2" in each]
+
+        made.start("web", n3)
+        assert n1.cli("plan", "--any", "1", check=False).returncode == 0
+        n1.run(["chmod", "a-x", SHARED])
+        wait_for(lambda: messages("mail", "are new") and messages("http", "are new"), "both receivers have it", 2 * LIMIT_S)
+        assert "n2 cannot open a disk" in n1.cli("status").stdout
+        for question in (["--any", "1"], ["--lose", "n3"]):
+            assert "`check` has found a fault" in n1.cli("plan", *question, check=False).stdout
+
+        n1.run(["chmod", "a+x", SHARED])
+        for node in made.on:
+            node.cli("check", check=False)
+        wait_for(lambda: n1.cli("plan", "--any", "1", check=False).returncode == 0, "the failover is promised again")
+        wait_for(lambda: messages("mail", "are over") and messages("http", "are over"), "both have its end", LIMIT_S)
+        assert [len(messages("mail", each)) for each in ("are new", "are over")] == [1, 1]
+
+        made.power.manner[3] = Manner.FAILS
+        assert "[agent-unusable]" in n2.cli("check", check=False).stdout
+        assert n2.cli("plan", "--lose", "n3", check=False).returncode == 1
+        made.power.manner.clear()
+        n3.power_off()
+        made.runs_on("web", n1, n2)

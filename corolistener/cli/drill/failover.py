@@ -1,0 +1,94 @@
+"""Measures what the VMs of a silent node would wait for: the proof, and the end of its locks."""
+
+import contextlib
+import subprocess
+import time
+from collections.abc import Sequence
+
+from corolistener.answers.drill import Trial
+from corolistener.answers.status import Status
+from corolistener.answers.vms import Endurance
+from corolistener.cli.drill.link import Link
+from corolistener.core.fencing.drill_results import LOCKS
+from corolistener.effects.vm.volumes import RELEASE_S
+from corolistener.host.programs import ENVIRONMENT
+from corolistener.host.share_lock import ShareLock
+from corolistener.text.failover_time import seconds
+
+SLACK_MS = 10_000
+"""How much later than promised a lock may be free. A server may need a second lease to notice that the first has ended."""
+
+
+def _lease_ms(figures: Endurance) -> int | None:
+    """Return how long the locks of a dead node last if the proof comes sooner; None if they last until it boots."""
+    return 0 if figures["reports_restart"] or figures["releases"] else figures["lock_ms"]
+
+
+def promised_ms(figures: Endurance | None) -> int | None:
+    if figures is None or figures["failover_ms"] is None or (lease_ms := _lease_ms(figures)) is None:
+        return None
+    return max(figures["failover_ms"], lease_ms)
+
+
+class Failover:
+    """One loss of the node. `locks` try to take what it holds. All times count from `silent_at`, a time.monotonic()."""
+
+    def __init__(self, link: Link, figures: Endurance, locks: Sequence[ShareLock], hook: str, silent_at: float) -> None:
+        self._link = link
+        self._figures = figures
+        self._lease_ms = _lease_ms(figures)
+        self._locks = locks
+        self._hook = hook
+        self._silent_at = silent_at
+        self._proof_ms: int | None = None
+        self.took_ms: int | None = None
+        self.of_locks: Trial | None = None
+
+    def measure(self) -> None:
+        """Wait until both have come, or the node is back, or waiting is of no use."""
+        self._link.wait(self._look, ((self._figures["failover_ms"] or 0) + 2 * (self._lease_ms or 0) + SLACK_MS) / 1000)
+
+    def _ms(self, instant: float) -> int:
+        return max(0, round((instant - self._silent_at) * 1000))
+
+    def _look(self) -> str:
+        link = self._link
+        if link.prospect()["boot"]:
+            return ""
+        if self._proof_ms is not None:
+            return self._look_at_locks(self._proof_ms)
+        status = link.daemon.status()
+        if status["ledger"]["committed"] and any(each["node"] == link.node for each in status["proven"]):
+            self._proof_ms = self._ms(time.monotonic())
+            self._release(status)
+        elif status["verdict"]["why"] == "no-proof":
+            return ""
+        return f"{link.name} is silent; waiting for the proof that it runs nothing"
+
+    def _release(self, status: Status) -> None:
+        """Run the storage hook, as the new node of a VM would. The locks show whether it works."""
+        if self._figures["releases"] and self._locks:
+            node = next(each for each in status["nodes"] if each["id"] == self._link.node)
+            words = [self._hook, "release", node["name"] or node["ip"], node["ip"], *(each.path for each in self._locks)]
+            with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+                subprocess.run(words, env=ENVIRONMENT, input=b"", stdout=subprocess.DEVNULL, timeout=RELEASE_S, check=False)
+
+    def _look_at_locks(self, proof_ms: int) -> str:
+        if not self._locks:
+            self.took_ms = proof_ms
+        if not self._locks or self._lease_ms is None:
+            return ""
+        promised = max(proof_ms, self._lease_ms)
+        busy = [each.directory for each in self._locks if each.held_at is None]
+        waited_ms = self._ms(time.monotonic())
+        if not busy:
+            free_ms = max(self._ms(each.held_at or 0) for each in self._locks)
+            self.took_ms = max(proof_ms, free_ms)
+            text = f"they were free after {seconds(free_ms)}; the proof came after {seconds(proof_ms)}"
+            self.of_locks = Trial(means=LOCKS, passed=True, measured_ms=free_ms, promised_ms=promised, text=text)
+            return ""
+        if waited_ms > promised + self._lease_ms + SLACK_MS:
+            text = f"its lock in {busy[0]} was not free after {seconds(waited_ms)}; promised: {seconds(promised)}"
+            self.of_locks = Trial(means=LOCKS, passed=False, measured_ms=None, promised_ms=promised, text=text)
+            return ""
+        return f"{self._link.name} is proven off after {seconds(proof_ms)}; waiting for its locks"
