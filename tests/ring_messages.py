@@ -6,13 +6,13 @@ from hypothesis import strategies as st
 
 from corolistener.core.model import edits, reports
 from corolistener.core.model.config import ConfigId, NodeEntry, ProofKind, SharedUse
-from corolistener.core.model.drill import DrillEcho, DrillOrder, DrillStep
 from corolistener.core.model.later import Extra
 from corolistener.core.model.rows import Known, Maintenance, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.xapi import HostStage
 from corolistener.core.protocol import messages, requests
+from corolistener.core.protocol.drill import DrillEcho, DrillOrder, DrillStep
 from corolistener.ids import NodeId, VmName
 
 _ids = st.integers(0, 2**32 - 1).map(NodeId)

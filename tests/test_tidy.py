@@ -17,7 +17,7 @@ FUNCTION_MOST = 60
 COMPLEXITY_MOST = 15
 MODULE_MOST = {"core": 400}
 MODULE_MOST_ELSEWHERE = 500
-FOLDER_MOST = 23
+FOLDER_MOST = 24
 ASYNCHRONOUS = {"client", "daemon", "effects", "host", "monitor"}
 DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""

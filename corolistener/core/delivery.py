@@ -10,10 +10,10 @@ from corolistener.core.fencing import proofs, vm_witness
 from corolistener.core.ledger import adopted, recovered, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
-from corolistener.core.model.drill import DrillEcho, DrillOrder
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.operators import vm_requests
+from corolistener.core.protocol.drill import DrillEcho, DrillOrder
 from corolistener.core.protocol.messages import (
     Able,
     Absent,
@@ -73,6 +73,8 @@ OfVms = (
     | PingRequest
     | PingResult
     | VolumeReport
+    | DrillOrder
+    | DrillEcho
 )
 OfConfiguration = Proposed | ConfigRequest | ConfigContent | Stored | Unstored | Committed | shared_settings.OfSettings
 
@@ -95,14 +97,14 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             | PingRequest()
             | PingResult()
             | VolumeReport()
+            | DrillOrder()
+            | DrillEcho()
         ):
             _of_vms(s, sender, message, now)
         case DatabaseReport():
             database.delivered(s, sender, message, now)
         case HostReport() | PoolInvalid():
             xapi.delivered(s, sender, message, now)
-        case DrillOrder() | DrillEcho():
-            drill_orders.delivered(s, sender, message, now)
         case Hello():
             s.group.hello(sender, message, now)
         case Absent() | Farewell() | Released() | DutiesReleased() | Able() | DiskReport():
@@ -147,7 +149,7 @@ def _heartbeat(s: State, sender: NodeId, message: Heartbeat, now: Instant) -> No
 
 
 def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
-    """Handle members' reports about VMs and definitions, and operator requests about VMs."""
+    """Handle members' reports about VMs and definitions, and operator requests about VMs and nodes."""
     match message:
         case Inventory() | InventoryChange():
             if (said := inventory.received(s, sender, message)) is not None:
@@ -166,6 +168,8 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             vm_requests.answered(s, message)
         case PingRequest() | PingResult():
             vm_witness.delivered(s, sender, message, now)
+        case DrillOrder() | DrillEcho():
+            drill_orders.delivered(s, sender, message, now)
         case VolumeReport():
             activation.delivered(s, sender, message)
         case _:

@@ -89,7 +89,16 @@ from corolistener.ids import Instant
 
 STALL_HEARTBEATS = 4
 Watched = (
-    DatabaseSeen | DataReplaced | DutyChecked | UplinksChanged | RingLinksChanged | KeeperSeen | KeeperActed | StoragesChanged
+    DatabaseSeen
+    | DataReplaced
+    | DutyChecked
+    | UplinksChanged
+    | RingLinksChanged
+    | KeeperSeen
+    | KeeperActed
+    | StoragesChanged
+    | SelfChecked
+    | DrillPrepared
 )
 
 
@@ -178,6 +187,7 @@ class Core(Questions):
                 HoldingsFound()
                 | Probed()
                 | SelfChecked()
+                | DrillPrepared()
                 | CorosyncConfigVersion()
                 | WatchdogArmed()
                 | Linked()
@@ -205,10 +215,9 @@ class Core(Questions):
                 | RecoveryAsked()
                 | ConfirmAsked()
                 | AlarmAsked()
+                | DrillAsked()
             ):
                 self._asked(event, now)
-            case DrillAsked() | DrillPrepared():
-                drill_orders.heard(s, event)
             case XapiRecalled() | XapiAsked():
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed():
@@ -262,7 +271,9 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _asked(self, event: LeaveAsked | ChangeAsked | SettingsAsked | RequestMade | LedgerRequest, now: Instant) -> None:
+    def _asked(
+        self, event: LeaveAsked | ChangeAsked | SettingsAsked | RequestMade | DrillAsked | LedgerRequest, now: Instant
+    ) -> None:
         """Handle a request that was made at this node."""
         s = self.state
         match event:
@@ -272,6 +283,8 @@ class Core(Questions):
                 change_requests.asked(s, event, now)
             case SettingsAsked():
                 shared_settings.asked(s, event, now)
+            case DrillAsked():
+                drill_orders.asked(s, event)
             case RequestMade():
                 vm_requests.asked(s, event, now)
             case LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
@@ -281,7 +294,7 @@ class Core(Questions):
 
     def _told(
         self,
-        event: HoldingsFound | Probed | SelfChecked | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
+        event: HoldingsFound | Probed | CorosyncConfigVersion | WatchdogArmed | Linked | LinksSurveyed | Watched,
         now: Instant,
     ) -> None:
         """Handle an event that reports a change on the local machine."""
@@ -293,6 +306,8 @@ class Core(Questions):
             case Probed():
                 ability.probed(s, event, now)
                 state_disk.probed(s, event)
+            case DrillPrepared():
+                drill_orders.prepared(s, event)
             case SelfChecked():
                 ability.self_checked(s, event)
             case CorosyncConfigVersion():

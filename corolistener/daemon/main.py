@@ -18,6 +18,7 @@ from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon import let_go, start
 from corolistener.daemon.control.server import ControlServer
+from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.node import conf_edits, kept_uri, old_protocol, stale_config
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
@@ -140,23 +141,14 @@ async def _live(
     operators = Operators(node, pull)
     operators.unmanaged, operators.edit, operators.guarded = node.vms.unmanaged, node.vms.edit, node.vms.guarded
     control = ControlServer(settings.paths.run, settings.control.group or "", lambda code, fields: log.say(code, **fields))
-    control.sessions.serve(operators)
-    control.sessions.serve(SettingsRequests(operators))
-    control.sessions.serve(Measurements(node, history.waiting, now))
-    Past(node, control.sessions)
-    services = Services(node, control.sessions)
-    notifications = Notifications(node, control.sessions, history.findings)
-    self_check = SelfCheck(node, control.sessions)
-    drills = Drills(operators)
-    control.sessions.serve(drills)
+    served = _serve(operators, control.sessions, history)
     shutdown = cman.serve(operators, control.sessions)
     await control.start()
     node.unusable = str(wrong or "")
     await node.open()
     connecting = asyncio.create_task(node.membership.keep_connected())
     listening = [asyncio.create_task(_listen(pull, settings, node))] if pull is not None else []
-    endless = {**_endless(node, operators, history, shutdown), **services.endless(), "notifications": notifications.run()}
-    endless |= {"self-check": self_check.run(), "drills": drills.run()}
+    endless = {**_endless(node, operators, history, shutdown), **served()}
     tasks = [connecting, *listening, *(_begin(node, name, work) for name, work in endless.items())]
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)
@@ -183,6 +175,26 @@ async def _live(
     node.claim.close()
     log.say("stopped", kept=shell.kept)
     return 0
+
+
+def _serve(operators: Operators, sessions: Sessions, history: History) -> Callable[[], dict[str, Coroutine[Any, Any, None]]]:
+    """Register the verbs. The returned function makes the background coroutines that belong to them."""
+    node = operators.node
+    sessions.serve(operators)
+    sessions.serve(SettingsRequests(operators))
+    sessions.serve(Measurements(node, history.waiting, now))
+    Past(node, sessions)
+    services = Services(node, sessions)
+    notifications = Notifications(node, sessions, history.findings)
+    self_check = SelfCheck(node, sessions)
+    drills = Drills(operators)
+    sessions.serve(drills)
+    return lambda: {
+        **services.endless(),
+        "notifications": notifications.run(),
+        "self-check": self_check.run(),
+        "drills": drills.run(),
+    }
 
 
 def _endless(node: Node, operators: Operators, history: History, shutdown: Shutdown) -> dict[str, Coroutine[Any, Any, None]]:

@@ -90,8 +90,7 @@ class Lasting:
     def look(self, status: Diagnosed, now: int, delay_ms: int) -> None:
         """Renew `due`."""
         self._all_seen |= not _absent(status)
-        starting = not self._all_seen and now < self._started + STARTING * delay_ms
-        if starting or status["mode"] != "running" or not (status["quorate"] and status["lease"]["valid"]):
+        if not self._knows(status, now, delay_ms):
             self._watched = {key: each for key, each in self._watched.items() if each.due}
             self.due = {}
             return
@@ -101,6 +100,11 @@ class Lasting:
         self._watched = hidden | current
         sendable = {key for key, each in current.items() if each.due and key.code not in ANNOUNCES.values()}
         self.due = {PROBLEM: {str(key): now if key in sendable else NEVER for key in self._watched}}
+
+    def _knows(self, status: Diagnosed, now: int, delay_ms: int) -> bool:
+        if not self._all_seen and now < self._started + STARTING * delay_ms:
+            return False
+        return status["mode"] == "running" and status["quorate"] and status["lease"]["valid"]
 
     def _current(self, status: Diagnosed, now: int, delay_ms: int) -> dict[Key, Watched]:
         covered = self._covered(status)

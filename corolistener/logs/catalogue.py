@@ -359,7 +359,7 @@ CATALOGUE: dict[str, Entry] = {
         "Mend what `why` names. docs/storage.md has what the shipped hook needs for NFS and for Ceph.",
         fields=("nodes", "why"),
     ),
-    "drill": Entry(INFO, "The drill of a node has reached this step.", fields=("node", "step")),
+    "drill-step": Entry(INFO, "The drill of a node has reached this step.", fields=("node", "step")),
     "duty-failed": Entry(
         ERROR,
         "The master's cloud IP, database or service does not work. The master tries to repair it.",

@@ -3,10 +3,10 @@
 A name that a release has written never changes and is never used for something else. tests/released checks that.
 """
 
-from corolistener.core.model import config, disk, drill, edits, findings, health, later, reports, rows, view, vm, xapi
+from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, xapi
 from corolistener.core.model.migration import belongings
 from corolistener.core.placement import layout
-from corolistener.core.protocol import messages, requests
+from corolistener.core.protocol import drill, messages, requests
 
 NAMES: dict[type, str] = {
     belongings.Copy: "sha256 node moving",

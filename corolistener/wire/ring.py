@@ -11,8 +11,8 @@ from typing import Any
 
 import msgspec
 
-from corolistener.core.model import drill, edits, reports
-from corolistener.core.protocol import messages, requests
+from corolistener.core.model import edits, reports
+from corolistener.core.protocol import drill, messages, requests
 from corolistener.errors import PeerError
 from corolistener.ids import NodeId
 from corolistener.wire import names, parts

@@ -13,7 +13,7 @@ from corolistener.answers.status import Status
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
-from corolistener.core.model.drill import DrillStep
+from corolistener.core.protocol.drill import DrillStep
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host.threads import started
 

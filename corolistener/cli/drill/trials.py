@@ -11,7 +11,7 @@ from corolistener.cli.common.parser import complain
 from corolistener.cli.drill.failover import Failover, promised_ms
 from corolistener.cli.drill.link import Link
 from corolistener.core.fencing.drill_results import AGENT, LOCKS, WATCHDOG
-from corolistener.core.model.drill import DrillStep
+from corolistener.core.protocol.drill import DrillStep
 from corolistener.effects.fencing import trial as agents
 from corolistener.effects.fencing.agents import Level
 from corolistener.effects.peer.hearing import Hearing

@@ -34,7 +34,9 @@ def lines(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
 
 def premature(status: Diagnosed) -> bool:
     """Return whether the cluster has a gap that passes by itself, a moment after a node has joined."""
-    if "arbiter" in status and status["arbiter"]["state"] == "off":
+    if "arbiter" in status and status["arbiter"]["state"] in ("off", "not-ready"):
+        return True
+    if status["config"]["rewriting"] != "idle" or any(each["code"] == "ledger-opening" for each in status["problems"]):
         return True
     losses = status["failover"]["losses"] if "failover" in status else []
     return any(gap["why"] in PASSING for loss in losses for gap in loss["gaps"])

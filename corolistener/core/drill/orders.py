@@ -4,11 +4,11 @@ from corolistener.core.drill import prospect
 from corolistener.core.fencing import drill_results
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
-from corolistener.core.model.drill import MARK, DrillEcho, DrillOrder, DrillStep
 from corolistener.core.model.levels import DRILL_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.drill import MARK, DrillEcho, DrillOrder, DrillStep
 from corolistener.core.protocol.events import DrillAsked, DrillPrepared
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import DrillRequest
@@ -24,10 +24,12 @@ ECHO_MS = 200
 IDLE_ECHO_MS = 1000
 
 
-def heard(s: StatusScope, event: DrillAsked | DrillPrepared) -> None:
-    if isinstance(event, DrillPrepared):
-        s.drill.locked = event.locked
-    elif _can_speak(s):
+def prepared(s: StatusScope, event: DrillPrepared) -> None:
+    s.drill.locked = event.locked
+
+
+def asked(s: StatusScope, event: DrillAsked) -> None:
+    if _can_speak(s):
         s.out.do(Multicast(event.order))
 
 
@@ -46,7 +48,7 @@ def delivered(s: StatusScope, sender: NodeId, message: DrillOrder | DrillEcho, n
     if drill.order is not None and drill.live and drill.order.token != message.token:
         return
     if message != drill.order:
-        s.out.note(NoteCode.DRILL, node=message.node, step=message.step.value)
+        s.out.note(NoteCode.DRILL_STEP, node=message.node, step=message.step.value)
         drill.said_at = Instant(0)
     drill.order = message
     drill.sender = sender

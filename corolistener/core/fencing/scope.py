@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.fencing.evidence import Fencing
 from corolistener.core.ledger.scope import LedgerScope
-from corolistener.core.model.drill import Drill
+from corolistener.core.protocol.drill import Drill
 from corolistener.core.protocol.messages import PingResult
 from corolistener.ids import Instant, NodeId, Ticket
 

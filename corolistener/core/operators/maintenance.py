@@ -3,12 +3,13 @@
 from dataclasses import replace
 
 from corolistener.core.membership import presence
-from corolistener.core.model.drill import MARK
+from corolistener.core.model.later import Later
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import EMPTY, Maintenance, Rows
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.drill import MARK
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import MaintenanceRequest
 from corolistener.core.recovery import homes
@@ -32,10 +33,16 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)
-    later = (homes.STAY,) * (request.stay and s.group.level >= VOLUNTARY_SINCE)
-    if s.drill.node == node and found is None:
-        later = (MARK, *later)
-    return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, later),))
+    return Rows(maintenance=(Maintenance(node, request.drain, by, incarnation, _marks(s, request)),))
+
+
+def _marks(s: OperatorsScope, request: MaintenanceRequest) -> Later:
+    marks = []
+    if s.drill.node == request.node and request.node not in s.replica.ledger.maintenance:
+        marks.append(MARK)
+    if request.stay and s.group.level >= VOLUNTARY_SINCE:
+        marks.append(homes.STAY)
+    return tuple(marks)
 
 
 def _leaves(s: OperatorsScope, found: Maintenance, incarnation: str, drain: bool) -> Rows:

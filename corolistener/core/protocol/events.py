@@ -5,7 +5,6 @@ from enum import Enum
 
 from corolistener.core.model.config import Cluster, Config, ConfigId
 from corolistener.core.model.disk import Reading
-from corolistener.core.model.drill import DrillOrder
 from corolistener.core.model.edits import Change
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.health import StorageFailure
@@ -16,6 +15,7 @@ from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
 from corolistener.core.model.xapi import Checkpoint, Pool, StateFile, XapiCall
 from corolistener.core.protocol.actions import Lock
+from corolistener.core.protocol.drill import DrillOrder
 from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.messages import Message
 from corolistener.core.protocol.requests import OperatorRequest

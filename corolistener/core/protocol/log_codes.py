@@ -67,7 +67,7 @@ class NoteCode(Enum):
     STORAGE_FULL = "storage-full"
     STORAGE_SLOW = "storage-slow"
     STORAGE_BACK = "storage-back"
-    DRILL = "drill"
+    DRILL_STEP = "drill-step"
     STORAGE_STUCK = "storage-stuck"
     STORAGE_FENCING = "storage-fencing"
     UPLINK_LOST = "uplink-lost"

@@ -6,7 +6,6 @@ because an older peer ignores unknown fields. A field is never renamed and never
 from dataclasses import dataclass
 
 from corolistener.core.model.config import ConfigId, NodeEntry, SharedUse
-from corolistener.core.model.drill import DrillEcho, DrillOrder
 from corolistener.core.model.edits import Change
 from corolistener.core.model.health import DutyHealth, Health
 from corolistener.core.model.later import Later
@@ -16,6 +15,7 @@ from corolistener.core.model.rows import Proven, Rows, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
 from corolistener.core.model.xapi import HostStage
+from corolistener.core.protocol.drill import DrillEcho, DrillOrder
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, VmName
 

@@ -7,7 +7,7 @@ import os
 from corolistener.answers.drill import Prospect
 from corolistener.answers.vms import Accepted
 from corolistener.core.fencing.drill_results import MEANS
-from corolistener.core.model.drill import DrillOrder, DrillStep
+from corolistener.core.protocol.drill import DrillOrder, DrillStep
 from corolistener.core.protocol.events import DrillAsked, DrillPrepared
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.daemon.control.sessions import Request

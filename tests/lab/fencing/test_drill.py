@@ -36,10 +36,10 @@ def test_a_node_passes_and_its_vm_does_not_notice():
         assert "add --yes" in drill(n2, "n3").stderr
         assert "run it on another node" in drill(n3, "n3", "--yes").stderr
         assert "would take the service" in drill(n2, "n1", "--yes").stderr
-        assert not noted(n1, "drill")
+        assert not noted(n1, "drill-step")
 
         running = pool.submit(drill, n2, "n3", "--yes", "--json", "--timeout", "90")
-        wait_for(lambda: noted(n1, "drill"), "the drill has begun")
+        wait_for(lambda: noted(n1, "drill-step"), "the drill has begun")
         assert "another drill" in drill(n1, "n2", "--yes").stderr
         done = running.result()
         assert outcomes(done) == [("agent", True), ("locks", True), ("watchdog", True), ("locks", True)]
@@ -85,7 +85,7 @@ def test_an_interruption_leaves_nothing_behind_and_an_unmanaged_vm_forbids_the_d
             n2.start(
                 f"drill-{count}", ["env", "--default-signal", sys.executable, "-m", "corolistener", "drill", "n3", "--yes"]
             )
-            wait_for(lambda count=count: len(noted(n3, "drill", step="starve")) == count, "the watchdog starves", 60)
+            wait_for(lambda count=count: len(noted(n3, "drill-step", step="starve")) == count, "the watchdog starves", 60)
             n2.send(f"drill-{count}", number)
             wait_for(lambda: "maintenance" not in codes(n1), "the maintenance has ended", 60)
             wait_for(lambda: n3.dog.told[-1] == "stopped", "the idle node's watchdog rests again")

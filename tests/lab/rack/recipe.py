@@ -101,6 +101,23 @@ class Recipe(Rack):
 
         self.wait_for(ready, "the watchdogs have the short timeout")
 
+    def reboot(self, node: Computer) -> None:
+        """Reboot a host cleanly, and wait until the cluster is whole again."""
+        boots = node.boots()
+        node.sh("systemd-run sh -c 'sleep 2; systemctl reboot'")
+        self.wait_for(lambda: node.boots() > boots, "the host boots")
+        self.repair()
+        self.await_short_watchdogs()
+
+    def alarms(self, since: float = 0) -> list[str]:
+        """Return the warnings and errors of `check`, and the errors and findings in the daemons' logs since a Unix time."""
+        script = f"""
+            corolistener check | grep -vE '^(ok|note) ' || true
+            journalctl -q -u corolistener --since @{since:.0f} -p err
+            journalctl -q -u corolistener --since @{since:.0f} | grep -E ']: (watchdog-weak|check-found)' || true
+        """
+        return [line for node in self.nodes for line in node.sh(script).splitlines()]
+
     def shrink_vm(self) -> None:
         """Let the VM migrate: User-Mode Linux needs a mapping for each page that is read, and a process may have 65530."""
         holder = self.settle()

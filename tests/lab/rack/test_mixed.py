@@ -1,7 +1,11 @@
 """The README's cluster with a host that runs 0.3.0."""
 
+import subprocess
+import time
+
 import pytest
 
+from lab.machine import CHECKOUT
 from lab.rack.computer import RING
 from lab.rack.rack import cannot
 from lab.rack.recipe import MixedRecipe
@@ -23,9 +27,26 @@ def takes_over(rack):
     rack.witness.assert_no_step_back()
 
 
-def test_an_earlier_release_joins_and_takes_over_from_an_isolated_host():
+def is_upgraded(rack):
+    old = rack.nodes[1]
+    began = time.time()
+    subprocess.run(["cp", "-aT", "--remove-destination", "product", "product-n2"], cwd=rack.lab.directory, check=True)
+    old.sh(f"""
+        echo 3 >/proc/sys/vm/drop_caches
+        cd {CHECKOUT}/conf
+        cp -r corolistener.service corolistener-keeper.service *.service.d /etc/systemd/system
+        systemctl daemon-reload
+        systemctl restart corolistener
+        corolistener hooks restore-libvirt
+    """)
+    rack.await_short_watchdogs()
+    assert rack.alarms(began) == []
+
+
+def test_an_earlier_release_joins_takes_over_from_an_isolated_host_and_is_upgraded():
     if reason := cannot():
         pytest.skip(f"no rack here: {reason}")
     with MixedRecipe() as rack:
         rack.found()
         takes_over(rack)
+        is_upgraded(rack)

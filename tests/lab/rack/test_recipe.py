@@ -33,12 +33,25 @@ def failed_writes(node):
     return sum(int(line.split()[1].strip(",")) for line in said.splitlines())
 
 
+def test_installation_reboots_and_an_upgrade_raise_no_alarm(real):
+    real.await_short_watchdogs()
+    assert real.alarms() == []
+    real.shrink_vm()
+    for node in real.nodes:
+        real.reboot(node)
+    for node in real.nodes:
+        node.sh("apt-get install -y --reinstall /root/corolistener_*.deb; corolistener wait --quorate")
+    real.await_short_watchdogs()
+    assert real.alarms() == []
+
+
 def test_the_vm_fails_over(real):
     n1, n2 = real.nodes
+    starts = real.witness.counts.starts
     assert "(enforce)" in n1.sh("cat /proc/$(pidof qemu-system-x86_64)/attr/current")
     real.wait_for(lambda: n1.succeeds(real.command("corolistener plan")), "the plan promises the failover")
     n1.power_off()
-    real.wait_for(lambda: real.witness.counts.starts == 2, "the guest boots again")
+    real.wait_for(lambda: real.witness.counts.starts == starts + 1, "the guest boots again")
     assert real.wait_for(real.holder, "the cluster knows where the VM runs") is n2
     assert "n2" in n2.sh(f"timeout 15 {real.command('corolistener vm list')}", check=False)
     assert "runs on n2" in real.typed(n2, "corolistener incident")
