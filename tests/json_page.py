@@ -109,7 +109,7 @@ def manual() -> str:
 
 
 def _roff() -> Iterator[str]:
-    yield '.TH COROLISTENER-JSON 7 "2026-12-20" "corolistener 0.2" "Miscellaneous"'
+    yield '.TH COROLISTENER-JSON 7 "2026-12-20" "corolistener" "Miscellaneous"'
     yield ".SH NAME"
     yield "corolistener-json \\- the keys that corolistener prints with \\-\\-json, and the requests that its daemon answers"
     yield ".SH DESCRIPTION"

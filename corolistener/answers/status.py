@@ -354,7 +354,7 @@ class Status(TypedDict):
     corosync_stopped: Annotated[bool, "Whether this node has stopped corosync until the other node is reachable again."]
     rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
-    drills: Annotated[list[DrillResult], "The stored results of `corolistener drill`."]
+    drills: Annotated[list[DrillResult], "The stored results of drills."]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]
     reset_ms: NotRequired[Annotated[int, "Time until the watchdog has reset this node, in milliseconds. Missing if it is fed."]]

@@ -98,7 +98,6 @@ Watched = (
     | KeeperActed
     | StoragesChanged
     | SelfChecked
-    | DrillPrepared
 )
 
 
@@ -187,7 +186,6 @@ class Core(Questions):
                 HoldingsFound()
                 | Probed()
                 | SelfChecked()
-                | DrillPrepared()
                 | CorosyncConfigVersion()
                 | WatchdogArmed()
                 | Linked()
@@ -216,6 +214,7 @@ class Core(Questions):
                 | ConfirmAsked()
                 | AlarmAsked()
                 | DrillAsked()
+                | DrillPrepared()
             ):
                 self._asked(event, now)
             case XapiRecalled() | XapiAsked():
@@ -272,9 +271,11 @@ class Core(Questions):
                 assert_never(event)
 
     def _asked(
-        self, event: LeaveAsked | ChangeAsked | SettingsAsked | RequestMade | DrillAsked | LedgerRequest, now: Instant
+        self,
+        event: LeaveAsked | ChangeAsked | SettingsAsked | RequestMade | DrillAsked | DrillPrepared | LedgerRequest,
+        now: Instant,
     ) -> None:
-        """Handle a request that was made at this node."""
+        """Handle a request that was made at this node, or the end of a drill's preparation."""
         s = self.state
         match event:
             case LeaveAsked():
@@ -285,6 +286,8 @@ class Core(Questions):
                 shared_settings.asked(s, event, now)
             case DrillAsked():
                 drill_orders.asked(s, event)
+            case DrillPrepared():
+                drill_orders.prepared(s, event)
             case RequestMade():
                 vm_requests.asked(s, event, now)
             case LedgerAsked() | RecoveryAsked() | ConfirmAsked() | AlarmAsked():
@@ -306,8 +309,6 @@ class Core(Questions):
             case Probed():
                 ability.probed(s, event, now)
                 state_disk.probed(s, event)
-            case DrillPrepared():
-                drill_orders.prepared(s, event)
             case SelfChecked():
                 ability.self_checked(s, event)
             case CorosyncConfigVersion():

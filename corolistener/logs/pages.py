@@ -47,7 +47,7 @@ def _markdown() -> Iterator[str]:
 
 
 def _roff() -> Iterator[str]:
-    yield '.TH COROLISTENER-LOG 7 "2026-12-19" "corolistener 0.2" "Miscellaneous"'
+    yield '.TH COROLISTENER-LOG 7 "2026-12-19" "corolistener" "Miscellaneous"'
     yield ".SH NAME"
     yield "corolistener-log \\- what the lines of corolistener's log mean, and what to do"
     yield ".SH DESCRIPTION"

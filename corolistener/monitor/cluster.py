@@ -38,6 +38,8 @@ class Fleet:
         self.revision = snapshot.revision
         self.rows = sorted((row_of(vm, names) for vm in snapshot.vms.values()), key=lambda row: TONES.index(row.tone))
         self.troubled = [row for row in self.rows if level_of_vm(row.vm) or (row.reasons and row.vm["on"])]
+        self.tones = {row.state: row.tone for row in reversed(self.rows)}
+        """The most urgent tone among the VMs in each state."""
         self.on = defaultdict[int, list[VmRow]](list)
         for row in self.rows:
             self.on[row.vm["node"]].append(row)

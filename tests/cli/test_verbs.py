@@ -69,7 +69,7 @@ def test_version_and_help(typed: Type) -> None:
     titles = [line for line in verb_list.splitlines() if line.endswith(":")]
     assert titles == ["everyday:", "set-up:", "planned work:", "trouble:", "from other systems:"]
     listed = [line.split()[0] for line in verb_list.splitlines() if line.startswith("  ")]
-    assert sorted([*listed, "run", "keeper", "let-go"]) == sorted(verbs.VERBS)
+    assert sorted([*listed, "run", "keeper", "let-go", "hold-lock"]) == sorted(verbs.VERBS)
 
 
 @pytest.mark.parametrize("verb", sorted(set(verbs.VERBS) - {"replay"}))

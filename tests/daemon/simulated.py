@@ -15,6 +15,7 @@ from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
+from corolistener.daemon.requests.drill import Drills
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
 from corolistener.errors import EffectError
@@ -136,6 +137,7 @@ class Scene:
     def serve(self, sessions: Sessions) -> None:
         self.sessions = sessions
         sessions.serve(self.operators)
+        sessions.serve(Drills(self.operators))
         RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
 
     async def live(self) -> None:

@@ -21,6 +21,7 @@ from corolistener.cli.drill.link import Late, Link
 from corolistener.cli.drill.trials import Trials, programs
 from corolistener.cli.vms.progress import Draining
 from corolistener.core.model.config import ProofKind
+from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agents
 from corolistener.effects.fencing.agents import Level
 from corolistener.errors import RequestRefused
@@ -120,7 +121,8 @@ def _refusal(link: Link, status: Status, prospect: Prospect, levels: list[Level]
         return "this node has no fence agent for it, and its watchdog is no proof"
     planned = session.plan(link.daemon, drain=link.node)
     if left := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
-        return f"{vm_text.enumerated(left, vm_text.NAMED_MOST)} would be left on it; `corolistener drain --dry-run` says why"
+        more = f"`corolistener drain {commands.node_word(link.node, vm_text.names_of(status['nodes']))} --dry-run` says why"
+        return f"{vm_text.enumerated(left, vm_text.NAMED_MOST)} would be left on it; {more}"
     return ""
 
 

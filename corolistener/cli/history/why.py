@@ -70,7 +70,8 @@ def run(args: argparse.Namespace) -> int:
             cluster, nodes = overview(status := daemon.status(), session.summary(daemon)["nodes"])
         session.tell_panic(status)
         found = session.vm(args.config, vm) if vm is not None else None
-        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(render.waiting(status)))
+        waits = render.alone(status) if args.about == "master" else render.waiting(status)
+        facts = Facts(cluster, nodes, found, tuple(database_text.lines(status)), tuple(waits))
     for line in chain(facts.alone, {"master": _master, "vm": _vm, "node": _node}[args.about](args, facts)):
         print(one_line(line), flush=True)  # flush, because the next line may have to wait for other nodes
     return 0

@@ -24,14 +24,16 @@ from corolistener.cli.common import outputs
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.verbs import AGENT, VERBS, module_of
 from corolistener.client import connect
+from corolistener.core.model.findings import NodeFinding
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.protocol.events import StoragesChanged
+from corolistener.core.protocol.events import RequestMade, SelfChecked, StoragesChanged
+from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.runs.cluster import world
 
 OBJECTS = {name: json_page.entries(kind) for name, kind in outputs.OBJECTS.items()}
-ELSEWHERE = ("disk", "xapi choose", "settings", "fence agent")
-"""The commands whose keys test_disk, test_xapi_choose and test_settings check."""
+ELSEWHERE = ("disk", "drill", "xapi choose", "settings", "fence agent")
+"""The commands whose keys test_disk, the lab's test_drill, test_xapi_choose and test_settings check."""
 OUTPUTS = {name: json_page.described(kind) for name, (kind, _) in outputs.OUTPUTS.items()}
 TYPES = {str: "string", int: "number", float: "number", bool: "boolean", dict: "object", list: "array", type(None): "null"}
 CLUSTER = (
@@ -154,6 +156,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "settle", *failures) as scene:
         device = StorageFailure("disk vda of a", "it fails", vm=VmName("a"))
         scene.call(scene.teller.w.observe, NodeId(1), StoragesChanged((device,), slow=("shared",)))
+        scene.call(scene.teller.w.observe, NodeId(1), SelfChecked((NodeFinding("check-failed", "key", "it is missing"),)))
+        scene.call(scene.teller.w.observe, NodeId(1), RequestMade(999, DrillRequest(NodeId(2), "locks")))
         scene.play("advance 1s")
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), *COUNTDOWN, "disarm n1 cables", "advance 3s"):

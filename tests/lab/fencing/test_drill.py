@@ -5,6 +5,8 @@ import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
+from cli.common.test_outputs import OUTPUTS, seen
+
 from lab.agents import PASSWORD, Manner, agent
 from lab.cluster import wait_for
 from lab.machine import SHARED
@@ -25,6 +27,7 @@ def codes(node):
 
 
 def outcomes(done):
+    assert {path for _, path in seen("drill", json.loads(done.stdout))} == OUTPUTS["drill"][1].keys()
     return [(each["means"], each["passed"]) for each in json.loads(done.stdout)["trials"]]
 
 
@@ -74,7 +77,7 @@ def test_an_agent_that_switches_the_commands_own_node_off_fails():
     with vms(fencing={"agent": [agent(1, 2), wrong]}) as made:
         n1, n2, _ = made.cluster.nodes
         drill(n2, "n3", "--yes")
-        assert not n2.on
+        wait_for(lambda: not n2.on, "the wrong machine is off")
         wait_for(lambda: codes(n1) & {"drill-failed", "maintenance"} == {"drill-failed"}, "the master has cleared up", 60)
 
 
