@@ -7,8 +7,12 @@ import msgspec
 
 GROUP = "corolistener.notify"
 MAIL, WEBHOOK = CHANNELS = ("mail", "webhook")
-OVER, OPEN, NO_QUORUM, VMS_WAIT, REPLICATION = ("incident", "incident-open", "no-quorum", "vms-wait", "replication")
-"""Their subjects are: ids of incidents (twice), one fixed word, names of VMs, and ids of nodes."""
+OVER = "incident"
+OPEN = "incident-open"
+NO_QUORUM = "no-quorum"
+VMS_WAIT = "vms-wait"
+REPLICATION = "replication"
+"""The subjects of these five are: ids of incidents (twice), one fixed word, names of VMs, and ids of nodes."""
 PROBLEM = "problem"
 PROBLEM_OVER = "problem-over"
 """The subjects of these two are keys of problems (diagnosis/lasting)."""

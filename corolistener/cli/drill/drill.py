@@ -20,6 +20,7 @@ from corolistener.cli.drill.failover import promised_ms
 from corolistener.cli.drill.link import Late, Link
 from corolistener.cli.drill.trials import Trials, programs
 from corolistener.cli.vms.progress import Draining
+from corolistener.core.fencing.drill_results import LOCKS
 from corolistener.core.model.config import ProofKind
 from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agents
@@ -164,10 +165,12 @@ def _results(drilled: Drilled, name: str) -> Iterator[str]:
     yield from render.table(
         [(each["means"], "passed" if each["passed"] else "FAILED", each["text"]) for each in drilled["trials"]]
     )
+    if drilled["failover_ms"] is not None and all(each["means"] != LOCKS for each in drilled["trials"]):
+        yield "locks: not measured, because no lock could be taken on a share"
     promised = "no time" if drilled["promised_ms"] is None else seconds(drilled["promised_ms"])
     if drilled["failover_ms"] is not None:
         yield f"failover: VMs of {name} could start elsewhere after {seconds(drilled['failover_ms'])}; promised: {promised}"
     elif any(each["passed"] for each in drilled["trials"]):
-        yield f"failover: not measured, because {name} was back before its proof and its free locks; promised: {promised}"
+        yield f"failover: not measured, because the proof or the end of the locks did not come in time; promised: {promised}"
     if not all(each["passed"] for each in drilled["trials"]):
         yield "A failure stays an error, and its means is no proof, until a drill passes or --clear drops it."

@@ -46,7 +46,9 @@ class Failover:
 
     def measure(self) -> None:
         """Wait until both have come, or the node is back, or waiting is of no use."""
-        self._link.wait(self._look, ((self._figures["failover_ms"] or 0) + 2 * (self._lease_ms or 0) + SLACK_MS) / 1000)
+        proof_ms = self._figures["failover_ms"] or 0
+        lease_ms = self._lease_ms or 0
+        self._link.wait(self._look, (proof_ms + 2 * lease_ms + SLACK_MS) / 1000)
 
     def _ms(self, instant: float) -> int:
         return max(0, round((instant - self._silent_at) * 1000))

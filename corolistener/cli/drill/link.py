@@ -16,6 +16,7 @@ from corolistener.client import Client
 from corolistener.core.protocol.drill import DrillStep
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.host.threads import started
+from corolistener.wire.control.arguments import one_line
 
 REPEAT_S = 0.5
 LOOK_S = 0.1
@@ -88,7 +89,7 @@ class Link:
             progress.end()
 
     def store(self, trial: Trial) -> None:
-        text = trial["text"][:TEXT_MOST]
+        text = one_line(trial["text"])[:TEXT_MOST]
         result = {"node": self.node, "means": trial["means"], "passed": trial["passed"], "text": text}
         self.commit("drill-result", result, lambda status: any(result.items() <= each.items() for each in status["drills"]))
 

@@ -44,7 +44,8 @@ def abandoned_at(s: VmsScope) -> Instant | None:
     if disk.written_off:
         waits_ms = least_ms(s)
     else:
-        since, waits_ms = max(since, disk.spared_at, disk.alone_at, s.storages.back_at), _patience_ms(s)
+        since = max(since, disk.spared_at, disk.alone_at, s.storages.back_at)
+        waits_ms = _patience_ms(s)
     return None if waits_ms is None else Instant(since + waits_ms)
 
 
