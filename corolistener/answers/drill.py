@@ -44,5 +44,6 @@ class Drilled(TypedDict):
     node: Annotated[int, "Id of the node."]
     steps: Annotated[list[str], "What the drill does, as sentences."]
     trials: Annotated[list[Trial], "The trials in their order. Empty with --dry-run."]
+    remarks: Annotated[list[str], "What could not be measured, as sentences."]
     failover_ms: Annotated[int | None, "The longest time from its silence until proof and free locks. Null if not measured."]
     promised_ms: Annotated[int | None, "The same, as promised by timeouts. Null if no timeout gives that."]

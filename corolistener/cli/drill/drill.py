@@ -20,7 +20,6 @@ from corolistener.cli.drill.failover import promised_ms
 from corolistener.cli.drill.link import Late, Link
 from corolistener.cli.drill.trials import Trials, programs
 from corolistener.cli.vms.progress import Draining
-from corolistener.core.fencing.drill_results import LOCKS
 from corolistener.core.model.config import ProofKind
 from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agents
@@ -96,7 +95,9 @@ def _drill(link: Link) -> Drilled:
     if why := _refusal(link, status, prospect, levels):
         raise RequestRefused("refused", f"{link.name} cannot be drilled: {why}")
     steps = list(_steps(link, prospect, levels))
-    drilled = Drilled(node=link.node, steps=steps, trials=[], failover_ms=None, promised_ms=promised_ms(prospect["endurance"]))
+    drilled = Drilled(
+        node=link.node, steps=steps, trials=[], remarks=[], failover_ms=None, promised_ms=promised_ms(prospect["endurance"])
+    )
     print_lines([f"The drill of {link.name} will:", *(f"  {each}" for each in steps)])
     if levels:
         print(WRONG_ADDRESS, flush=True)
@@ -165,12 +166,11 @@ def _results(drilled: Drilled, name: str) -> Iterator[str]:
     yield from render.table(
         [(each["means"], "passed" if each["passed"] else "FAILED", each["text"]) for each in drilled["trials"]]
     )
-    if drilled["failover_ms"] is not None and all(each["means"] != LOCKS for each in drilled["trials"]):
-        yield "locks: not measured, because no lock could be taken on a share"
+    yield from drilled["remarks"]
     promised = "no time" if drilled["promised_ms"] is None else seconds(drilled["promised_ms"])
     if drilled["failover_ms"] is not None:
         yield f"failover: VMs of {name} could start elsewhere after {seconds(drilled['failover_ms'])}; promised: {promised}"
     elif any(each["passed"] for each in drilled["trials"]):
-        yield f"failover: not measured, because the proof or the end of the locks did not come in time; promised: {promised}"
+        yield f"failover: not measured; promised: {promised}"
     if not all(each["passed"] for each in drilled["trials"]):
         yield "A failure stays an error, and its means is no proof, until a drill passes or --clear drops it."

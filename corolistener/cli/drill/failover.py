@@ -3,7 +3,7 @@
 import contextlib
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from corolistener.answers.drill import Trial
 from corolistener.answers.status import Status
@@ -41,6 +41,7 @@ class Failover:
         self._hook = hook
         self._silent_at = silent_at
         self._proof_ms: int | None = None
+        self._due_ms: int | None = None
         self.took_ms: int | None = None
         self.of_locks: Trial | None = None
 
@@ -49,6 +50,20 @@ class Failover:
         proof_ms = self._figures["failover_ms"] or 0
         lease_ms = self._lease_ms or 0
         self._link.wait(self._look, (proof_ms + 2 * lease_ms + SLACK_MS) / 1000)
+
+    def remarks(self) -> Iterator[str]:
+        """Yield what is known of the times that were not measured."""
+        if self._proof_ms is None and self._due_ms is not None:
+            yield f"{self._link.name} was back before its proof, which was due after {seconds(self._due_ms)}"
+        elif self._proof_ms is None:
+            yield "no proof was due while it was down"
+        if not self._locks:
+            yield "no lock could be tried on a share"
+        elif self.of_locks is None and all(each.held_at for each in self._locks):
+            yield f"its locks were free after {seconds(self._free_ms())}, perhaps only because it has booted"
+
+    def _free_ms(self) -> int:
+        return max(self._ms(each.held_at or 0) for each in self._locks)
 
     def _ms(self, instant: float) -> int:
         return max(0, round((instant - self._silent_at) * 1000))
@@ -65,6 +80,8 @@ class Failover:
             self._release(status)
         elif status["verdict"]["why"] == "no-proof":
             return ""
+        elif status["verdict"]["why"] == "proof":
+            self._due_ms = self._ms(time.monotonic()) + status["verdict"]["wait_ms"]
         return f"{link.name} is silent; waiting for the proof that it runs nothing"
 
     def _release(self, status: Status) -> None:
@@ -84,7 +101,7 @@ class Failover:
         busy = [each.directory for each in self._locks if each.held_at is None]
         waited_ms = self._ms(time.monotonic())
         if not busy:
-            free_ms = max(self._ms(each.held_at or 0) for each in self._locks)
+            free_ms = self._free_ms()
             self.took_ms = max(proof_ms, free_ms)
             text = f"they were free after {seconds(free_ms)}; the proof came after {seconds(proof_ms)}"
             self.of_locks = Trial(means=LOCKS, passed=True, measured_ms=free_ms, promised_ms=promised, text=text)

@@ -70,6 +70,7 @@ class Trials:
                 return trial
             failover = Failover(link, figures, locks, self._hook, self._heard_at())
             failover.measure()
+            self._drilled["remarks"] += [each for each in failover.remarks() if each not in self._drilled["remarks"]]
         if self._await_member() == self._boot:
             raise RequestRefused("failed", f"{link.name} was only out of reach, and has not booted: repeat the drill")
         if failover.took_ms is not None:

@@ -5,6 +5,7 @@ name=$1 number=$2
 export PATH=/usr/local/sbin:/usr/sbin:/usr/bin
 busybox mount --bind "${0%/*}" /mnt
 . /mnt/facts
+[ ! -e /mnt/firmware_s ] || sleep "$(cat /mnt/firmware_s)"
 mkdir -p "$checkout" /lib/modules
 product=/mnt/product
 [ ! -d "$product-$name" ] || product=$product-$name

@@ -33,6 +33,7 @@ def founded():
     with Recipe() as rack:
         rack.found()
         rack.shrink_vm()
+        (rack.lab.directory / "firmware_s").write_text("25")  # else a host is back before its proof
         yield rack
         rack.witness.assert_no_step_back()
 
