@@ -91,12 +91,20 @@ def test_a_cable_returns_before_the_proof(real):
     before.assert_unharmed()
 
 
-def cable_returns(rack, before, sabotage=""):
-    """The worst case: the kernel connects at once, and takes lost locks again."""
+def cable_returns(rack, before, sabotage="", paused=None):
+    """The worst case: the kernel connects at once, and takes lost locks again.
+
+    The guest on the node `paused` stops meanwhile, so that it cannot overwrite an old write before the witness sees it.
+    """
+    if paused:
+        paused.sh("virsh suspend web")
     before.holder.sh(f"echo Y >{RECOVER}; {sabotage}")
     before.holder.heal()
     before.holder.succeeds(RECONNECT, 15)
     rack.wait_for(before.reset, "the isolated node is reset")
+    if paused:
+        rack.storage.server.sh("sync")
+        paused.sh("virsh resume web")
     assert rack.repair() is not before.holder
     assert (rack.witness.counts.starts, before.reset()) == (before.starts + 1, [before.holder])
 
@@ -114,7 +122,8 @@ def test_a_cable_returns_after_the_proof(real, blocked):
     before.holder.cut(RING)
     before.await_boot_of_guest()
     assert "node-isolated" in problems(before.holder)
-    cable_returns(real, before, "" if blocked else "ip rule add priority 0 table main")
+    heir = real.wait_for(lambda: real.holder(before.holder), "the VM runs")
+    cable_returns(real, before, "" if blocked else "ip rule add priority 0 table main", heir)
     if not blocked:
         with pytest.raises(AssertionError, match="an old write has landed"):
             real.witness.assert_no_step_back()
