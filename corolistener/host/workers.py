@@ -32,9 +32,11 @@ def free_lock(lock: str) -> Iterator[tuple[int, ...] | None]:
     yield None
 
 
-def spawn(arguments: Sequence[str], descriptors: Sequence[int]) -> tuple[socket.socket, subprocess.Popen[bytes]]:
+def spawn(
+    arguments: Sequence[str], descriptors: Sequence[int], kind: int = socket.SOCK_SEQPACKET
+) -> tuple[socket.socket, subprocess.Popen[bytes]]:
     """Start a Python file that needs only the standard library. Its standard input is the returned socket. Raises OSError."""
-    ours, theirs = socket.socketpair(type=socket.SOCK_SEQPACKET)
+    ours, theirs = socket.socketpair(type=kind)
     with theirs:
         process = subprocess.Popen(
             [sys.executable, "-I", "-S", *arguments],

@@ -14,7 +14,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Protocol
 
-from corolistener.effects.store.record import HEAD, LOCK_S, check, for_sqlite
+from corolistener.effects.store.record import HEAD, check, for_sqlite
+from corolistener.effects.store.sqlite_process import SqliteProcess
 from corolistener.host import files, trust
 
 Row = dict[str, Any]
@@ -36,7 +37,7 @@ class Connection(Protocol):
         """Create or upgrade the schema. Raises ConfigError if the schema is newer than this program supports."""
 
     def begin(self) -> contextlib.AbstractContextManager[Run]:
-        """Return a context manager for one transaction."""
+        """Return a context manager for one transaction. After an exception, the connection must be closed."""
 
     def close(self) -> None: ...
 
@@ -46,12 +47,11 @@ class SqliteFile:
 
     def __init__(self, path: Path) -> None:
         trust.require(path)
-        # Do not open an existing file here: closing the descriptor would drop this process's SQLite locks on the file.
         if not os.path.lexists(path):
             with files.naming(path), files.opened(path, os.O_RDWR | os.O_CREAT | os.O_EXCL):
                 pass
-        self._path, self._file = path, sqlite3.connect(path, timeout=LOCK_S, isolation_level=None)
-        self._file.row_factory = sqlite3.Row
+        self._path = path
+        self._file = SqliteProcess(path)
 
     def prepare(self) -> None:
         # With these settings, a commit does not sync to disk. No events are lost if the process is killed, but a power loss
@@ -70,15 +70,15 @@ class SqliteFile:
     @contextlib.contextmanager
     def begin(self) -> Iterator[Run]:
         self._run("BEGIN IMMEDIATE")
-        with self._file:
-            yield self._run
+        yield self._run
+        self._run("COMMIT")
 
     def close(self) -> None:
         self._file.close()
 
     def _run(self, sql: str, *rows: Row) -> Any:
         values = [{name: for_sqlite(value) for name, value in row.items()} for row in rows]
-        return self._file.executemany(sql, values) if len(values) > 1 else self._file.execute(sql, *values)
+        return self._file.execute(sql, *values)
 
 
 def _upgrade(path: Path) -> None:

@@ -46,7 +46,7 @@ class Database:
             if not self._spool:
                 periods.follow(run, rows)
             run(f"{inserting('event', rows[0])} ON CONFLICT (process, number) DO NOTHING", *texts)
-            if isinstance(self._connection, SqliteFile) and run(USED_BYTES).fetchone()[0] > self._limits.mib << 20:
+            if isinstance(self._connection, SqliteFile) and run(USED_BYTES).fetchall()[0][0] > self._limits.mib << 20:
                 limits["most"] = len(rows)
             if deleted := run(DELETE_OLD, limits).rowcount:
                 periods.trim(run)
@@ -55,7 +55,8 @@ class Database:
     def oldest(self, most: int) -> list[Row]:
         """Return the oldest events of an SQLite file, in insertion order."""
         with self._begin() as run:
-            return [from_sqlite(dict(row)) for row in run("SELECT * FROM event ORDER BY id LIMIT :most", {"most": most})]
+            found = run("SELECT * FROM event ORDER BY id LIMIT :most", {"most": most})
+            return [from_sqlite(dict(zip(found.columns, row, strict=True))) for row in found.rows]
 
     def forget(self, last: int) -> None:
         """Delete the events up to this id."""

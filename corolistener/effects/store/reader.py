@@ -13,7 +13,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, NamedTuple, TypedDict, cast
 
-from corolistener.effects.store.record import HEAD, LOCK_S, check, connecting, for_sqlite, from_sqlite, storable
+from corolistener.effects.store.record import HEAD, check, connecting, for_sqlite, from_sqlite, storable
+from corolistener.effects.store.sqlite_process import SqliteProcess
 from corolistener.errors import ConfigError, EffectError
 from corolistener.host import files, trust
 
@@ -107,6 +108,8 @@ class Reader:
         with self._failing():
             self._connection = _postgresql(place) if self._remote else _sqlite(place)
         try:
+            if not self._remote:
+                self._query("PRAGMA query_only = 1")
             found = self._query(SCHEMA[self._remote])
             if not found or found[0][0] is None:
                 raise EffectError("store", f"{place}: {EMPTY}")
@@ -184,13 +187,12 @@ class Reader:
 
     def _query(self, sql: str, values: Sequence[Any] = ()) -> list[tuple[Any, ...]]:
         """Run one query in its own transaction. `?` is the placeholder for a parameter."""
-        if self._remote:
-            sql = sql.replace("?", "%s")
-        else:
-            values = [for_sqlite(value) for value in values]
-        with self._failing(), contextlib.closing(self._connection.cursor()) as cursor:
-            cursor.execute(sql, values)
-            return list(cursor.fetchall())
+        with self._failing():
+            if isinstance(self._connection, SqliteProcess):
+                return self._connection.execute(sql, [for_sqlite(value) for value in values]).rows
+            with contextlib.closing(self._connection.cursor()) as cursor:
+                cursor.execute(sql.replace("?", "%s"), values)
+                return list(cursor.fetchall())
 
     @contextlib.contextmanager
     def _failing(self) -> Iterator[None]:
@@ -224,9 +226,7 @@ def _sqlite(place: str) -> Any:
     if not os.access(path, os.R_OK | os.W_OK):  # even a reader needs write access, for SQLite's companion files
         raise OSError(errno.EACCES, os.strerror(errno.EACCES), place)
     trust.require(path)
-    connection = sqlite3.connect(f"{path.absolute().as_uri()}?mode=rw", uri=True, timeout=LOCK_S, isolation_level=None)
-    connection.execute("PRAGMA query_only = 1")
-    return connection
+    return SqliteProcess(path)
 
 
 def _postgresql(url: str) -> Any:

@@ -314,6 +314,26 @@ def test_a_file_of_another_user_is_refused(tmp_path: Path) -> None:
     assert (tmp_path / "store.db").stat().st_size == 0
 
 
+def test_neither_a_writer_nor_a_reader_maps_the_store_into_its_process(tmp_path):
+    place = str(tmp_path / "store.db")
+    with contextlib.closing(Database(place, LIMITS)) as database:
+        database.add([row(1)])
+        with contextlib.closing(Reader(place)) as reader:
+            assert reader.last() == 1
+            assert place not in Path("/proc/self/maps").read_text()
+
+
+def test_a_killed_worker_is_replaced(tmp_path):
+    place = str(tmp_path / "store.db")
+    with contextlib.closing(Database(place, LIMITS)) as database:
+        database.add([row(1)])
+        database._connection._file._process.kill()
+        with pytest.raises(EffectError, match="has ended"):
+            database.add([row(2)])
+        database.add([row(2)])
+    assert len(read(place)) == 2
+
+
 def test_events_from_before_the_start_are_stored_and_all_of_them_at_the_end(tmp_path: Path) -> None:
     said: Said = []
     found = Recorder(

@@ -181,6 +181,17 @@ def test_the_nas_is_slow(real):
     before.assert_unharmed()
 
 
+def test_the_system_disk_stalls(real):
+    """Each reload writes an event."""
+    before = Before(real)
+    before.holder.sh("""
+        fsfreeze -f /
+        for _ in $(seq 8); do systemctl reload corolistener; sleep 5; done
+        fsfreeze -u /
+    """)
+    before.assert_unharmed()
+
+
 def test_an_unmanaged_vm_on_the_nas_outlasts_an_outage(real):
     before = Before(real)
     before.holder.sh(f"""
