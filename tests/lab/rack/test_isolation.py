@@ -186,7 +186,7 @@ def test_the_system_disk_stalls(real):
     before = Before(real)
     before.holder.sh("""
         fsfreeze -f /
-        for _ in $(seq 8); do systemctl reload corolistener; sleep 5; done
+        for _ in $(seq 8); do kill -HUP $(systemctl show -P MainPID corolistener); sleep 5; done
         fsfreeze -u /
     """)
     before.assert_unharmed()
