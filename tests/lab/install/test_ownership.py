@@ -121,7 +121,7 @@ def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: P
 
         made.install_hooks()
         n1.path(HOOK).write_text(n1.path(HOOK).read_text().replace("give_devices", "as_in_an_earlier_release"))
-        assert about_disks(n1).endswith("`corolistener hooks install`")
+        assert about_disks(n1).endswith("`corolistener hooks install` [disk-unusable]")
         n1.kill_daemon()
         wait_for(lambda: "give_devices" in n1.path(HOOK).read_text(), "the next daemon has renewed the hook")
         assert about_disks(n1).startswith("ok")
