@@ -1,7 +1,33 @@
 """Time limits for the states that a checker accepts while a daemon is still working on them.
 
 A checker often learns from the core that the work is in progress. Without a limit, a core that never finishes would pass. The
-time counts only while no fault prevents the work. docs/testing.md lists all allowances, including those with a fixed duration.
+time counts only while no fault prevents the work.
+
+Besides `Allowance`, these states have a limit in their checkers:
+
+- The core's record of the cloud IP or the service differs from the machine: 7 s after a daemon comes back.
+- A VM runs without a row, and so needs no lease: until the deadline for its adoption.
+- A first master that was elected again swaps priorities: 60 s.
+- The lease and watchdog of a resumed machine expire late: one lease and one timeout. Double runs are still checked.
+- The service of a machine that was frozen runs beside the new one: 0.5 s; one lease and `grace_ms` more if its clock stood.
+- The cluster acts on an old shutdown or second instance: until the only instance has run undisturbed for 4 s.
+- A changed definition could not be written, and the VM is `unkept`: until the retry after 30 s.
+
+These states are accepted as intended:
+
+- A user starts a stopped VM on the wrong node, without a lease and without libvirt's hook. The instance looks outdated, and is
+  destroyed. The VM also stays off if its node fails within seconds after a manual start.
+- The only instance is on a node where the VM must not run, or an operator has stopped the VM. It stays suspended and frozen.
+- A paused namesake, or a VM that was forgotten while its node was lost, stays suspended. `vms-wait` names it.
+- A user shuts a guest down just when the daemon has asked it to. The VM may be started again.
+- A daemon that has just resumed feeds its watchdog without a lease, because it may not know yet that a VM runs.
+- A node that has neither the row nor the label of an adopted VM, and whose settings exclude the VM, lets it run without a
+  lease. Every copy of the row must then rule out a timeout as a proof.
+- With `two_node`, a single node keeps its lease. The checks for two masters and for double runs still apply.
+- `recover --without` loses the committed changes that were on no disk of the other nodes.
+- A recovery that a loss of power undoes before it is stored makes no winner of the heartbeat disk's vote.
+- The VMs of a node that was wrongly reported as off run twice, until its daemon works again.
+- A new cluster waits for its first nodes if they are most of those that ever had the ledger. The run switches them on again.
 """
 
 from enum import Enum

@@ -1,4 +1,8 @@
-"""Checks what the daemons show to operators: the true cause of each long outage, and the settings that differ."""
+"""Checks what the daemons show to operators: the true cause of each long outage, and the settings that differ.
+
+If a VM is down for one of CAUSES, every daemon must show a problem about VMs, and one that names this cause on that node. For
+any other cause, and for the service, a warning or an error about it is due.
+"""
 
 from typing import NamedTuple, cast
 

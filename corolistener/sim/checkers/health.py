@@ -1,6 +1,11 @@
 """Determines whether the cluster has a working majority, and which proofs that majority can get about the other nodes.
 
 The answers come from the simulated machines and their disks. They do not depend on what a core believes.
+
+A proof is available if the lost node has an armed watchdog or a working fence agent, or can answer on the heartbeat disk. It
+may come a minute after an announced restart, and up to five times `start_grace_s` later if no member has seen the node since
+the cluster started or its quorum returned. Nodes without a majority also get the time in which they listen after a boot, or
+doubt their network.
 """
 
 from collections.abc import Collection

@@ -1,7 +1,16 @@
 """Checks that a working majority makes progress while the faults of the other nodes last (safety.md, "No VM is forgotten").
 
-The majority must start the service, adopt new VMs, and run every VM that should run. Each task has a deadline. If a task needs
-a proof about a lost node, the deadline counts from the time at which that proof is available (sim/checkers/health).
+Such a majority has an intact ring, the nodes that a commit needs, and no member that is leaving or has a local fault. Each
+task must be done TASK_MS after its last obstacle has gone, and RECOVERY_MS later after a local fault. The obstacles are:
+
+- For the service: the lease and grace of each lost node; a proof instead, if the cluster promotes a database or has a node
+  without a keeper; a database of which no member has a replica.
+- For an adoption: a panic; too few intact ledgers.
+- For the start of a VM: the same, and a proof about its lost node, room on a member, its definition, an image lock that the
+  lost node's daemon must release (ten minutes later with agents), earlier VMs of an awaited node, and a move.
+
+sim/checkers/health says when a proof is available. Progress is not checked while links are partly blocked, or for a VM that is
+frozen, paused by its user, crashing repeatedly, or left to the manager.
 """
 
 from collections.abc import Iterator

@@ -1,4 +1,10 @@
-"""Checks that a failover happens as `plan --lose`, `plan --any` and `status` have promised. This takes nodes away for good."""
+"""Checks that a failover happens as `plan --lose`, `plan --any` and `status` have promised. This takes nodes away for good.
+
+So it works on a twin of the run, which plays the faults again up to a random moment, and waits until the cluster is quiet. Then
+one or two nodes lose their power, if a member says that this is tolerated. Each VM must run on its planned node, and the
+service must run again. Faults that a daemon can know of stay, such as a read-only disk. The others end, because no plan can
+foresee them. A story asks for this check with `lose-as-planned SEED`.
+"""
 
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,4 +1,8 @@
-"""Checks that the passes which a core skips (core/pass_gate) would have had nothing to do."""
+"""Checks that the passes which a core skips (core/pass_gate) would have had nothing to do.
+
+The pass runs on a copy of the core's state, with empty caches. It may find work only while the ledger waits for a write in
+flight, whose end causes a pass. A story asks for this check with `nodes 3 repeats=200`.
+"""
 
 from dataclasses import fields, is_dataclass
 

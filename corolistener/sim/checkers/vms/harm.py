@@ -1,13 +1,21 @@
 """Checks that the cluster destroys no VM, and takes no node's power, unless that lets something run.
 
 It judges by the simulated machines alone. Such a loss is a violation, unless one of these holds:
-- Another side had a quorum, a network and the storage. sim/checkers/progress then demands that this side runs the VM.
-- An operator, the VM's user, or a failure of the VM or its node caused it.
-- A timeout is a proof about the node, and the outage was longer than the time that `check` states.
+- Another side has a quorum and the storage. A half also needs a public link that has been up for `start_grace_s`, or has
+  carried the whole ring since. After an outage of the quorum, the node has been awaited for `start_grace_s`.
+  sim/checkers/progress then demands that this side runs the VM, if it fits.
+- Such a side has begun to take over: by a fence agent, a poison request, a stored proof or a placement. It may have failed
+  since, or the node may have returned.
+- An operator or the VM's user caused it: `fence`; a stop or a second instance of the VM; a migration whose target has failed,
+  or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
+  keeps its node from the quorum.
+- The VM or its node has failed: a guest that has crashed, or does not shut down in time; a hypervisor that hangs, fails or has
+  no space; a broken core. For a reset also a daemon that is dead or hangs, and a service that does not stop.
+- A timeout is a proof about the node, and the outage was longer than `check` states. That allows the timer that frees image
+  locks, and the reset of a node with pending writes.
 
-In xapi mode, nothing but a host's own failure or an operator justifies a loss before xapi's timeout.
-
-testing.md#harm lists what counts as each of them.
+In xapi mode, any outage that outlasts the watchdog is a cause, and another side counts only after xapi's timeout
+(`nodes 3 xapi=60s`; plain `xapi` has fast timers).
 """
 
 from typing import NamedTuple

@@ -171,7 +171,7 @@ def _off_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State],
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
         must_know = node == row.node and image not in users.shut_down  # else the node may have failed right after the start
-        if must_know or node in instances:  # a manual start on another node may be undone (docs/testing.md)
+        if must_know or node in instances:  # a manual start on another node may be undone (sim/checkers/allowances)
             return f"{name} is shut down, and its user has started it on node {node}"
     return f"{name} is shut down and runs on {running}" if running else None
 
