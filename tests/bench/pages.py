@@ -46,6 +46,8 @@ COMPARED = (
     (ONE_PERIOD, FALSE.format(seconds=300), ALL),
 )
 """The part, the row, and the programs that have a figure in it."""
+HEADLINES = (VM, KILL, MEMORY)
+"""The rows that the README repeats."""
 GOALS = (
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
@@ -85,10 +87,12 @@ def _table(heads: Sequence[str], rows: Sequence[Sequence[str]], numbers: range) 
     return "".join(f"| {' | '.join(row)} |\n" for row in (heads, rule, *rows))
 
 
-def compared(runs: Runs) -> str:
+def compared(runs: Runs, headlines: bool = False) -> str:
     """Return the medians, with a column for each program."""
     rows = []
     for part, what, _ in COMPARED:
+        if headlines and what not in HEADLINES:
+            continue
         found = [find(runs, (part, f"{what}: {program}")) for program in ALL]
         if ours := found[0]:
             rows.append([f"{what} ({ours.unit})", *(each.median if each else "" for each in found)])
@@ -116,12 +120,12 @@ def storages(runs: Runs) -> str:
 
 
 def origins(runs: Runs) -> str:
-    """Return where the shown figures come from. Parts of one command share a row."""
-    parts: dict[tuple[str, str, str], list[str]] = {}
+    """Return where the shown figures come from. Parts of one commit share a row."""
+    parts: dict[tuple[str, str], list[str]] = {}
     for part in dict.fromkeys(key[0] for key in SHOWN if find(runs, key)):
-        parts.setdefault((runs[part].machine, runs[part].commit, runs[part].command), []).append(part)
+        parts.setdefault((runs[part].machine, runs[part].commit), []).append(part)
     rows, above = [], ""
-    for (machine, commit, _), names in parts.items():
+    for (machine, commit), names in parts.items():
         rows.append([", ".join(f"`{name}`" for name in names), commit, "the same" if machine == above else machine])
         above = machine
     return _table(["parts", "commit", "machine"], rows, range(0))
@@ -144,7 +148,7 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
         "Measure it yourself": origins(runs),
     }
     recipe = {part: run for part, run in runs.items() if part == "storage/readme"}
-    readme = {"Figures": storages(recipe), "In the lab": compared(runs)}
+    readme = {"Figures": storages(recipe), "In the lab": compared(runs, headlines=True)}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():
