@@ -77,6 +77,7 @@ STORIES = {
     "shared settings": ["settings an_agent_is_added_while_a_node_is_away"],
     "history": ["history any_node_shows_the_events_of_all_that_can_be_reached"],
     "notifications": ["notifications a_dead_master_is_one_mail_and_a_hanging_webhook_delays_nothing"],
+    "self-check": ["self_check"],
     "metrics, alerts and top": ["metrics"],
     "client library": ["client the_examples_print_what_the_documents_show barriers admin_calls"],
     "cman's commands": ["votes a_converted_cluster_starts_and_is_administered"],

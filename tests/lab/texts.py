@@ -112,6 +112,12 @@ def plain_conf(
     )
 
 
+def encrypted_conf(nodes: Sequence[Listed], **timers: Any) -> str:
+    """Return `plain_conf` with encryption. Without it, `check` has an error in a cluster with VMs."""
+    crypto = f"\tcrypto_cipher: aes256\n\tcrypto_hash: sha256\n\tkey: {'k' * 256}\n"
+    return plain_conf(nodes, **timers).replace("totem {\n", f"totem {{\n{crypto}", 1)
+
+
 def listed(node: Listed) -> str:
     """Return one node section of the nodelist."""
     prio = "" if node.prio is None else f"\t\tprio: {node.prio}\n"

@@ -77,7 +77,8 @@ def run(args: argparse.Namespace) -> int:
     """Print the findings. Return 1 if there is an error, else 0."""
     if args.for_daemon:
         os.nice(NICE)
-        print(msgspec.json.encode(report.of(list(findings(args.config, not args.no_agents)), args.config)).decode())
+        found = list(findings(args.config, agents=not args.no_agents, noisy=False))
+        print(msgspec.json.encode(report.of(found, args.config)).decode())
         return 0
     found = list(findings(args.config))
     if report.send(found, args.config):
@@ -104,8 +105,8 @@ def _diagnosed_again(found: list[Finding], config: str | None) -> list[Finding]:
     return local
 
 
-def findings(config: str | None, agents: bool = True) -> Iterator[Finding]:
-    """Yield all findings, in the order in which they should be corrected."""
+def findings(config: str | None, agents: bool = True, noisy: bool = True) -> Iterator[Finding]:
+    """Yield all findings, in the order in which they should be corrected. The flags select optional checks."""
     local_s()
     try:
         examined = within("the settings", lambda: settings_module.examine(config))
@@ -138,7 +139,7 @@ def findings(config: str | None, agents: bool = True) -> Iterator[Finding]:
     checks = [*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found)]
     if agents:
         checks.append(fencing.answering(found))
-    yield from run_all(checks, found)
+    yield from run_all([each for each in checks if noisy or not each.noisy], found)
 
 
 def _ask_daemon(run: str) -> Diagnosed:
@@ -367,7 +368,7 @@ CHECKS = (
     Check("node", _node, "the resolver"),
     Check("versions", check_ring.versions),
     Check("versions", check_ring.others, "the other nodes"),
-    Check("ports", ports.look, "the other nodes"),
+    Check("ports", ports.look, "the other nodes", noisy=True),
     Check("lease", check_ring.times),
     Check("daemon", daemon.look),
     Check("corosync.conf", daemon.edited),

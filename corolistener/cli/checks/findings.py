@@ -90,6 +90,7 @@ class Check(NamedTuple):
     - `asks`: the component that the check queries. The timeout message names this component.
     - `grave`: True if a timeout is an error, False if it only leaves something unchecked.
     - `more_s`: how much longer than the others it may take.
+    - `noisy`: True if other programs log errors about it, as libvirt does about a probe of its port. The self-check omits it.
     """
 
     topic: str
@@ -97,6 +98,7 @@ class Check(NamedTuple):
     asks: str = "a disk"
     grave: bool = False
     more_s: float = 0
+    noisy: bool = False
 
 
 def within(what: str, function: Callable[[], T]) -> T:
