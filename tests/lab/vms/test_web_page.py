@@ -6,6 +6,7 @@ import pytest
 
 from lab.agents import Manner
 from lab.page import NO_BROWSER, Browser, serve_page
+from lab.texts import encrypted_conf
 from lab.vm_stories import vms
 
 HOMES = {"web": 1, "db": 1, "mail": 2, "dns": 2, "shop": 3, "wiki": 3}
@@ -19,7 +20,7 @@ def test_an_open_page_follows_a_takeover(tmp_path: Path) -> None:
             browser.photograph(tmp_path / f"{name}-{kind}.png")
             assert browser.fits(), (name, kind)
 
-    with vms() as world, Browser() as browser:
+    with vms(conf=encrypted_conf) as world, Browser() as browser:
         n1, n2, n3 = world.cluster.nodes
         world.install_hooks()
         for name, node in HOMES.items():
