@@ -199,6 +199,14 @@ def test_two_read_only_slaves_are_one_message(cluster):
     assert {"state-disk-failed 2 n2", "state-disk-failed 3 n3"} <= set(cluster.sent[0][2].subjects)
 
 
+@pytest.mark.parametrize(("fault", "code"), [("hypervisor-stopped", "node-takes-no-vms"), ("disk-cut", "heartbeat-disk-lost")])
+def test_a_fault_on_both_nodes_of_a_pair_is_sent_once_for_each(tmp_path, fault, code):
+    cluster = Notified(tmp_path / "store.db", "nodes 2 device=1 disk arbiter lease_ms=7130", *SMALL[1:])
+    cluster.run(f"fault {fault} n1", f"fault {fault} n2", "advance 180s")
+    keys = [Key.parsed(each) for _, _, job in cluster.sent for each in job.subjects]
+    assert sorted(key.node for key in keys if key.code == code) == [1, 2]
+
+
 def test_a_node_that_has_missed_the_end_does_not_repeat_it(cluster):
     cluster.run("panic n1 smoke", "advance 90s", "daemon-stop n3", "advance 10s", "kill n3", "recover n1", "advance 100s")
     assert cluster.run("power n3", "advance 150s") == ["problem", "problem-over"]
