@@ -38,6 +38,7 @@ def is_upgraded(rack):
         systemctl daemon-reload
         systemctl restart corolistener
         corolistener hooks restore-libvirt
+        virsh list  # the new libvirtd answers only when it has examined QEMU
     """)
     rack.await_short_watchdogs()
     assert rack.alarms(began) == []
