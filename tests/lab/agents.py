@@ -101,6 +101,11 @@ class Power:
             if not node.on:
                 node.power_on(start=True)
 
+    @property
+    def switches(self) -> list[Call]:
+        """The calls that were to change the power. The daemons' self-checks ask for it at any time."""
+        return [call for call in self.calls if call.action != "status"]
+
     def count(self, action: str, node: int) -> int:
         """Return how often an agent was run with this action for this node."""
         return sum((call.action, call.node) == (action, node) for call in self.calls)

@@ -102,7 +102,7 @@ def only_waits(made: Vms, node: Node, *names: str, seconds: float = 20) -> None:
     With a quorum device, the service does not depend on the ledger. So the node may serve while the other node is off.
     """
     may_serve = "two_node: 1" not in node.corosync_conf and made.on == [node]
-    calls = sum(call.by == node.nodeid for call in made.power.calls)
+    calls = sum(call.by == node.nodeid for call in made.power.switches)
     wait_for(lambda: status(node).get("alone"), f"{node.name} says what it waits for")
     stays(
         lambda: (may_serve or nothing(node)) and not any(node.name in made.witness.running_on(name) for name in names),
@@ -110,7 +110,7 @@ def only_waits(made: Vms, node: Node, *names: str, seconds: float = 20) -> None:
         seconds,
         every=0.3,
     )
-    assert sum(call.by == node.nodeid for call in made.power.calls) == calls
+    assert sum(call.by == node.nodeid for call in made.power.switches) == calls
     command = f"corolistener recover --without {made.cluster.others(node)[0].name}"
     for words in (("status",), ("why", "master"), ("vm", "show", names[0])):
         said = node.cli(*words).stdout

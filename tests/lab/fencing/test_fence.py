@@ -52,7 +52,7 @@ def test_a_node_that_is_fenced_loses_its_power(cluster: Cluster, power: Power) -
     assert order(one, "test", 3)[0] == [[PROGRAM, True, "on"]]
     assert order(one, "off", 3) == (["done", ""], [])
     assert not three.on
-    assert [call for call in power.calls if call.action != "status"] == [(1, "off", 3)]
+    assert power.switches == [(1, "off", 3)]
     assert order(one, "test", 3)[0] == [[PROGRAM, True, "off"]]
     cluster.wait_quorate([one, cluster.node(2)])
 

@@ -60,4 +60,4 @@ def test_a_full_and_then_read_only_disk_on_one_of_two() -> None:
         wait_for(lambda: not n2.path("/run/corolistener/abstains").exists(), "n2 has its rights again")
         assert n2.hypervisor.processes()["own"] == own
         assert not noted(n2, "vm-suspended")
-        assert not made.power.calls
+        assert not made.power.switches

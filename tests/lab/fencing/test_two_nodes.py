@@ -155,7 +155,7 @@ def test_a_clean_shutdown_needs_no_agent(kind: Kind) -> None:
             goes_on(made, rest, *BOTH)
             leaves.power_on(start=True)
             wait_for(lambda it=leaves: "yes" in it.cli("node", "list").stdout.splitlines()[it.nodeid], "it takes VMs again")
-        assert not made.power.calls
+        assert not made.power.switches
 
 
 def test_without_a_proof_nothing_is_promised_and_an_operator_helps() -> None:

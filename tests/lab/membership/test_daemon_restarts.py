@@ -52,4 +52,4 @@ def test_the_masters_daemon_is_restarted_again_and_again() -> None:
         assert {node.name: len(noted(node, "role")) for node in (n2, n3)} == roles
         assert len(made.witness.intervals(state="paused")) == paused, "no VM was suspended for a moment"
         assert {name: made.witness.starts(name) for name in starts} == starts
-        assert not made.power.calls
+        assert not made.power.switches

@@ -57,7 +57,7 @@ def test_a_reload_of_a_damaged_file_fences_no_node(damage: str, at: int, by: int
         wait_for(lambda: len({node.corosync_conf for node in nodes}) == 1, "all have one file")
         made.runs_on("db", n2)
         made.runs_on("web", odd)
-        assert not made.power.calls
+        assert not made.power.switches
         assert [made.witness.starts(name) for name in ("db", "web")] == [1, 1]
 
 

@@ -221,7 +221,7 @@ def test_daemons_restarted_in_turn_and_no_vm_notices() -> None:
             assert made.runs_on(name, node) is node
         assert {name: made.witness.starts(name) for name in before} == before
         assert len(made.witness.intervals(state="paused")) == paused, "none was suspended for a moment"
-        assert not made.power.calls
+        assert not made.power.switches
 
 
 def test_a_node_whose_lease_was_changed_goes_on_to_start_vms() -> None:
