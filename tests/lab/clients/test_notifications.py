@@ -144,7 +144,8 @@ def test_broken_replication_is_reported_with_its_reason(make_cluster) -> None:
     debian.sql(n1, "select pg_sleep(0.5); select pg_terminate_backend(pid) from pg_stat_replication")
     mail = await_one(cluster, "mail", "the replication to n2 is broken or late")
     assert "n2: standby, not streaming" in mail["body"]
-    assert got(cluster, "mail") == [mail]
+    others = [each for each in got(cluster, "mail") if each != mail]
+    assert all("- failover-blocked" in each["body"] for each in others), "these two nodes have no proof"
 
 
 def test_a_disk_that_no_node_could_open_reaches_every_view_and_a_person() -> None:
