@@ -423,6 +423,8 @@ def test_events_wait_for_a_postgresql_that_is_away_and_arrive_once_and_in_order(
     found = writer(Place(path, url), said)
     found.add(record(1))
     until(lambda: numbers(url) == [1])
+    # A pause stops only new connections, so the one that has moved this event must have ended.
+    until(lambda: not server.query("SELECT pid FROM pg_stat_activity WHERE datname = 'history'"))
     away(server)
     try:
         for number in range(2, 1200):
