@@ -77,6 +77,7 @@ def test_every_figure_about_vms_has_its_shape() -> None:
 
 
 @pytest.mark.long
+@pytest.mark.alone
 def test_every_peer_is_measured() -> None:
     if reason := hypervisor.cannot():
         pytest.skip(f"no VMs here: {reason}")

@@ -8,7 +8,7 @@ import pytest
 
 from lab.vm_stories import vms
 
-pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
+pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.usefixtures("machine_can")]
 RUNS, BUSY_PER_CORE = 20, 8
 
 

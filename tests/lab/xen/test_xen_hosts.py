@@ -159,6 +159,7 @@ def loss_of_a_host(story):
 STEPS = (init_and_join, adoption, a_reboot_of_the_guest, a_refused_second_start, live_migration, loss_of_quorum, loss_of_a_host)
 
 
+@pytest.mark.alone
 def test_a_guest_is_protected_on_two_xen_hosts(tmp_path):
     with hosts.pair(tmp_path) as both:
         story = Story(*both)
