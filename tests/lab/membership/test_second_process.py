@@ -30,6 +30,7 @@ def test_it_neither_speaks_nor_leaves_for_the_daemon(make_cluster: MakeCluster) 
     n1, n2, n3 = cluster.nodes
     settled(cluster, n1)
     views = {node: len(noted(node, "view")) for node in cluster.nodes}
+    at_the_start = {node: noted(node, "absent") for node in cluster.nodes}  # a daemon that starts last is missed
     for node in (n1, n2):
         process = beside(cluster, node)
         for each in cluster.nodes:
@@ -42,7 +43,8 @@ def test_it_neither_speaks_nor_leaves_for_the_daemon(make_cluster: MakeCluster) 
     settled(cluster, n1)
     for node in cluster.nodes:
         assert noted(node, "daemon-gone") == noted(node, "left") == noted(node, "lease-ended") == []
-        assert noted(node, "farewell") == noted(node, "absent") == []
+        assert noted(node, "farewell") == []
+        assert noted(node, "absent") == at_the_start[node]
         assert status(node)["bad_messages"] == 0
         assert len(noted(node, "view")) >= views[node]
         assert all(member(node, other) for other in cluster.nodes)
