@@ -9,7 +9,7 @@ from functools import partial
 from corolistener.answers.drill import Drilled, Echo, Trial
 from corolistener.cli.common.parser import complain
 from corolistener.cli.drill.failover import Failover, promised_ms
-from corolistener.cli.drill.link import Link
+from corolistener.cli.drill.link import Late, Link
 from corolistener.core.fencing.drill_results import AGENT, LOCKS, WATCHDOG
 from corolistener.core.protocol.drill import DrillStep
 from corolistener.effects.fencing import trial as agents
@@ -71,8 +71,7 @@ class Trials:
             failover = Failover(link, figures, locks, self._hook, self._heard_at())
             failover.measure()
             self._drilled["remarks"] += [each for each in failover.remarks() if each not in self._drilled["remarks"]]
-        if self._await_member() == self._boot:
-            raise RequestRefused("failed", f"{link.name} was only out of reach, and has not booted: repeat the drill")
+        self._await_boot(trial)
         if failover.took_ms is not None:
             self._drilled["failover_ms"] = max(failover.took_ms, self._drilled["failover_ms"] or 0)
         if failover.of_locks is not None:
@@ -84,6 +83,16 @@ class Trials:
         link = self._link
         link.wait(lambda: "" if link.prospect()["boot"] else f"waiting until {link.name} is back")
         return link.prospect()["boot"]
+
+    def _await_boot(self, trial: Trial) -> None:
+        """Only a new boot shows that the silence was the work of the means."""
+        try:
+            boot = self._await_member()
+        except Late as late:
+            advice = "switch it on, and repeat the drill"
+            raise Late(f"{late}; {trial['text']}, but that counts only after a boot: {advice}") from None
+        if boot == self._boot:
+            raise RequestRefused("failed", f"{self._link.name} was only out of reach, and has not booted: repeat the drill")
 
     def _of_locks(self, trial: Trial) -> None:
         """Each loss tries the locks too. The first failure stays."""

@@ -81,6 +81,20 @@ def test_an_agent_that_switches_the_commands_own_node_off_fails():
         wait_for(lambda: codes(n1) & {"drill-failed", "maintenance"} == {"drill-failed"}, "the master has cleared up", 60)
 
 
+def test_a_node_that_never_returns_has_its_time_shown_but_not_stored():
+    with vms(dogs=True, fencing={"agent": None}) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        done = drill(n2, "n3", "--yes", "--timeout", "30")
+        assert (done.returncode, n3.on) == (3, False)
+        assert "the node fell silent" in done.stderr
+        assert "switch it on" in done.stderr
+        assert status(n1)["drills"] == []
+        assert made.witness.starts("web") == 1
+        n3.power_on(start=True)
+        wait_for(lambda: not codes(n1) & {"maintenance", "node-absent"}, "the node is back in service", 60)
+
+
 def test_an_interruption_leaves_nothing_behind_and_an_unmanaged_vm_forbids_the_drill():
     with vms(dogs=True, fencing={"agent": None, "watchdog_timeout_ms": 10_000}) as made:
         n1, n2, n3 = made.cluster.nodes
