@@ -1,22 +1,13 @@
 """A port whose MTU is reduced: long messages still arrive. And a ring that transports nothing is reported."""
 
 import hashlib
-from collections.abc import Sequence
-from typing import Any
 
 from lab.cluster import wait_for
 from lab.conftest import MakeCluster
 from lab.stories import CALM, FENCING, conf_bytes, noted, put, settled, status
-from lab.texts import Listed, plain_conf
+from lab.texts import encrypted_conf
 
-AUTHKEY = "/etc/corosync/authkey"
 MTU = 1000
-
-
-def encrypted(nodes: Sequence[Listed], **timers: Any) -> str:
-    """Return the lab's corosync.conf with encryption, which makes packets longer."""
-    text = plain_conf(nodes, **timers)
-    return text.replace("totem {", "totem {\n\tcrypto_cipher: aes256\n\tcrypto_hash: sha256", 1)
 
 
 def remarks(size: int) -> bytes:
@@ -27,13 +18,7 @@ def remarks(size: int) -> bytes:
 
 def test_a_long_push_where_a_port_has_become_narrow(make_cluster: MakeCluster) -> None:
     """corosync measures the paths every 30 s. Until then it loses every packet that is too large, and its ring waits."""
-    cluster = make_cluster(corosync=False, conf=encrypted, settings=FENCING, **CALM)
-    for node in cluster.nodes:
-        put(node, b"k" * 256, AUTHKEY)
-        node.path(AUTHKEY).chmod(0o400)
-    cluster.start_corosync()
-    cluster.wait_quorate()
-    cluster.start_daemons()
+    cluster = make_cluster(daemons=True, conf=encrypted_conf, settings=FENCING, **CALM)
     n1, n2, _ = cluster.nodes
     settled(cluster, n1)
     measured = [f"host: {other.nodeid}" for other in cluster.others(n1)]
