@@ -27,6 +27,7 @@ ONCE_WRONG = [
     "three: n2 dies, +n1 dies, removed, n2 boots, n1 boots",
     "three-agents: nas-long, +n2 cable-brief",
     "three-agents: n2 drained, +n3 cable-brief",
+    "three-agents: n1 cable-brief, n2 shuts-down, n3 dies, n1 shuts-down, n1 boots",
 ]
 PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}
 """The endings that the manual names as worse than with an earlier release."""

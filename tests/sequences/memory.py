@@ -136,7 +136,8 @@ class Memory:
         """Return whether an agent has just switched the host off, or a poison request for it is on the disk."""
         world = self.room.world
         lately = (what for at, node, what in world.told[-200:] if node == host and at >= self.room.now - NOTICE_MS)
-        return host in world.shared_disk.content.mail or "is switched off by its fence agent" in lately
+        poisoned = any(mail.node == host for mail in world.shared_disk.content.read().mail)
+        return poisoned or "is switched off by its fence agent" in lately
 
     def _with_reason(self, loss: Loss) -> Loss:
         """A fence takes all VMs of a host, even if only one fits elsewhere. And no host knows that it is about to fail."""
