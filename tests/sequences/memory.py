@@ -113,7 +113,8 @@ class Memory:
     def _record(self, name: str, suspended: bool) -> None:
         room = self.room
         host = next(each.node for each in reversed(self.executions.past) if each.vm == name)
-        stopping = host in self.sides.leaving and not self._is_fenced(host)
+        leaving = host in self.sides.leaving
+        stopping = leaving and not self._is_fenced(host)
         loss = self.open[name] = Loss(name, host, room.now, stopping)
         self.rebooted.add(name)
         if host in self.starved and room.now <= self.starved[host] + NOTICE_MS:
@@ -122,7 +123,7 @@ class Memory:
             loss.reason = TARGET_LOST
         elif suspended and room.events[-1].event.what == "removed":
             loss.reason = RECOVERED
-        elif stopping and room.now >= self.sides.quorate_at[host] + room.timers.start_grace * 1000:
+        elif leaving and room.now >= self.sides.quorate_at[host] + room.timers.start_grace * 1000:
             loss.reason = NO_QUORUM
 
     def _target_is_lost(self, name: str) -> bool:
