@@ -5,6 +5,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+import pytest
+
 from lab.cluster import Cluster, Host, wait_for
 from lab.conftest import BUILD_LIMIT_S, NEWER
 from lab.install.test_install import commands, install, invitation, status
@@ -81,6 +83,7 @@ def founded(rack: Cluster, package: Path) -> list[Host]:
     return hosts
 
 
+@pytest.mark.alone
 def test_restarts_crashes_and_an_upgrade_on_a_busy_host_cost_nothing(rack: Cluster, package: Path, newer: Path) -> None:
     """A node is fenced only after the others have declared its daemon absent, so no host needs a fence agent here."""
     first, *others = hosts = founded(rack, package)
