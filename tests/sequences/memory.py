@@ -40,6 +40,7 @@ class Memory:
 
     - `instances`: for each VM, its instances at the last look, by host.
     - `running`, `ran`: the instances that ran at the last look, and those that have ever run.
+    - `outdated`: the suspended instances whose VM has since run in another one. Their memory is worth nothing.
     - `destroyed`: the instances that a daemon has destroyed.
     - `targets`: the host and boot to which each VM has begun to migrate, until the VM is resumed somewhere.
     - `stranded`: for each host, since when it has had no storage. `starved`: when it last had had none for too long.
@@ -54,6 +55,7 @@ class Memory:
         self.instances = {f"v{host}": {} for host in room.hosts}
         self.running = set()
         self.ran = set()
+        self.outdated = set()
         self.destroyed = set()
         self.targets = {}
         self.stranded = {}
@@ -90,10 +92,11 @@ class Memory:
             self.starved[host] = now
 
     def _follow(self, name: str) -> None:
-        room = self.room
         before = self.instances[name]
-        found = self.instances[name] = {host: room.instances(host)[name] for host in room.hosts if name in room.instances(host)}
+        found = self.instances[name] = self._current(name)
         hosts = self.executions.now.get(name)
+        if hosts:
+            self.outdated |= {each for each in found.values() if each in self.ran and not each.running}
         if hosts and (loss := self.open.pop(name, None)) is not None and (loss.stopping or loss.host in hosts):
             self.futile.append(self._with_reason(loss))
         if any(each.running and each not in self.running for each in found.values()):
@@ -101,6 +104,11 @@ class Memory:
         kept = any(each in before.values() for each in found.values())
         if not kept and name not in self.open and self._is_lost(before):
             self._record(name, suspended=self.running.isdisjoint(before.values()))
+
+    def _current(self, name: str) -> dict:
+        room = self.room
+        found = {host: room.instances(host)[name] for host in room.hosts if name in room.instances(host)}
+        return {host: each for host, each in found.items() if each.running or each not in self.outdated}
 
     def _is_lost(self, ended: dict) -> bool:
         """Return whether a guest ran in these last instances of a VM, and has neither shut down nor died with its host."""
