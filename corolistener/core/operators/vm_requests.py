@@ -102,6 +102,8 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
         return
     if s.elected.master != s.me:
         return
+    if (sender, message) in s.requests.queue:  # a leaving node repeats its request until the ledger has it
+        return
     if not s.role.acting or len(s.requests.queue) >= QUEUE_MOST:
         why = "the master is not allowed to act at the moment" if not s.role.acting else "too many requests are queued"
         s.out.do(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
