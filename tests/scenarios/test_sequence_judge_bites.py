@@ -2,6 +2,8 @@
 
 import pytest
 from sequences import events, play
+from sequences.judge import Judge
+from sequences.room import TICK_MS, Room, Timers
 
 from corolistener.core.fencing import alone, kinds, proofs
 from corolistener.core.vms import departure, targets
@@ -44,3 +46,29 @@ def test_a_broken_rule_is_found(name, monkeypatch):
     monkeypatch.setattr("corolistener.sim.world.vms.VmWorld._locked", lambda *_: False)
     _, ending = play.told(events.read(text), 6)
     assert finding in ending.wrong
+
+
+@pytest.fixture
+def taken_over():
+    """n1 is isolated with v1 suspended, and n2 has started v1 anew."""
+    room = Room("pair-isolating", Timers.divided(1), Judge)
+    room.advance(play.QUIET_MS)
+    room.begin(*events.read("pair-isolating: n1 cable-long").events)
+    room.advance(60_000)
+    assert [room.instances(host)["v1"].running for host in (1, 2)] == [False, True]
+    assert not room.referee.ending().wrong
+    return room
+
+
+def test_an_outdated_instance_hides_no_loss(taken_over):
+    taken_over.teller.play(["vm crash v1 on n2"])
+    taken_over.advance(play.QUIET_MS)
+    assert taken_over.referee.ending().wrong == ("v1 has lost its memory on n2 for nothing",)
+
+
+def test_an_outdated_instance_that_runs_again_is_found(taken_over):
+    taken_over.begin(*events.read("pair-isolating: n2 dies").events)
+    hypervisor = taken_over.world.vm_world.nodes[1].hypervisor
+    hypervisor._run(hypervisor.instances["v1"], rogue=False)
+    taken_over.advance(TICK_MS)
+    assert "v1 has run from outdated memory" in taken_over.referee.ending().wrong

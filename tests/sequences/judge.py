@@ -89,6 +89,7 @@ class Judge:
         down = {name: self._why_down(name) for name in self.down()}
         losses = self.memory.losses()
         wrong = [f"{what} has run twice" for what in sorted(self.twice)]
+        wrong += [f"{name} has run from outdated memory" for name in sorted(self.memory.revived)]
         wrong += [f"{name} is {'suspended' if self.memory.instances[name] else 'down'}" for name in down if not down[name]]
         wrong += [f"{loss.name} has lost its memory on n{loss.host} for nothing" for loss in losses if not loss.reason]
         wrong += [f"n{host}: {daemon.pump.broken}" for host, daemon in room.world.daemons.items() if daemon.pump.broken]

@@ -41,6 +41,7 @@ class Memory:
     - `instances`: for each VM, its instances at the last look, by host.
     - `running`, `ran`: the instances that ran at the last look, and those that have ever run.
     - `outdated`: the suspended instances whose VM has since run in another one. Their memory is worth nothing.
+    - `revived`: the VMs of which an outdated instance has run again, on disks that have changed since.
     - `destroyed`: the instances that a daemon has destroyed.
     - `targets`: the host and boot to which each VM has begun to migrate, until the VM is resumed somewhere.
     - `stranded`: for each host, since when it has had no storage. `starved`: when it last had had none for too long.
@@ -56,6 +57,7 @@ class Memory:
         self.running = set()
         self.ran = set()
         self.outdated = set()
+        self.revived = set()
         self.destroyed = set()
         self.targets = {}
         self.stranded = {}
@@ -95,6 +97,8 @@ class Memory:
         before = self.instances[name]
         found = self.instances[name] = self._current(name)
         hosts = self.executions.now.get(name)
+        if not self.outdated.isdisjoint(found.values()):
+            self.revived.add(name)
         if hosts:
             self.outdated |= {each for each in found.values() if each in self.ran and not each.running}
         if hosts and (loss := self.open.pop(name, None)) is not None and (loss.stopping or loss.host in hosts):
