@@ -167,7 +167,7 @@ def _results(drilled: Drilled, name: str) -> Iterator[str]:
         [(each["means"], "passed" if each["passed"] else "FAILED", each["text"]) for each in drilled["trials"]]
     )
     yield from drilled["remarks"]
-    promised = "no time" if drilled["promised_ms"] is None else seconds(drilled["promised_ms"])
+    promised = "no limit" if drilled["promised_ms"] is None else seconds(drilled["promised_ms"])
     if drilled["failover_ms"] is not None:
         yield f"failover: VMs of {name} could start elsewhere after {seconds(drilled['failover_ms'])}; promised: {promised}"
     elif any(each["passed"] for each in drilled["trials"]):

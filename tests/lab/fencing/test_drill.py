@@ -1,6 +1,7 @@
 """`corolistener drill` on real nodes. tests/lab/rack/test_drill.py has the README's cluster."""
 
 import json
+import re
 import signal
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ from lab.stories import noted, status
 from lab.vm_stories import vms
 
 LIMIT_S = 240
+RESULT = re.compile(r"(?m)^(\w+) +(passed|FAILED) ")
 
 
 def drill(node, *words):
@@ -70,6 +72,18 @@ def test_an_agent_that_switches_nothing_off_is_not_used_until_it_is_cleared():
         assert made.power.count("off", 3) == 1
         assert drill(n2, "n3", "--clear").returncode == 0
         made.runs_on("web", n1, n2)
+
+
+def test_the_results_are_a_table_with_the_measured_failover_beside_the_promised_one():
+    with vms() as made:
+        _, n2, _ = made.cluster.nodes
+        said = drill(n2, "n3", "--yes", "--timeout", "90").stdout
+        assert RESULT.findall(said) == [("agent", "passed"), ("locks", "passed")]
+        assert re.search(r"VMs of n3 could start elsewhere after [\d.]+ s; promised: no limit", said)
+        made.power.manner[3] = Manner.LIES
+        said = drill(n2, "n3", "--yes", "--timeout", "90").stdout
+        assert RESULT.findall(said) == [("agent", "FAILED")]
+        assert "until a drill passes or --clear" in said
 
 
 def test_an_agent_that_switches_the_commands_own_node_off_fails():
