@@ -1,7 +1,7 @@
 """The judge of sequences finds each kind of bad ending when a rule of the core is broken."""
 
 import pytest
-from sequences import events, play
+from sequences import events, play, sides
 from sequences.judge import Judge
 from sequences.room import TICK_MS, Room, Timers
 
@@ -72,3 +72,17 @@ def test_an_outdated_instance_that_runs_again_is_found(taken_over):
     hypervisor._run(hypervisor.instances["v1"], rogue=False)
     taken_over.advance(TICK_MS)
     assert "v1 has run from outdated memory" in taken_over.referee.ending().wrong
+
+
+def test_a_host_that_went_on_alone_is_no_excuse_after_the_hosts_have_met(monkeypatch):
+    room, _ = play.told(events.read("pair: n1 cable-long"), 6)
+    monkeypatch.setattr(alone, "proceed", lambda s, now: None)
+    room.begin(*events.read("pair: n2 dies").events)
+    room.advance(play.QUIET_MS)
+    assert "v2 is down" in room.referee.ending().wrong
+
+
+def test_hosts_have_not_met_if_one_is_off_before_their_ring_can_form():
+    _, ending = play.told(events.read("pair-agents: n1 cable-long, +n2 shuts-down, +switch-long"), 6)
+    assert not ending.wrong
+    assert sides.LAST_IS_OFF in ending.accepted

@@ -5,12 +5,15 @@ from .room import NOTICE_MS, Room
 
 TOO_FEW = "fewer than half of the hosts are on"
 LAST_IS_OFF = "a host that went on alone is off"
+FORMING_MS = 3000
+"""The time for the ring to form again after an outage."""
 
 
 class Sides:
     """Follows the hosts that are on and connected.
 
     - `ahead`: for each host, the hosts without which it may have gone on alone.
+    - `apart_at`: when each host last had no network.
     - `quorate_at`: when each host last had the storage, and was with hosts that could act.
     - `leaving`: the hosts that were told to shut down, each with the number of that event.
     - `left`: the hosts that have shut down in order, and have been off since.
@@ -20,6 +23,7 @@ class Sides:
     def __init__(self, room: Room) -> None:
         self.room = room
         self.ahead = {host: set() for host in room.hosts}
+        self.apart_at = dict.fromkeys(room.hosts, 0)
         self.quorate_at = dict.fromkeys(room.hosts, 0)
         self.leaving = {}
         self.left = set()
@@ -32,6 +36,8 @@ class Sides:
     def tick(self) -> None:
         for host in self.room.hosts:
             self._follow_shutdown(host)
+            if not self.room.has_network(host):
+                self.apart_at[host] = self.room.now
         connected = set(filter(self.room.has_network, self.on()))
         if self._votes(connected - self.leaving.keys()) > 0:
             self.handed.clear()
@@ -61,8 +67,13 @@ class Sides:
         half = self._votes(company) == 0 and room.has_storage(host)
         if len(company) == 1 and (self.left or half):
             self.ahead[host] = self._members() - company
-        elif not room.events or room.now > room.events[-1].at + NOTICE_MS:
+        elif self._have_met(company):
             self.ahead[host] -= company
+
+    def _have_met(self, company: set[int]) -> bool:
+        room = self.room
+        calm = not room.events or room.now > room.events[-1].at + NOTICE_MS
+        return calm and all(room.now > self.apart_at[host] + FORMING_MS for host in company)
 
     def _members(self) -> set[int]:
         return set(self.room.hosts) - self.room.removed
