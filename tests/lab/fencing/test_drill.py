@@ -74,7 +74,7 @@ def test_an_agent_that_switches_nothing_off_is_not_used_until_it_is_cleared():
         made.runs_on("web", n1, n2)
 
 
-def test_the_results_are_a_table_with_the_measured_failover_beside_the_promised_one():
+def test_the_results_are_a_table_and_agents_alone_promise_no_time():
     with vms() as made:
         _, n2, _ = made.cluster.nodes
         said = drill(n2, "n3", "--yes", "--timeout", "90").stdout

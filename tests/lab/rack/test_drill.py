@@ -1,6 +1,7 @@
 """The drill on the README's cluster, with the kernel's watchdog and NFS. The tests share one rack."""
 
 import json
+import re
 
 import pytest
 
@@ -45,17 +46,24 @@ def real(founded):
     return founded
 
 
-def drill(node, by):
-    said = by.sh(f"corolistener drill {node.name} --yes --json --timeout 200 2>/root/drill.log", check=False)
+def output(node, by, flags=""):
+    said = by.sh(f"corolistener drill {node.name} --yes {flags} --timeout 200 2>/root/drill.log", check=False)
     print(by.sh("cat /root/drill.log"), said)
     assert not problems(by) & {"maintenance", "node-absent"}
+    return said
+
+
+def drill(node, by):
+    said = output(node, by, "--json")
     return {each["means"]: each["passed"] for each in json.loads(said)["trials"]}
 
 
-def test_the_host_of_the_vm_passes(real):
+def test_the_host_of_the_vm_passes_and_the_measured_failover_stands_beside_the_promised_one(real):
     before = Before(real)
     (other,) = before.others
-    assert drill(before.holder, other) == {"watchdog": True, "locks": True}
+    said = output(before.holder, other)
+    assert re.findall(r"(?m)^(\w+) +(passed|FAILED) ", said) == [("watchdog", "passed"), ("locks", "passed")]
+    assert re.search(r"could start elsewhere after [\d.]+ s; promised: [\d.]+ s", said)
     assert before.logged("nfs-locks-ended", other) == 1
     assert (real.settle(), real.witness.counts.starts, before.reset()) == (other, before.starts, [before.holder])
     assert "drill" not in other.sh(f"ls -A {SHARE}")
