@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from lab.fencing.test_drill import RESULT
 from lab.machine import CHECKOUT
 from lab.rack import power
 from lab.rack.rack import cannot
@@ -62,7 +63,7 @@ def test_the_host_of_the_vm_passes_and_the_measured_failover_stands_beside_the_p
     before = Before(real)
     (other,) = before.others
     said = output(before.holder, other)
-    assert re.findall(r"(?m)^(\w+) +(passed|FAILED) ", said) == [("watchdog", "passed"), ("locks", "passed")]
+    assert RESULT.findall(said) == [("watchdog", "passed"), ("locks", "passed")]
     assert re.search(r"could start elsewhere after [\d.]+ s; promised: [\d.]+ s", said)
     assert before.logged("nfs-locks-ended", other) == 1
     assert (real.settle(), real.witness.counts.starts, before.reset()) == (other, before.starts, [before.holder])
