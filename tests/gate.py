@@ -68,7 +68,7 @@ STORIES = {
     "storage": ["storage an_unmounted_share_is_shown_everywhere_and_its_guest_shuts_down"],
     "devices of VMs": ["devices a_vm_with_the_file_of_a_dead_mount_is_restarted_although_the_daemon_was_away"],
     "identity of VMs": ["identity two_vms_of_one_name_are_told_and_neither_is_touched"],
-    "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it"],
+    "paused VMs": ["pauses its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it", "snapshots"],
     "the manager's hooks": ["relocate_hook", "vmmanager we_relocate_and_tell_the_manager"],
     "database": [
         "database_hook the_primary_moves_in_order_and_loses_nothing",

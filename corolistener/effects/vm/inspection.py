@@ -190,7 +190,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         # matches the disks, because the disks were reverted too.
         live = replace(live, generation=0, suspended="", ending=False)
     runs, released = VmState.SUSPENDED if state in STILL else VmState.RUNNING, written.policy.managed is False
-    pause = paused(domain, state, reason, live)
+    pause = paused(domain, state, reason, live, rules.driver)
     observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, "", job == jobs.MIGRATION)
     if active:
         obstacle = immovable(domain, live, job, rules)
@@ -278,7 +278,7 @@ def _shares_tpm(live: Content, rules: Rules) -> bool:
     return any(kind.need == TPM_STATE and not _is_private(place, rules) for kind, place in live.belongings)
 
 
-def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
+def paused(domain: Domain, state: int, reason: int, live: Content, driver: Qemu) -> Pause:
     """Return why an instance is suspended.
 
     The reasons USER and NODE come from the label in the instance's metadata. The label may still contain USER after the
@@ -290,7 +290,10 @@ def paused(domain: Domain, state: int, reason: int, live: Content) -> Pause:
         return Pause.USER if live.suspended == Pause.USER.value else Pause.OTHER
     pause = PAUSES.get(reason)
     if pause is None:
-        return Pause.BUSY if working(domain) else Pause.OTHER
+        if working(domain, driver):
+            return Pause.BUSY
+        # A job may have ended since `state` was read. Its pause must not count as a failure. An event causes the next read.
+        return Pause.OTHER if driver.state(domain)[0] == state else Pause.BUSY
     if pause is Pause.WATCHDOG and live.dumps:
         return Pause.BUSY
     if pause is Pause.IO_ERROR and _lacks_space(domain):
@@ -304,12 +307,14 @@ def _lacks_space(domain: Domain) -> bool:
     return False
 
 
-def working(domain: Domain) -> bool:
-    """Whether a job (migration, dump or save) is in progress.
+def working(domain: Domain, driver: Qemu) -> bool:
+    """Whether a job (migration, dump, save or snapshot) is in progress.
 
     Only the source of a migration has job statistics, so an "unsupported" error from libvirt means that the VM is migrating to
     this node.
     """
+    if driver.job(VmName(domain.name())) == jobs.SNAPSHOT:
+        return True  # jobInfo() would wait until QEMU has written the memory, which can take minutes
     try:
         return bool(domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE)
     except libvirt.libvirtError as error:

@@ -16,6 +16,7 @@ STATUS = "/run/libvirt/qemu"
 JOB = re.compile(r"<job [^<>]*async='(?!none|start|migration in)([^'<]+)'")
 BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
 MIGRATION, DISK = "migration out", "disk "
+SNAPSHOT = "snapshot"
 
 
 def _status(name: str) -> str:

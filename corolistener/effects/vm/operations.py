@@ -262,7 +262,7 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
             return Outcome(Result.DONE, facts=(("running", "yes"),))
         if call.driver.incoming(domain, reason):
             raise EffectError("ResumeVm", "the VM is still arriving from another node")
-        if reason in GOING and not _starts(reason) and working(domain):
+        if reason in GOING and not _starts(reason) and working(domain, call.driver):
             # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
         call.step("ResumeVm")

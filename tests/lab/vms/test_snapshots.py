@@ -1,0 +1,64 @@
+"""Internal snapshots of a running VM. libvirt pauses the VM for each, and answers no query about its jobs meanwhile."""
+
+import os
+import signal
+import time
+
+import pytest
+
+from corolistener.core.vms.failures import PAUSES_MOST
+from lab.install.test_everyday import shell
+from lab.stories import noted
+from lab.vm_stories import vms
+from lab.vms.test_belongings import start, xml_of
+from lab.vms.test_pauses import reason, shown
+from lab.waiting import wait_for
+
+ENOUGH = "/tmp/enough"
+ALARMS = ("vm-paused", "vm-failed", "vm-given-up", "vm-moves", "hypervisor-away")
+
+
+@pytest.fixture
+def made(machine_can):
+    with vms(2, verdict=False, timers={"token": 3000, "coefficient": 0}) as cluster:
+        cluster.witness.stop()  # it reads only raw images
+        start(cluster, cluster.node(1), "db", xml_of("db"))
+        yield cluster
+
+
+def assert_unharmed(node, pid):
+    wait_for(lambda: "running" in shown(node, "db"), "the VM goes on")
+    assert [line for code in ALARMS for line in noted(node, code)] == []
+    assert node.hypervisor.processes()["db"] == pid
+
+
+def stopped_in_a_snapshot(node, pid):
+    """Stop QEMU, and return True if it was writing a snapshot. Otherwise let it go on."""
+    os.kill(pid, signal.SIGSTOP)
+    time.sleep(0.5)  # libvirtd reads what QEMU has sent so far
+    if "saving" in reason(node, "db"):
+        return True
+    os.kill(pid, signal.SIGCONT)
+    return False
+
+
+def test_many_snapshots_in_a_row_are_no_failure(made):
+    node = made.node(1)
+    pid = node.hypervisor.processes()["db"]
+    shell(node)(f"for each in $(seq {2 * PAUSES_MOST}); do virsh snapshot-create-as db s$each; done")
+    assert_unharmed(node, pid)
+
+
+def test_a_snapshot_that_takes_long_is_no_failure(made):
+    node = made.node(1)
+    pid = node.hypervisor.processes()["db"]
+    script = f"for each in $(seq 300); do test -e {ENOUGH} || virsh -q -c qemu:///system snapshot-create-as db s$each; done"
+    with node.popen(["sh", "-ec", script]) as snapshots:
+        try:
+            wait_for(lambda: stopped_in_a_snapshot(node, pid), "a snapshot is in progress", 120, 0.03)
+            wait_for(lambda: "busy" in shown(made.node(2), "db"), "the other node knows why the VM is suspended")
+        finally:
+            node.path(ENOUGH).touch()
+            os.kill(pid, signal.SIGCONT)
+    assert snapshots.returncode == 0
+    assert_unharmed(node, pid)
