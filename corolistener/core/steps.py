@@ -218,13 +218,13 @@ def _recovery(s: State, now: Instant) -> Deadlines:
 
     def asked() -> Rows:
         judge = partial(tolerance.objection, s)
-        rows = resignation.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge)
+        rows = resignation.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
         return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
 
     relocation.decide(s, now, asked, partial(tolerance.kept, s))
     resignation.proceed(s)
-    return (*migration.due(s), *voluntary.due(s)) if s.role.acting else ()
+    return (*migration.due(s), *voluntary.due(s), *s.requests.held.values()) if s.role.acting else ()
 
 
 def _disk(s: State, now: Instant) -> Deadlines:

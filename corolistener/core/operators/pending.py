@@ -10,6 +10,9 @@ from corolistener.core.protocol.requests import FollowedRequest
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked | RecoveryAsked
+REPORT_LAG_MS = 3000
+"""How long a report may still name an obstacle to a migration that the operator has just removed. libvirt sends no event for
+the end of some jobs, so a node checks for that once a second."""
 
 
 class Refusal(Exception):
@@ -56,6 +59,7 @@ class Followed:
     - `final`: the VMs whose move would fail with any target.
     - `targets`: for `balance`, the node on which each VM of the agenda should end.
     - `done_at`: the version of the ledger in which the goal was reached.
+    - `stale_until`: until this time, a report may be older than the request; None afterwards.
     """
 
     request: FollowedRequest
@@ -69,6 +73,7 @@ class Followed:
     final: set[VmName] = field(default_factory=set)
     targets: dict[VmName, NodeId] = field(default_factory=dict)
     done_at: Version | None = None
+    stale_until: Instant | None = None
 
 
 @dataclass(slots=True)
@@ -78,11 +83,13 @@ class PendingRequests:
     - `asked`: the unanswered requests that were made at this node.
     - `followed`: the requests of this node that are answered only when their work has ended, by number.
     - `queue`: the requests that this node must handle as master, with their senders.
+    - `held`: when to refuse each queued request that waits for a newer report, by sender and number.
     - `edits`: the changes of VM policies that this node is writing, with the sender and number of each request.
     """
 
     asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))
     followed: dict[int, Followed] = field(default_factory=dict)
     queue: list[tuple[NodeId, RequestForwarded]] = field(default_factory=list)
+    held: dict[tuple[NodeId, int], Instant] = field(default_factory=dict)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
     uncommitted: list[Uncommitted] = field(default_factory=list)

@@ -62,10 +62,12 @@ def accepted(s: OperatorsScope, number: int, where: NodeId, warned: tuple[tuple[
     return True
 
 
-def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
+def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
     """Answer the followed requests that have ended or are out of time. Return the deadlines of the other requests."""
     followed = s.requests.followed
     for number, each in list(followed.items()):
+        if each.stale_until is not None and now >= each.stale_until:
+            each.stale_until = None
         if each.granted_at is None:
             if number not in s.requests.asked:  # refused, or never answered
                 del followed[number]
@@ -73,7 +75,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant]:
         result = _result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.do(_answer(number, followed.pop(number), result))
-    return [each.until for each in followed.values()]
+    return [at for each in followed.values() for at in (each.until, each.stale_until)]
 
 
 def abandon(s: OperatorsScope) -> None:
@@ -306,6 +308,15 @@ def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId
         spent = len(failures) >= DRAIN_ATTEMPTS or (bool(failures) and row.vm.name in each.final)
         if why := _hung(s, row) or (failures[-1] if spent else ""):
             stay[row.vm.name] = f"it could not be moved: {why}"
-    # A job that has paused its VM ends soon, so the drain waits for it.
-    rest = [row for row in left if row.vm.name not in stay and not (migration.busy(s, row) and inputs.immovable(s, row))]
+    rest = [row for row in left if row.vm.name not in stay and not _obstacle_may_end(s, each, row)]
     return stay | {owed.vm.name: inputs.shown(owed.refusals) for owed in inputs.choose(s, rest, {node}, live=True).owed}
+
+
+def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
+    """Return whether the drain waits for a VM that cannot be migrated.
+
+    A job that has paused its VM ends soon. Any other obstacle may have ended just before the request.
+    """
+    if not inputs.immovable(s, row):
+        return False
+    return each.stale_until is not None or bool(migration.busy(s, row))

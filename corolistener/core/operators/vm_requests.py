@@ -15,7 +15,7 @@ from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators import maintenance, move_requests, policies, results, start_requests
 from corolistener.core.operators.overcommit import Admission, Judge
-from corolistener.core.operators.pending import Followed, Refusal
+from corolistener.core.operators.pending import REPORT_LAG_MS, Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import inputs, storage
 from corolistener.core.protocol import commands
@@ -68,7 +68,8 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
         s.out.do(Answer(event.request, True, "ok", ()) if accepted else Answer(event.request, True, "refused", (("why", why),)))
         return
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
-        s.requests.followed[event.request] = Followed(event.body, Instant(now + event.wait_ms))
+        until = Instant(now + event.wait_ms)
+        s.requests.followed[event.request] = Followed(event.body, until, stale_until=Instant(now + REPORT_LAG_MS))
     s.requests.asked.send(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
     )
@@ -189,22 +190,35 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
 # -- decisions of the master
 
 
-def next_rows(s: OperatorsScope, judge: Judge) -> Rows:
+def next_rows(s: OperatorsScope, judge: Judge, now: Instant) -> Rows:
     """Answer queued requests in order until a request changes the ledger, and return that change."""
     for sender, message in [each for each in s.requests.queue if not _awaits_copy(s, each[1].body)]:
-        s.requests.queue.remove((sender, message))
         admission = Admission(s, message, judge)
         try:
             rows, where = _decided(s, message, admission)
         except Refusal as refusal:
+            if refusal.code == "immovable" and _awaits_report(s, sender, message, now):
+                continue
+            _dequeue(s, sender, message)
             s.out.do(Multicast(Refused(sender, message.request, refusal.code, refusal.why)))
             if admission.warning:  # one search in each pass; the delivery of this refusal causes the next pass
                 break
             continue
+        _dequeue(s, sender, message)
         s.out.do(Multicast(Granted(sender, message.request, where, admission.warning)))
         if rows:
             return rows
     return EMPTY
+
+
+def _dequeue(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> None:
+    s.requests.queue.remove((sender, message))
+    s.requests.held.pop((sender, message.request), None)
+
+
+def _awaits_report(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> bool:
+    """Return whether the report that forbids a migration may be older than the request. The first call begins the wait."""
+    return now < s.requests.held.setdefault((sender, message.request), Instant(now + REPORT_LAG_MS))
 
 
 def _awaits_copy(s: OperatorsScope, request: OperatorRequest) -> bool:
@@ -354,6 +368,7 @@ def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
 def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
     """Discard queued requests, because this node cannot be master without corosync."""
     s.requests.queue.clear()
+    s.requests.held.clear()
 
 
 def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
@@ -369,3 +384,4 @@ def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
 def master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
     """Discard queued requests, because the master has changed. The requests time out and must be sent again."""
     s.requests.queue.clear()
+    s.requests.held.clear()

@@ -10,6 +10,7 @@ from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.core.operators import vm_requests
+from corolistener.core.operators.pending import REPORT_LAG_MS
 from corolistener.core.placement import inputs
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.protocol.actions import Multicast, Note
@@ -30,7 +31,9 @@ SNAPSHOTS = "it has 2 snapshots"
 def asked(s: State, request: OperatorRequest) -> tuple[Rows, Granted | Refused]:
     """Submit an operator request, and return the resulting ledger change and the reply."""
     s.requests.queue.append((HERE, RequestForwarded(7, request, "root")))
-    rows = vm_requests.next_rows(s, lambda change: None)
+    rows = vm_requests.next_rows(s, lambda change: None, NOW)
+    if s.requests.held:
+        rows = vm_requests.next_rows(s, lambda change: None, NOW + REPORT_LAG_MS)
     sent = [each.message for each in s.out.take() if isinstance(each, Multicast)]
     (answer,) = [each for each in sent if isinstance(each, Granted | Refused)]
     return rows, answer

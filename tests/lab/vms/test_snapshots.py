@@ -62,3 +62,20 @@ def test_a_snapshot_that_takes_long_is_no_failure(made):
             os.kill(pid, signal.SIGCONT)
     assert snapshots.returncode == 0
     assert_unharmed(node, pid)
+
+
+@pytest.mark.parametrize("command", [("vm", "migrate", "db"), ("drain", "n1")], ids=["migrate", "drain"])
+def test_a_vm_moves_right_after_a_snapshot_was_deleted(made, command):
+    """libvirt sends no event for the end of that job, so the node's report still names the job when the command arrives."""
+    n1, n2 = made.on
+    pid = n1.hypervisor.processes()["db"]
+    n1.hypervisor.virsh("snapshot-create-as", "db", "old")
+    os.kill(pid, signal.SIGSTOP)
+    with n1.popen(["virsh", "-q", "-c", "qemu:///system", "snapshot-delete", "db", "old"]) as deletion:
+        try:
+            wait_for(lambda: "running a snapshot" in n2.cli("drain", "n1", "--dry-run", check=False).stdout, "the job is known")
+        finally:
+            os.kill(pid, signal.SIGCONT)
+    assert deletion.returncode == 0
+    n2.cli(*command)
+    assert n2.hypervisor.states()["db"] == "running"
