@@ -31,6 +31,9 @@ ACTIONS = {
         virsh domjobinfo $vm --completed | grep Completed""",
     "internal snapshot and revert": """virsh snapshot-create-as $vm inner; virsh snapshot-revert $vm inner
         virsh snapshot-delete $vm inner; reaches running""",
+    "internal snapshots in a row": """id=$(virsh domid $vm)
+        for each in $(seq 24); do virsh snapshot-create-as $vm s$each; done
+        for each in $(seq 24); do virsh snapshot-delete $vm s$each; done; [ "$(virsh domid $vm)" = $id ]""",
     "blockcopy": "virsh blockcopy $vm hda $at.copy --wait --finish --transient-job",
     "external snapshot and commit": """virsh snapshot-create-as $vm top --disk-only --no-metadata
         virsh blockcommit $vm hda --active --pivot --wait""",
