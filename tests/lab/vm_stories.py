@@ -131,7 +131,10 @@ class Vms:
         self.cared_for(name)
 
     def install_hooks(self) -> None:
-        """Install libvirt's hook on every node. Restart libvirtd, because it looks for hooks only when it starts."""
+        """Install libvirt's hook on every node. Restart libvirtd, because it looks for hooks only when it starts.
+
+        Without the hook, the source of a migration gives the image to root, and the target may not have resumed the VM by then.
+        """
         for node in self.on:
             node.cli("hooks", "install")
             node.hypervisor.restart()

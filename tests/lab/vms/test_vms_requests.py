@@ -35,6 +35,7 @@ def executes(made: Vms, name: str) -> bool:
 
 def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
     with vms(timers=CALM) as made:
+        made.install_hooks()
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db", "mail"):
             made.start(name, n3)
