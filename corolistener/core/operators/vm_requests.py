@@ -69,7 +69,8 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
         return
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
         until = Instant(now + event.wait_ms)
-        s.requests.followed[event.request] = Followed(event.body, until, stale_until=Instant(now + REPORT_LAG_MS))
+        stale_until = min(until, Instant(now + REPORT_LAG_MS))  # or a short timeout would turn a failure into "pending"
+        s.requests.followed[event.request] = Followed(event.body, until, stale_until=stale_until)
     s.requests.asked.send(
         RequestForwarded(event.request, event.body, event.by), Instant(now + s.config.timing.request_ms), s.out
     )
