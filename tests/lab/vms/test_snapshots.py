@@ -2,12 +2,13 @@
 
 import os
 import signal
-import time
 
 import pytest
 
 from corolistener.core.vms.failures import PAUSES_MOST
+from corolistener.effects.vm.hypervisor import LOOK_S
 from lab.install.test_everyday import shell
+from lab.machine import poll
 from lab.stories import noted
 from lab.vm_stories import vms
 from lab.vms.test_belongings import furnish, start, xml_of
@@ -27,19 +28,18 @@ def made(machine_can):
 
 
 def assert_unharmed(node, pid):
-    wait_for(lambda: "running" in shown(node, "db"), "the VM goes on")
+    wait_for(lambda: "running" in reason(node, "db"), "the VM goes on")
     assert [line for code in ALARMS for line in noted(node, code)] == []
     assert node.hypervisor.processes()["db"] == pid
 
 
-def stopped_in_a_snapshot(node, pid):
-    """Stop QEMU, and return True if it was writing a snapshot. Otherwise let it go on."""
+def held_in_a_snapshot(node, pid):
+    """Stop QEMU. Return True if a snapshot then outlasts the daemon's timeout for a read. Otherwise let QEMU go on."""
     os.kill(pid, signal.SIGSTOP)
-    time.sleep(0.5)  # libvirtd reads what QEMU has sent so far
-    if "saving" in reason(node, "db"):
-        return True
-    os.kill(pid, signal.SIGCONT)
-    return False
+    ended = poll(lambda: "saving" not in reason(node, "db"), LOOK_S + 3, 0.5)
+    if ended:
+        os.kill(pid, signal.SIGCONT)
+    return not ended
 
 
 def test_many_snapshots_in_a_row_are_no_failure(made):
@@ -55,7 +55,7 @@ def test_a_snapshot_that_takes_long_is_no_failure(made):
     script = f"for each in $(seq 300); do test -e {ENOUGH} || virsh -q -c qemu:///system snapshot-create-as db s$each; done"
     with node.popen(["sh", "-ec", script]) as snapshots:
         try:
-            wait_for(lambda: stopped_in_a_snapshot(node, pid), "a snapshot is in progress", 120, 0.03)
+            wait_for(lambda: held_in_a_snapshot(node, pid), "a snapshot takes long", 120, 0.03)
             wait_for(lambda: "busy" in shown(made.node(2), "db"), "the other node knows why the VM is suspended")
         finally:
             node.path(ENOUGH).touch()
