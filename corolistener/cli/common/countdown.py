@@ -1,4 +1,4 @@
-"""A question that a script on a terminal need not answer, because an earlier release did not ask it."""
+"""A question that does not keep a script on a terminal waiting, because an earlier release did not ask it."""
 
 import contextlib
 import os
@@ -11,17 +11,12 @@ from collections.abc import Iterator
 from corolistener.cli.common.printing import unfiltered
 
 SECONDS = 10
-CTRL_D = b"\x04"
+ENDS = (b"", b"\x04", b"\0")
+"""A closed terminal, Ctrl-D, and Linux's form of a Ctrl-D that was typed before the question."""
 
 
-def agrees(question: str, unanswered: bool) -> bool:
-    """Ask for yes or no on the terminal. Return `unanswered` if no key is pressed within SECONDS."""
-    agreed = answer(question, "yes" if unanswered else "no")
-    return unanswered if agreed is None else agreed
-
-
-def answer(question: str, outcome: str, enter: bool = False) -> bool | None:
-    """Like `agrees`, but return None without an answer. `outcome` says how that is taken, `enter` what an empty line means.
+def answer(question: str, enter: bool = False) -> bool | None:
+    """Ask for yes or no. Return None if the input ends, or no key is pressed within SECONDS. An empty line means `enter`.
 
     The first key stops the countdown, so that a half-typed answer is never overruled.
     """
@@ -30,27 +25,29 @@ def answer(question: str, outcome: str, enter: bool = False) -> bool | None:
         return None
     print(question, "[Y/n]" if enter else "[y/N]", flush=True)
     with _single_keys(keyboard):
-        typed = _first_key(keyboard, outcome)
-    if typed is None:
+        typed = _first_key(keyboard)
+    if typed in ENDS:
         print()
         return None
     if typed == b"\n":
         return enter
     key = typed
-    while key not in (b"", b"\n", CTRL_D):
+    while key != b"\n":
         key = os.read(keyboard, 1)
+        if key in ENDS:
+            return None
         typed += key
     return typed.strip().lower() in (b"y", b"yes")
 
 
-def _first_key(keyboard: int, outcome: str) -> bytes | None:
+def _first_key(keyboard: int) -> bytes:
     for left in range(SECONDS, 0, -1):
-        line = f"\rTaken as {outcome} in {left:2} s, unless you press a key: "
+        line = f"\rTaken as no in {left:2} s, unless you press a key: "
         print(line, end="", file=unfiltered(sys.stdout), flush=True)
         readable, _, _ = select.select([keyboard], [], [], 1)
         if readable:
             return os.read(keyboard, 1)
-    return None
+    return b""
 
 
 def _in_background(keyboard: int) -> bool:

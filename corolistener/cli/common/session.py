@@ -189,8 +189,17 @@ def terminal() -> bool:
 def vouch(question: str) -> None:
     """Ask the operator at the terminal, and return if the answer is yes. Raises RequestRefused."""
     print(f"{question} [y/N] ", end="", flush=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+    line = sys.stdin.readline()
+    if not line.endswith("\n"):
+        print()
+        raise unanswered()
+    if line.strip().lower() not in ("y", "yes"):
         raise RequestRefused("cancelled", "cancelled; nothing was changed")
+
+
+def unanswered() -> RequestRefused:
+    """Return the error that ends a command whose question got no answer."""
+    return RequestRefused("cancelled", "no answer, so nothing was changed; --yes goes on without a question")
 
 
 # -- nodes

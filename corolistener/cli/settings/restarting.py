@@ -40,7 +40,7 @@ def offer(args: argparse.Namespace) -> int:
     if not (due := _due(session.request(args.config, "settings-status", {}))):
         return 0
     question = f"Restart the daemon on {_listed(due)} now, one after the other? VMs and service keep running."
-    if args.restart or countdown.agrees(question, unanswered=False):
+    if args.restart or countdown.answer(question):
         return run(args)
     return 0
 

@@ -147,10 +147,6 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if args.disk not in (None, NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
         why = f"this machine is in cluster {present.cluster_name} already"
         raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
-    return _unchanged(args, present)
-
-
-def _unchanged(args: argparse.Namespace, present: Facts) -> int:
     print(f"this machine is in cluster {present.cluster_name} already: no file is changed")
     if args.dry_run:
         return 0
@@ -171,9 +167,9 @@ def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted
         if args.dry_run:
             return 0
         if session.terminal() and not args.yes:
-            agreed = countdown.answer("Continue?", "no", enter=True)
+            agreed = countdown.answer("Continue?", enter=True)
             if agreed is None:
-                return _unchanged(args, facts)
+                raise session.unanswered()
             if not agreed:
                 return 1
         if formatting is not None:

@@ -143,7 +143,7 @@ def _softdog(
         return dict(SOFTDOG) if args.softdog else {}
     print("This machine has no watchdog. Without a watchdog or fence agents, the VMs of a dead node wait for an operator.")
     print(f"Proxmox uses softdog in that case. But {CAVEAT}.")
-    return dict(SOFTDOG) if countdown.agrees("Use softdog?", unanswered=False) else {}
+    return dict(SOFTDOG) if countdown.answer("Use softdog?") else {}
 
 
 def _usual(device: str, storages: Iterable[str]) -> str:

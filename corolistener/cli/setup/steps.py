@@ -181,7 +181,7 @@ def prompt(question: str) -> str:
         return input(question).strip()
     except EOFError:
         print()
-        raise RequestRefused("cancelled", "cancelled; nothing was changed") from None
+        raise session.unanswered() from None
 
 
 def vms_plan() -> list[str]:

@@ -52,7 +52,10 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
     print(one_line(f"{name} ({address}) {load}"), flush=True)
     if not args.yes and session.terminal():
         print("If it still runs, its VMs and the service may run twice and destroy their data.")
-        if not countdown.agrees(f"Is the power off on {name}, or was it reset after it was lost?", unanswered=True):
+        agreed = countdown.answer(f"Is the power off on {name}, or was it reset after it was lost?")
+        if agreed is None:
+            raise session.unanswered()
+        if not agreed:
             raise RequestRefused("cancelled", "cancelled; nothing was changed")
     answer: Confirmed = session.request(args.config, "fence-confirm", {"node": node})
     if answer["in_force"]:

@@ -7,7 +7,11 @@ import sys
 
 import pytest
 
-ASK = "from corolistener.cli.common import countdown; countdown.SECONDS = {}; print('=', countdown.agrees('Off?', True))"
+from corolistener.cli.common import countdown, session
+from corolistener.cli.setup import steps
+from corolistener.errors import RequestRefused
+
+ASK = "from corolistener.cli.common import countdown; countdown.SECONDS = {}; print('=', countdown.answer('Off?'))"
 
 
 @pytest.fixture
@@ -18,7 +22,7 @@ def terminal():
     os.close(theirs)
 
 
-@pytest.mark.parametrize(("keys", "agrees"), [(b"yes\r", True), (b" y\r", True), (b"n\r", False), (b"\x04", False)])
+@pytest.mark.parametrize(("keys", "agrees"), [(b"yes\r", True), (b" y\r", True), (b"n\r", False), (b"\x04", None)])
 def test_keys_during_the_countdown_are_the_answer(terminal, keys, agrees):
     ours, theirs = terminal
     with subprocess.Popen([sys.executable, "-c", ASK.format(60)], stdin=theirs, stdout=subprocess.PIPE, bufsize=0) as asked:
@@ -39,8 +43,18 @@ def test_a_half_typed_answer_outlasts_the_countdown(terminal):
 
 
 @pytest.mark.parametrize("wrapper", ["", "timeout 60"])
-def test_a_script_goes_on_without_an_answer(terminal, wrapper):
+def test_a_script_is_not_kept_waiting(terminal, wrapper):
     """`timeout` puts the command into a process group in the background."""
     script = f"{wrapper} {shlex.join([sys.executable, '-c', ASK.format(1)])}; exit $?"
     words = ["setsid", "--ctty", "--wait", "sh", "-c", script]
-    assert subprocess.check_output(words, stdin=terminal[1], timeout=90).endswith(b"= True\n")
+    assert subprocess.check_output(words, stdin=terminal[1], timeout=90).endswith(b"= None\n")
+
+
+@pytest.mark.parametrize("ask", [countdown.answer, session.vouch, steps.prompt])
+def test_the_end_of_the_input_is_no_answer(keyboard, ask):
+    keyboard("\x04")
+    if ask is countdown.answer:
+        assert ask("Continue?", enter=True) is None
+    else:
+        with pytest.raises(RequestRefused, match="--yes"):
+            ask("Off?")

@@ -177,7 +177,7 @@ def test_init_asks_on_a_terminal(make_cluster: MakeCluster) -> None:
     answers, ctrl_d = f"asked\n\nnone\n{CLOUD_IP}/24\n\nsystemd-timedated.service\ntuned\n", "\x04"
     for keys in (ctrl_d, answers + ctrl_d):
         code, said = on_terminal(node, keys, "init")
-        assert (code, said.rpartition("corolistener: ")[2]) == (1, "cancelled; nothing was changed\n")
+        assert (code, "nothing was changed; --yes" in said) == (1, True)
     assert on_terminal(node, answers + "n\n", "init")[0] == 1
     assert (node.corosync_conf, node.path(SETTINGS).exists()) == (DISTRIBUTIONS, False)
 
@@ -203,6 +203,15 @@ def test_the_ring_follows_the_default_route_and_a_dry_run_refuses_what_would_fai
         dry, real = (node.cli(*words, *more, check=False) for more in (["--dry-run"], []))
         assert real.returncode
         assert (dry.returncode, dry.stderr) == (real.returncode, real.stderr)
+
+
+def test_a_second_init_fails_without_an_answer(make_cluster):
+    (node,) = fresh(make_cluster, 1, hypervisor=True)
+    with typed(node, *INIT) as running:
+        ended(node, running)
+    code, said = on_terminal(node, "", "init", "--vms", "qemu:///system", "--shared-storage", SHARED)
+    assert (code, "--yes" in said) == (1, True), said
+    assert "qemu:///system" not in node.cli("settings", "show").stdout
 
 
 def test_a_second_init_names_each_option_that_it_does_not_apply(make_cluster):
