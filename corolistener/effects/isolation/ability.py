@@ -50,6 +50,7 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
     heartbeat = None
     try:
         heartbeat = await _heartbeat(before, disk, addresses)
+        await detached(block.refuse_earlier_rules)
         await detached(partial(_examine_processes, uuids, addresses))
     except OSError as error:
         return Ability(shares, heartbeat, error.strerror or str(error))

@@ -2,6 +2,8 @@
 
 - `unreachable` makes a hard mount wait. With `blackhole`, its writes fail.
 - systemd-networkd removes foreign rules, but not those of the protocol `kernel`. Firewalls leave rules alone.
+- A new rule goes behind all rules of its priority, and without a priority it gets one less than the second rule's. So only a
+  block at priority 0 cannot be outranked later.
 - Our own client passes by its source port. A mark would not do: rp_filter tests the replies against the rule, without a mark.
 """
 
@@ -12,11 +14,16 @@ from collections.abc import Iterator
 
 from pyroute2 import IPRoute, NetlinkError
 from pyroute2.netlink.diag import SS_ALL, SS_SYN_SENT, DiagSocket
+from pyroute2.netlink.rtnl.fibmsg import FR_ACT_TO_TBL, FR_ACT_UNREACHABLE
 
 from corolistener.host.local_node import DISCARD
 from corolistener.host.nfs.client import KERNEL_PORT, OWN_PORTS, Server
 
 RTPROT_KERNEL = 2
+RT_TABLE_LOCAL = 255
+PRIORITY = 0
+FORMER_PRIORITY = 1
+"""That of release 0.4.0, whose block outlives an upgrade."""
 HIGHEST_PORT = 65534
 """The kernel accepts no higher port in a rule."""
 MEMINFO = 1
@@ -32,11 +39,11 @@ def _netlink(done: int = 0) -> Iterator[None]:
             raise OSError(f"netlink: {error}") from None
 
 
-def _rule(command: str, server: Server) -> None:
+def _rule(command: str, server: Server, priority: int) -> None:
     with IPRoute() as routes:
         routes.rule(
             command,
-            priority=1,
+            priority=priority,
             iifname="lo",
             dst=server.address,
             dst_len=32,
@@ -48,20 +55,42 @@ def _rule(command: str, server: Server) -> None:
         )
 
 
+def refuse_earlier_rules(blocked: Server | None = None) -> None:
+    """Raise OSError if a rule could route packets before the block of this server, or else before a new block.
+
+    A probe cannot show that: a rule may select by the source or a mark, or its table may lack a route while a link is down.
+    """
+    with _netlink(), IPRoute() as routes:
+        rules = list(routes.get_rules(family=socket.AF_INET))
+    for rule in rules:
+        if rule.get_attr("FRA_PRIORITY", 0) > PRIORITY:
+            break
+        if rule["action"] == FR_ACT_UNREACHABLE:
+            target = (rule.get_attr("FRA_DST"), rule.get_attr("FRA_DPORT_RANGE"))
+            if blocked is not None and target == (blocked.address, f"{blocked.port}:{blocked.port}"):
+                return
+        elif rule["action"] != FR_ACT_TO_TBL or rule["table"] != RT_TABLE_LOCAL:
+            raise OSError("a block has no effect behind a routing rule of priority 0: give that rule another (`ip rule`)")
+    if blocked is not None:
+        raise OSError(f"the rule for {blocked.address} was removed")
+
+
 def add(server: Server) -> None:
     """Make sure that the rule exists, and that no other rule comes first."""
     with _netlink(errno.EEXIST):
-        _rule("add", server)
+        _rule("add", server, PRIORITY)
+    refuse_earlier_rules(server)
     with socket.socket() as probe:
         probe.setblocking(False)
         probe.bind(("", 0))
         if probe.connect_ex(server) != errno.ENETUNREACH:
-            raise OSError(f"the rule for {server.address} has no effect: see `ip rule`")
+            raise OSError(f"the rule for {server.address} has no effect: see `ip route show table local`")
 
 
 def remove(server: Server) -> None:
-    with _netlink(errno.ENOENT):
-        _rule("del", server)
+    for priority in (PRIORITY, FORMER_PRIORITY):
+        with _netlink(errno.ENOENT):
+            _rule("del", server, priority)
 
 
 def is_drained(server: Server) -> bool:
@@ -79,6 +108,7 @@ def is_drained(server: Server) -> bool:
 
 def rehearse(server: Server) -> None:
     """Try all of this on a port that NFS does not use. That also loads the kernel's modules."""
+    refuse_earlier_rules()
     harmless = Server(server.address, DISCARD)
     try:
         add(harmless)

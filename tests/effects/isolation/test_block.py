@@ -9,7 +9,7 @@ import pytest
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 PRELUDE = """
-import ctypes, os, socket, subprocess, time
+import ctypes, os, pytest, select, socket, subprocess, time
 from corolistener.effects.isolation import block
 from corolistener.host.nfs.client import OWN_PORTS, Server
 
@@ -39,7 +39,6 @@ def play(story):
 
 def test_only_our_own_client_passes_until_the_rule_is_removed():
     play("""
-import select
 block.add(NAS)
 block.add(NAS)
 kernel.send(b"old")
@@ -65,10 +64,65 @@ while not block.is_drained(NAS):
 """)
 
 
-def test_an_earlier_rule_is_noticed():
+def test_no_later_rule_outranks_the_block():
     play("""
-import pytest
-sh("ip rule add priority 0 table main")
-with pytest.raises(OSError, match="no effect"):
+block.add(NAS)
+sh("ip rule add priority 0 table main; ip rule add from 192.0.2.1 table main; ip rule add table main suppress_prefixlength 0")
+kernel.send(b"old")
+assert not select.select([served], [], [], 0.5)[0]
+block.add(NAS)
+block.remove(NAS)
+assert served.recv(9) == b"old"
+with pytest.raises(OSError, match="priority 0"):
+    block.refuse_earlier_rules()
+""")
+
+
+@pytest.mark.parametrize("link", ["up", "down"])
+def test_an_earlier_rule_is_noticed(link):
+    play(f"""
+sh("ip link set host {link}")
+for rule in ("table main", "from 192.0.2.1 table main", "sport 700 table 1000", "fwmark 1 goto 32766"):
+    sh("ip rule add priority 0 " + rule)
+    for attempt in (block.rehearse, block.add):
+        with pytest.raises(OSError, match="no effect"):
+            attempt(NAS)
+    block.remove(NAS)
+    sh("ip rule del priority 0 " + rule)
     block.rehearse(NAS)
+""")
+
+
+def test_a_route_in_the_local_table_is_noticed():
+    play("""
+block.add(NAS)
+sh("ip route add 192.0.2.10 dev host table local")
+kernel.send(b"old")
+assert served.recv(9) == b"old"
+with pytest.raises(OSError, match="no effect"):
+    block.add(NAS)
+""")
+
+
+def test_rules_that_cannot_outrank_the_block_are_accepted():
+    play("""
+sh("ip -6 rule add priority 0 table main; ip rule add priority 1 table main")
+sh("ip rule add priority 32765 table local; ip rule del priority 0")
+block.add(Server("192.0.2.11", NAS.port))
+block.rehearse(NAS)
+block.add(NAS)
+kernel.send(b"old")
+assert not select.select([served], [], [], 0.5)[0]
+""")
+
+
+def test_the_block_of_an_earlier_release_is_removed():
+    play("""
+before = subprocess.check_output(["ip", "rule"])
+for renewed in (False, True):
+    sh("ip rule add priority 1 iif lo to 192.0.2.10 ipproto 6 sport 665-65534 dport 2049 unreachable protocol kernel")
+    if renewed:
+        block.add(NAS)
+    block.remove(NAS)
+    assert subprocess.check_output(["ip", "rule"]) == before
 """)

@@ -123,7 +123,9 @@ def test_a_cable_returns_after_the_proof(real, blocked):
     before.await_boot_of_guest()
     assert "node-isolated" in problems(before.holder)
     heir = real.wait_for(lambda: real.holder(before.holder), "the VM runs")
-    cable_returns(real, before, "" if blocked else "ip rule add priority 0 table main", heir)
+    harmless = f"ip rule add from {before.holder.address()} table main"
+    leak = f"ip route add {real.storage.server.address()} dev vmbr0 table local"
+    cable_returns(real, before, harmless if blocked else leak, heir)
     if not blocked:
         with pytest.raises(AssertionError, match="an old write has landed"):
             real.witness.assert_no_step_back()
