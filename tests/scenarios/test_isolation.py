@@ -1,11 +1,13 @@
 """A node that loses ring and storage isolates its VMs. The checkers see to it that no old write lands."""
 
+from dataclasses import replace
+
 import pytest
 from gate import few
 
 from corolistener.core.vms.isolation import stages
 from corolistener.sim.checkers.rule import Violated
-from corolistener.sim.machine.vm_storage import StorageClient
+from corolistener.sim.world.storage import Path
 
 from .test_sequences import PAIR, THREE, Hosts
 
@@ -90,9 +92,36 @@ def test_a_node_whose_vm_was_taken_is_reset_with_its_block():
 
 
 def test_the_checkers_miss_the_block(monkeypatch):
-    monkeypatch.setattr(StorageClient, "blocked", False)
+    monkeypatch.setattr(Path, "block", lambda path, blocked: None)
     with pytest.raises(Violated, match="may still land"):
         taken_and_back()
+
+
+def test_the_checkers_see_a_block_of_no_storage(monkeypatch):
+    record = stages._record
+    monkeypatch.setattr(stages, "_record", lambda s: replace(record(s), storages=()))
+    with pytest.raises(Violated, match="may still land"):
+        taken_and_back()
+
+
+@pytest.mark.parametrize("nodes", [PAIR, THREE])
+def test_the_checkers_see_a_needless_reset(nodes, monkeypatch):
+    hosts = Isolating(nodes)
+    hosts.unplug()
+    hosts.play("advance 20s")
+    monkeypatch.setattr(stages, "_taken", lambda s, vms: "for nothing" if s.me == 2 else "")
+    hosts.plug()
+    with pytest.raises(Violated, match="node 2 loses its power"):
+        hosts.play("advance 20s")
+
+
+@pytest.mark.parametrize(("after", "finding"), [("12s", "may still land"), ("30s", "lives on with a block that leaks")])
+def test_the_checkers_see_a_leak_that_the_daemon_misses(after, finding, monkeypatch):
+    monkeypatch.setattr(stages, "CHECK_MS", 600_000)
+    hosts = Isolating()
+    hosts.unplug("n2")
+    with pytest.raises(Violated, match=finding):
+        hosts.play(f"advance {after}", "fault block-leaks n2", "advance 20s")
 
 
 def test_the_checkers_see_an_isolation_that_ends_too_soon(monkeypatch):
@@ -102,12 +131,24 @@ def test_the_checkers_see_an_isolation_that_ends_too_soon(monkeypatch):
         taken_and_back()
 
 
-def test_an_isolation_that_is_not_confirmed_ends_in_a_reset_before_the_proof():
+@pytest.mark.parametrize("fault", ["hang n2 isolation", "fault block-leaks n2"])
+def test_an_isolation_that_is_not_confirmed_ends_in_a_reset_before_the_proof(fault):
     hosts = Isolating()
-    hosts.play("hang n2 isolation")
+    hosts.play(fault)
     hosts.unplug("n2")
     hosts.play("advance 18s")
     assert (hosts.off(), hosts.executes("v2")) == ({2}, set())
+
+
+def test_a_brief_leak_costs_nothing():
+    hosts = Isolating()
+    hosts.unplug()
+    hosts.play("advance 15s", "fault block-leaks n2", "advance 2s")
+    assert hosts.status(2)["isolation"]["state"] == "isolating"
+    hosts.play("fault-ends block-leaks n2", "advance 15s")
+    hosts.plug()
+    hosts.play("advance 5s")
+    assert hosts.kept() == {"v1", "v2"}
 
 
 def test_a_new_daemon_finds_the_isolation():

@@ -10,6 +10,7 @@ Besides `Allowance`, these states have a limit in their checkers:
 - A first master that was elected again swaps priorities: 60 s.
 - The lease and watchdog of a resumed machine expire late: one lease and one timeout. Double runs are still checked.
 - The service of a machine that was frozen runs beside the new one: 0.5 s; one lease and `grace_ms` more if its clock stood.
+- A write may land through a block that has begun to leak: 1.5 s and the watchdog's timeout in the ledger, while a daemon runs.
 - The cluster acts on an old shutdown or second instance: until the only instance has run undisturbed for 4 s.
 - A changed definition could not be written, and the VM is `unkept`: until the retry after 30 s.
 

@@ -29,7 +29,7 @@ from corolistener.sim.faults.recovery import RECOVERY_FAULTS
 from corolistener.sim.faults.service import KEEPER_FAULTS, SERVICE_FAULTS
 from corolistener.sim.faults.site import SITE_FAULTS, START_FAULTS
 from corolistener.sim.faults.user import USER_FAULTS
-from corolistener.sim.faults.vm_conditions import ARMING_CONDITIONS, VM_CONDITIONS
+from corolistener.sim.faults.vm_conditions import ARMING_CONDITIONS, ISOLATION_CONDITIONS, VM_CONDITIONS
 from corolistener.sim.faults.vms import ARMING_FAULTS, PLACEMENT_FAULTS, STORAGE_FAULTS, TRANSFER_FAULTS, VM_FAULTS
 from corolistener.sim.faults.votes import VOTES_FAULTS
 from corolistener.sim.world import vocabulary
@@ -48,7 +48,7 @@ ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS | ARMING_FAULTS | TRANSFER_FAULTS
 """Every fault by its name in stories."""
 CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS
 """The conditions from which a random run with VMs draws. A change of this table changes the plan of every seed."""
-ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS | ARBITER_CONDITIONS | ARMING_CONDITIONS
+ALL_CONDITIONS = CONDITIONS_WITH_VMS | DISK_CONDITIONS | ARBITER_CONDITIONS | ARMING_CONDITIONS | ISOLATION_CONDITIONS
 """All conditions by name."""
 
 MASTER, IT = "master", "it"

@@ -105,6 +105,12 @@ def _in_stage(stage: ArmingStage, ordered: bool) -> Predicate:
     return node_of
 
 
+def _isolated(world: World) -> NodeId | None:
+    nodes = world.vm_world.nodes if world.vm_world is not None else {}
+    return max((node for node, at in nodes.items() if at.path.sealed), default=None)
+
+
+ISOLATION_CONDITIONS: dict[str, Predicate] = {"isolated": _isolated}
 ARMING_CONDITIONS: dict[str, Predicate] = {
     "standing-down": _in_stage(ArmingStage.ASKING, ordered=True),
     "stood-down": _in_stage(ArmingStage.DOWN, ordered=True),

@@ -135,6 +135,15 @@ def _breaks(state: str, world: World, node: NodeId, words: Sequence[str]) -> Und
     return partial(path.set, "", late_ms)
 
 
+def _block_leaks(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Add a routing rule that outranks the block of an isolation. Pending writes land as soon as the wire works."""
+    if world.vm_world is None:
+        return None
+    path = world.vm_world.nodes[node].path
+    path.leak(True)
+    return partial(path.leak, False)
+
+
 def _agent(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     if world.vm_world is None:
         return None
@@ -311,7 +320,8 @@ VM_FAULTS: dict[str, Fault] = {
 TRUSTING = frozenset({"daemon-killed", "daemon-crashes", "daemon-paused", "machine-paused", "vm-hangs", "hypervisor-stopped"})
 """Faults that must not occur if the cluster trusts lost nodes to suspend their own VMs (the proof kind `suspend`)."""
 STORAGE_FAULTS = {f"storage-{state}": Fault(partial(_breaks, state)) for state in ("hangs", "fails", "unmounted")}
-"""Only stories and `--aim storage` use these faults."""
+STORAGE_FAULTS["block-leaks"] = Fault(_block_leaks)
+"""Only stories and aimed runs use these faults."""
 ARMING_FAULTS = {"operator-disarms": Fault(partial(_arms, False)), "operator-arms": Fault(partial(_arms, True))}
 ARMING_FAULTS["host-stops"] = Fault(_host_stops, 1, LONG)
 """Only stories and `--aim disarm` use these faults."""

@@ -36,7 +36,7 @@ class StorageClient(EventSource):
         self.isolated: IsolatedVms | None = None
         self.isolated_at = 0
         self.drained_at = 0
-        """From this time on, no write of the isolated VMs can land."""
+        """From this time on, no packet waits below the block."""
         self.forgotten = False
         """True if the server has ended the locks of this isolated machine."""
 
@@ -44,11 +44,6 @@ class StorageClient(EventSource):
         """Return whether the VM has a frozen instance here."""
         instance = self.instances.get(name)
         return self.isolated is not None and instance is not None and instance.vm.uuid in dict(self.isolated.generations)
-
-    @property
-    def blocked(self) -> bool:
-        """True if no pending write can leave this machine."""
-        return self.isolated is not None and self.heap.now >= self.drained_at
 
     def cut(self, vm: Vm) -> str:
         """Return how a storage of the VM has failed, or ''."""

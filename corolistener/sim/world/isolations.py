@@ -4,6 +4,7 @@ from corolistener.core.protocol.actions import EndIsolation, Isolate
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.engine.ports import Finish
 from corolistener.sim.machine.instances import image_of
+from corolistener.sim.world.options import STORAGE
 from corolistener.sim.world.storage import Path
 
 DRAIN_MS = (100, 1, 4000)
@@ -12,7 +13,7 @@ CHECK_MS = 20
 
 
 class Isolator:
-    """With the fault `isolation`, an isolation is never confirmed."""
+    """The faults `isolation` and `block-leaks` fail every check. With the first, a block that exists still holds."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -25,7 +26,7 @@ class Isolator:
         outcome = Outcome(Result.DONE)
         if isinstance(action, EndIsolation):
             self.end()
-        elif "isolation" in hypervisor.faults:
+        elif "isolation" in hypervisor.faults or self.path.leaks:
             outcome = Outcome(Result.FAILED, "the rule has no effect")
         elif hypervisor.isolated is None:
             self._begin(action)
@@ -37,11 +38,12 @@ class Isolator:
         hypervisor.isolated = action.vms
         hypervisor.isolated_at = now
         hypervisor.drained_at = now + hypervisor.chance.vary(*DRAIN_MS)
+        self.path.block(STORAGE in action.vms.storages)
         for name, instance in hypervisor.instances.items():
             if instance.running and hypervisor.is_isolated(name):
-                hypervisor.writing.add(name)
                 hypervisor.executions.end(image_of(instance.vm), hypervisor.node, now)
-        self.path.block(True)
+            if instance.running and hypervisor.cut(instance.vm) == "hangs":
+                hypervisor.writing.add(name)
 
     def end(self) -> None:
         """Thaw the VMs, and let their pending writes leave."""

@@ -26,7 +26,7 @@ class Path:
     """`state`: a key of FAILURES, or '' while the path works. `noticed`: the state that the last test has found.
 
     `changes` lists each state with the time at which it began. While an isolation has `blocked` the path, it hangs,
-    whatever state its `wire` has.
+    whatever state its `wire` has. A block that `leaks` has no effect.
     """
 
     heap: Heap
@@ -37,11 +37,21 @@ class Path:
     changes: list[tuple[int, str]] = field(default_factory=list)
     wire: str = ""
     blocked: bool = False
+    leaks: bool = False
 
     @property
     def troubled(self) -> bool:
         """True while the path has failed, or the daemon still believes that."""
         return bool(self.state or self.noticed)
+
+    @property
+    def sealed(self) -> bool:
+        """True if no pending write can leave this machine, even when the wire works."""
+        return self.blocked and not self.leaks and self.heap.now >= self.hypervisor.drained_at
+
+    def leak(self, leaks: bool) -> None:
+        self.leaks = leaks
+        self.set(self.wire, NOTICE_MS)
 
     def block(self, blocked: bool) -> None:
         self.blocked = blocked
@@ -50,7 +60,7 @@ class Path:
     def set(self, state: str, late_ms: int) -> None:
         """Change the state. The daemon notices that after `late_ms`."""
         self.wire = state
-        if self.blocked:
+        if self.blocked and not self.leaks:
             state = "hangs"
         if state == self.state:
             return

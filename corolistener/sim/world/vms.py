@@ -412,6 +412,7 @@ class VmWorld:
             self.world.machines[node].memory.full = False
             self.measure(node)
             at.hypervisor.storages.add(STORAGE)
+            at.path.leak(False)
             at.path.set("", 0)
             at.agent.manner, at.agent.latency_ms = Manner.WORKS, None
             self.users.ended |= put_right(at.hypervisor, self.newest())

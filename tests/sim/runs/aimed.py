@@ -368,6 +368,19 @@ def _settings(name: str, dice: Random) -> tuple[str, ...]:
     return ("storage-timeout=30s", "two-storages") if name == "storage" else ("progress",) * (name == "convergence")
 
 
+def _leaks(dice: Random, entries: Sequence[Entry]) -> Iterator[Entry]:
+    """In half of the runs that take a node's storage, a block leaks: from the beginning, or after it has held for a while."""
+    outages = [each for each in entries if each.fault in ("port-down", "storage-hangs")]
+    if not outages or dice.random() < 0.5:
+        return
+    outage = dice.choice(outages)
+    lasts = dice.choice((None, None, 300, 4000, 20_000))
+    if dice.random() < 0.2:
+        yield Entry(outage.at, "block-leaks", outage.target, (), lasts)
+    else:
+        yield Entry(outage.at + dice.randint(0, outage.lasts or 40_000), "block-leaks", "it", (), lasts, "isolated")
+
+
 def _options(name: str, dice: Random, kind: Kind, words: Sequence[str]) -> Options:
     """Return the options of a cluster of this kind. `words` are those of the story command `vms`."""
     database = name in WITH_DATABASE and dice.random() < 0.4
@@ -412,6 +425,7 @@ def draw(name: str, seed: int) -> Plan:
         entries = [
             replace(each, words=(*each.words, "storage", "writing")) if each.fault == "port-down" else each for each in entries
         ]
+        entries += _leaks(Random(f"leaks {seed}"), entries)
     if name == "site":
         ends = aimed_site.end_of(entries) + min(FAULTS_MS)
     else:

@@ -10,7 +10,7 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
   or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
   keeps its node from the quorum.
 - The VM or its node has failed: a guest that has crashed, or does not shut down in time; a hypervisor that hangs, fails or has
-  no space; a broken core. For a reset also a daemon that is dead or hangs, and a service that does not stop.
+  no space; a broken core. For a reset also a daemon that is dead or hangs, a service that does not stop, and a leaking block.
 - A timeout is a proof about the node, and the outage was longer than `check` states. That allows the timer that frees image
   locks, and the reset of a node with pending writes.
 
@@ -58,7 +58,7 @@ class HarmChecker(VmRule):
     - `replaceable`: for each node, the last time at which another side could have run its VMs.
     - `succeeded`: the same for the service, which needs no storage.
     - `failed`: for each node, the last time at which its hypervisor, or the core of its daemon, had a fault.
-    - `stalled`: the same for a fault of its daemon, its corosync or its service, or an order to leave without a quorum.
+    - `stalled`: the same for a fault of its daemon, corosync, service or block, or an order to leave without a quorum.
     - `unflushed`: for each node, the last time at which it had pending writes or no storage, in too long an outage.
     - `united`: for each node, the last time at which it was in the only side.
     - `fenced`: the nodes whose last fence was justified when its agent was started.
@@ -136,9 +136,9 @@ class HarmChecker(VmRule):
         return running == [True] and name not in self.vm_world.newest().moving
 
     def _replaceable(self, node: NodeId) -> bool:
-        """Return whether the node has lost its quorum or its storage, and other nodes have both."""
+        """Return whether the node has lost its quorum or its storage, and other nodes have both. Its own block is no loss."""
         nodes = self.vm_world.nodes
-        if not nodes[node].path.state and len(self.sides.now) == 1 and self.sides.includes(node):
+        if not nodes[node].path.wire and len(self.sides.now) == 1 and self.sides.includes(node):
             return False
         return any(not nodes[other].path.state for other in self.sides.heirs(node))
 
@@ -151,6 +151,9 @@ class HarmChecker(VmRule):
     def _stalls(self, machine: Machine) -> bool:
         daemon = self.daemons.get(machine.id)
         if machine.frozen or machine.stop_ms or machine.unkillable_ms or machine.failing_kills:
+            return True
+        path = self.vm_world.nodes[machine.id].path
+        if path.leaks and (path.blocked or self._writes(machine.id)):
             return True
         if daemon is None or machine.booting:
             return False
@@ -204,7 +207,7 @@ class HarmChecker(VmRule):
             return True
         if self.world.named and not instance.running:
             return True  # `recover --without`: the named nodes may have run the VM
-        return self.failed.get(node, -1) >= self._stopped_at(instance) - SLACK_MS or self._made_to_leave(node)
+        return self.failed.get(node, -1) >= self._stopped_at(node, instance) - SLACK_MS or self._made_to_leave(node)
 
     def _may_have_moved(self, node: NodeId, name: VmName) -> bool:
         """Return whether the VM's migration is not over, and its target cannot have said that the VM never ran there."""
@@ -219,8 +222,11 @@ class HarmChecker(VmRule):
         resumed = self.resumed.get((to, name), -1) >= at
         return node == to or disturbed or not same or resumed or level < PROTOCOL
 
-    def _stopped_at(self, instance: Instance) -> int:
-        return self.world.heap.now if instance.running else instance.since
+    def _stopped_at(self, node: NodeId, instance: Instance) -> int:
+        hypervisor = self.vm_world.nodes[node].hypervisor
+        if not instance.running:
+            return instance.since
+        return hypervisor.isolated_at if hypervisor.is_isolated(instance.vm.name) else self.world.heap.now
 
     def _made_to_leave(self, node: NodeId) -> bool:
         """Return whether an operator has stopped the daemon in a way that leaves no time, or no quorum, for its guests."""
@@ -239,7 +245,7 @@ class HarmChecker(VmRule):
         row = ledger.row_of(instance.vm)
         moved = row is not None and (row.node != node or row.to or row.generation != instance.generation)
         begun = moved or accounts.proof(ledger, node) is not None or self._poisoned(node)
-        return bool(begun) and self.replaceable.get(node, -1) >= self._stopped_at(instance) - timing.lease_ms
+        return bool(begun) and self.replaceable.get(node, -1) >= self._stopped_at(node, instance) - timing.lease_ms
 
     def _poisoned(self, node: NodeId) -> bool:
         lane = self.world.shared_disk

@@ -16,6 +16,8 @@ from corolistener.sim.world.storage import NOTICE_MS
 NEWS_MS = 1000
 MOVED_MS, FENCED_MS = 45_000, 75_000
 """The time after the limit within which a VM must run elsewhere, and the additional time if that needs a fence."""
+LEAK_SEEN_MS = 1500
+"""The time within which a daemon must act on a block that has begun to leak."""
 
 
 class StorageChecker(VmRule):
@@ -24,6 +26,8 @@ class StorageChecker(VmRule):
     def __init__(self, records: Records) -> None:
         super().__init__(records)
         self.paths = {node: at.path for node, at in self.vm_world.nodes.items()}
+        self.reset_by: dict[NodeId, int] = {}
+        """For each node with a block, the time by which a leak must have led to its reset."""
 
     def before(self, machine: Machine, action: TicketedAction) -> str | None:
         if isinstance(action, EndIsolation):
@@ -34,21 +38,51 @@ class StorageChecker(VmRule):
             return None
         name = name_of(action)
         for node, at in self.vm_world.nodes.items():
-            if node != machine.id and name in at.hypervisor.writing and not at.hypervisor.blocked:
+            if node != machine.id and name in at.hypervisor.writing and self._may_land(node):
                 return f"{name} starts on node {machine.id}, and a write of its process on node {node} may still land"
         if isinstance(action, StartVm) and STORAGE in action.vm.storages and self._known_bad(machine.id):
             return f"{name} starts on node {machine.id}, whose storage has failed"
         return None
 
+    def _may_land(self, node: NodeId) -> bool:
+        """Return whether the node's pending writes can leave it. A new leak is excused until a watchdog can have reset it."""
+        path = self.paths[node]
+        excused = path.leaks and self.world.heap.now <= self.reset_by.get(node, -1)
+        return not path.sealed and not excused
+
+    def _follow_block(self, node: NodeId) -> None:
+        """Allow the timeout that the other nodes count, from the moment at which a daemon can see the leak."""
+        path = self.paths[node]
+        if not path.blocked:
+            self.reset_by.pop(node, None)
+        elif not path.leaks or node in self.records.away:
+            known = self.vm_world.newest().known.get(node)
+            timeout_ms = known.watchdog_ms if known is not None else self.vm_world.options.watchdog_ms
+            self.reset_by[node] = max(self.world.heap.now, path.hypervisor.drained_at) + LEAK_SEEN_MS + timeout_ms
+
+    def _outlives_leak(self) -> str | None:
+        for node, path in self.paths.items():
+            self._follow_block(node)
+            if path.leaks and self._may_land(node) and (taken := self._taken(node, path.hypervisor.writing)):
+                return f"node {node} lives on with a block that leaks, although {taken}"
+        return None
+
     def _lets_old_writes_out(self, node: NodeId) -> str | None:
+        hypervisor = self.vm_world.nodes[node].hypervisor
+        frozen = {name for name in hypervisor.instances if hypervisor.is_isolated(name)}
+        taken = self._taken(node, frozen | hypervisor.writing)
+        return f"node {node} ends its isolation, although {taken}" if taken else None
+
+    def _taken(self, node: NodeId, names: set[VmName]) -> str | None:
+        """Return which of these VMs has run on another node during this node's isolation."""
         hypervisor = self.vm_world.nodes[node].hypervisor
         executions = self.vm_world.executions
         if hypervisor.isolated is None:
             return None
-        frozen = {image_of(each.vm) for name, each in hypervisor.instances.items() if hypervisor.is_isolated(name) and each.ran}
+        images = {image_of(each.vm) for name, each in hypervisor.instances.items() if name in names and each.ran}
         for run in (*executions.past, *(each for where in executions.now.values() for each in where.values())):
-            if run.vm in frozen and run.node != node and run.since >= hypervisor.drained_at and not run.rogue:
-                return f"node {node} ends its isolation, although {run.vm} has run on node {run.node}"
+            if run.vm in images and run.node != node and run.since >= hypervisor.drained_at and not run.rogue:
+                return f"{run.vm} has run on node {run.node}"
         return None
 
     def _ends_locks_early(self, node: NodeId, lost: NodeId) -> str | None:
@@ -114,6 +148,9 @@ class StorageChecker(VmRule):
         return all(each.startswith(("storage-", "vm-created", "events-late")) for each in struck) and not self.vm_world.ordered
 
     def look(self, able: dict[NodeId, State]) -> str | None:
+        return self._outlives_leak() or self._stays()
+
+    def _stays(self) -> str | None:
         """Check that a VM leaves a node that is alone with its failure."""
         broken = [node for node, path in self.paths.items() if path.state]
         if len(broken) != 1 or len(self.paths) < 3 or not self._calm() or not self._overdue(node := broken[0]):
