@@ -1,5 +1,7 @@
 """The judge of sequences finds each kind of bad ending when a rule of the core is broken."""
 
+from dataclasses import replace
+
 import pytest
 from sequences import events, play, sides
 from sequences.judge import Judge
@@ -8,8 +10,11 @@ from sequences.room import TICK_MS, Room, Timers
 from corolistener.core.fencing import alone, kinds, proofs
 from corolistener.core.vms import departure, targets
 from corolistener.core.vms.instance import Target
+from corolistener.core.vms.isolation import stages
+from corolistener.sim.world.storage import Path
 
 _target_of = targets.target_of
+_record = stages._record
 
 
 def _never_suspends(instance, *rest):
@@ -33,6 +38,21 @@ SABOTAGES = {
         [(targets, "target_of", _never_suspends), (kinds.ByWatchdog, "deadline_ms", lambda self, known, timing: 0)],
         "three: n2 cable-brief",
         "v2 has run twice",
+    ),
+    "no block at all": (
+        [(Path, "block", lambda path, blocked: None)],
+        "pair-isolating: n2 cable-long",
+        "an old write of v2 has landed",
+    ),
+    "a block of no storage": (
+        [(stages, "_record", lambda s: replace(_record(s), storages=()))],
+        "three-isolating: n2 cable-long",
+        "an old write of v2 has landed",
+    ),
+    "a needless reset of an isolated node": (
+        [(stages, "_taken", lambda s, vms: "for nothing" if s.me == 2 and s.isolation.active else "")],
+        "pair-isolating: switch-long",
+        "v2 has lost its memory on n2 for nothing",
     ),
 }
 

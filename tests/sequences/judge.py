@@ -9,6 +9,7 @@ from .events import Event
 from .memory import Memory
 from .room import HOST_GIB, VM_GIB, Room
 from .sides import Sides
+from .writes import Writes
 
 NO_ROOM = "no host has room"
 
@@ -36,6 +37,7 @@ class Judge:
         self.executions = room.world.vm_world.executions
         self.sides = Sides(room)
         self.memory = Memory(room, self.sides)
+        self.writes = Writes(room)
         self.twice = set()
 
     # -- what the simulator reports
@@ -61,6 +63,7 @@ class Judge:
     def tick(self) -> None:
         self.memory.tick()
         self.sides.tick()
+        self.writes.tick()
 
     # -- the end
 
@@ -89,6 +92,7 @@ class Judge:
         down = {name: self._why_down(name) for name in self.down()}
         losses = self.memory.losses()
         wrong = [f"{what} has run twice" for what in sorted(self.twice)]
+        wrong += [f"an old write of {name} has landed" for name in sorted(self.writes.late)]
         wrong += [f"{name} has run from outdated memory" for name in sorted(self.memory.revived)]
         wrong += [f"{name} is {'suspended' if self.memory.instances[name] else 'down'}" for name in down if not down[name]]
         wrong += [f"{loss.name} has lost its memory on n{loss.host} for nothing" for loss in losses if not loss.reason]
