@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from corolistener.answers.vms import Vm, Vms
-from corolistener.cli.checks import locks, ownership
+from corolistener.cli.checks import drbd, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import modules, session
@@ -34,6 +34,7 @@ def checks(found: Found) -> list[Check]:
         *[Check("vms", _definitions, "libvirt or the shared storage")] * (vms.uri is not None),
         *[Check("vms", _disks, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
         *[Check("locks", _locks, "libvirt or the shared storage")] * (vms.uri is not None and kind_of(vms.uri).own_files),
+        Check("vms", _drbd, "libvirt"),
         *[Check("volumes", _volumes, "the daemon")] * bool(vms.volume_groups()),
         *[Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
     ]
@@ -118,6 +119,14 @@ def _tried(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[
             if storage is not None and storage not in done and os.path.isfile(image):
                 done.add(storage)
                 yield locks.tried(storage, image, vms[name]["node_name"] or f"node {vms[name]['node']}")
+
+
+def _drbd(found: Found) -> Iterator[Finding]:
+    vms = found.settings.vms
+    pools = _pools(found) if vms.uri is not None and has_libvirt() else {}
+    for path in (*vms.shared_storage, *pools.values()):
+        if path.startswith("/"):
+            yield from drbd.findings(path)
 
 
 def _pools(found: Found) -> dict[str, str]:
