@@ -108,7 +108,14 @@ def _answers(found: Found) -> Iterator[Finding]:
         return
     agents = found.settings.agents
     names = {each["id"]: each["name"] for each in status["nodes"] if each["member"] and each["id"] != status["node"]["id"]}
-    nodes = [node for node, name in names.items() if fence.levels(agents, node, name)]
+    nodes = []
+    for node, name in names.items():
+        programs = [agent.program for level in fence.levels(agents, node, name) for agent in level]
+        if script := next(filter(agent_facts.ignores_action, programs), ""):
+            why = f"{script} names neither `action` nor `status`, so a question might switch the node off"
+            yield Finding(NOTE, TOPIC, f"the power of {found.called(node)} is not read: {why}")
+        elif programs:
+            nodes.append(node)
     for node, answers in asyncio.run(trial.power_states(agents, names, nodes)).items():
         yield from (_answer(each, node, found.called(node)) for each in answers)
 

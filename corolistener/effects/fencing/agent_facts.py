@@ -22,6 +22,8 @@ MISSING_AS_OFF = "missing_as_off"
 VALIDATE = "validate-all"
 """The action with which an agent checks its options, and contacts no device."""
 DESCRIBED = re.compile(rb"metadata|from fencing import")
+SCRIPT = re.compile(rb"\A#!")
+HEEDS_ACTION = re.compile(rb"(?i)action|status|from fencing import")
 SOURCE_MOST = 1 << 20
 
 
@@ -85,6 +87,11 @@ def real(program: str) -> str:
 def worth_asking(program: str, options: Sequence[tuple[str, str]]) -> bool:
     """Return whether to run the program for its metadata. A script that ignores `action` must not be run without need."""
     return any(is_no(value) for _, value in options) or mentions(program, DESCRIBED)
+
+
+def ignores_action(program: str) -> bool:
+    """Return whether the program is a script that may switch off at every call, also at a question for the power."""
+    return mentions(program, SCRIPT) and not mentions(program, HEEDS_ACTION)
 
 
 def mentions(program: str, pattern: re.Pattern[bytes]) -> bool:
