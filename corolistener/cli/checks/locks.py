@@ -38,10 +38,10 @@ def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
         yield Finding(WARNING, TOPIC, text, path)
     lock_ms = dict(lasting(kind, [path], {})).get(path)
     if local := LOCAL_LOCKS.intersection(options):
-        text = f"with the option {max(local)}, {SECOND}: mount it with vers=4.2, and without that"
+        text = f"with the option {max(local)}, {SECOND}: mount it with vers=4.1, and without that"
         yield Finding(WARNING, TOPIC, text, path, code=codes.LOCKS)
     elif lock_ms == UNTIL_BOOT:
-        text = "NFSv3 keeps the locks of a dead node until it has booted, so its VMs may stay down: mount it with vers=4.2"
+        text = "NFSv3 keeps the locks of a dead node until it has booted, so its VMs may stay down: mount it with vers=4.1"
         yield Finding(WARNING, TOPIC, text, path)
     elif lock_ms:
         yield Finding(OK, TOPIC, f"NFSv4 keeps the locks of a dead node for its lease of {seconds(lock_ms)}", path)

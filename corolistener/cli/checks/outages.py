@@ -5,10 +5,10 @@ from collections.abc import Collection, Iterator
 from corolistener.answers.vms import Endurance
 from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
 from corolistener.core.fencing import endurance, kinds, offers
-from corolistener.core.model.config import ProofKind, Timing, VmConfig
+from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import QEMU, kind_of
-from corolistener.effects.vm.storages import lasting, unlocked
+from corolistener.effects.vm.storages import POOL, lasting, unlocked
 from corolistener.host.nfs.mounts import suits
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted, seconds
@@ -16,9 +16,11 @@ from corolistener.text.failover_time import restarted, seconds
 TOPIC = "outage"
 SHORT_MS = 10_000
 GAIN = (
-    "with isolation, the VMs of a dead node restart after about 20 s, and outlast any outage of the switch. Once all nodes run"
-    f" 0.4.0 or later: `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
+    "with isolation, the VMs of a dead node restart after about 20 s, and no outage of the switch resets a node, if the NFS"
+    " server suits it (FreeBSD and TrueNAS CORE do not). Once all nodes run a release after 0.4.0:"
+    f" `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
 )
+COURTESY = "it keeps the locks of a silent client beyond its lease, as Linux does since 5.19"
 EXCEPTION = (
     "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"
     " such as the reboot of a switch, boots all VMs: add fence agents or a heartbeat disk"
@@ -33,8 +35,10 @@ def findings(found: Found, timing: Timing) -> Iterator[Finding]:
     """Report the figures of the running cluster, or else those that follow from this node's settings."""
     two_node = found.facts is not None and found.facts.two_node and len(found.facts.nodes) == 2
     told = found.status["failover"]["endurance"] if found.status and "failover" in found.status else None
-    figures = told or expected(found.settings, timing, two_node)
-    yield from (Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)") for text in sentences(figures))
+    slow = found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow"
+    figures = told or expected(found.settings, timing, two_node, able=not slow)
+    for text in sentences(figures, found.settings):
+        yield Finding(OK, TOPIC, text if told else f"{text} (by this node's settings)")
     if figures["network_ms"] is not None and not figures["agents"]:
         yield Finding(NOTE, TOPIC, EXCEPTION)
     if two_node and figures["agents"]:
@@ -62,16 +66,19 @@ def watchdog_ms_of(found: Found) -> int:
 
 
 def could_isolate(uri: str | None, storages: Collection[str]) -> bool:
-    """Return whether the hypervisor and one of the storages suit an isolation. Only the daemon asks the server."""
+    """Return whether the hypervisor and one of the storages suit an isolation. The server is not asked."""
     return bool(uri) and kind_of(uri) is QEMU and any(map(suits, storages))
 
 
-def expected(settings: Settings, timing: Timing, two_node: bool = False) -> Endurance:
-    """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off."""
+def expected(settings: Settings, timing: Timing, two_node: bool = False, able: bool = True) -> Endurance:
+    """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off.
+
+    `able`: False if something is known to prevent an isolation.
+    """
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
     short_ms = fencing.isolation_watchdog_ms or 0
-    isolates = bool(short_ms) and could_isolate(settings.vms.uri, storages) and all(map(suits, storages))
+    isolates = able and bool(short_ms) and could_isolate(settings.vms.uri, storages) and all(map(suits, storages))
     fast = isolates and settings.disk.device is not None
     if fast:
         watchdog_ms = min(watchdog_ms, short_ms)
@@ -88,13 +95,31 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False) -> Endu
     return endurance.of([means], lock_ms, settings.vms.release_locks, fast)
 
 
-def sentences(figures: Endurance) -> list[str]:
+def sentences(figures: Endurance, settings: Settings) -> list[str]:
     """Return the figures for operators."""
-    network, both = _length(figures["network_ms"]), _length(figures["with_storage_ms"])
-    return [
+    network = _length(figures["network_ms"])
+    both = _length(figures["with_storage_ms"])
+    lease_ms = _lease_ms(figures, settings)
+    if lease_ms and figures["with_storage_ms"] is None:
+        both = "for as long as the NFS server keeps their locks"
+    lines = [
         f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}",
         f"the VMs of a dead node are restarted {restarted(figures)}",
     ]
+    if lease_ms:
+        limit = seconds(lease_ms // 2)  # TCP doubles its pauses, so the silence may be twice the outage
+        lines.insert(1, f"guests may get I/O errors if their NFS server is cut off for more than {limit}, unless {COURTESY}")
+    return lines
+
+
+def _lease_ms(figures: Endurance, settings: Settings) -> int:
+    """Return the shortest lease of the NFSv4 servers; 0 without one. Only the daemon knows the paths of pools."""
+    storages = settings.vms.shared_storage
+    paths = [each for each in storages if each.startswith("/")]
+    leases = [ms for _, ms in lasting(kind_of(settings.vms.uri), paths, {}) if ms != UNTIL_BOOT]
+    if figures["lock_ms"] and any(each.startswith(POOL) for each in storages):
+        leases.append(figures["lock_ms"])
+    return min(leases, default=0)
 
 
 def _length(ms: int | None) -> str:

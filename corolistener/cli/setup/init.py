@@ -5,6 +5,7 @@ nodes is shown again. No file is changed then, unless the options add VMs or sof
 """
 
 import argparse
+import asyncio
 import contextlib
 import io
 import socket
@@ -29,12 +30,15 @@ from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.first import first_file
 from corolistener.coroconf.tree import parse
 from corolistener.effects.disk.formatting import Formatting
+from corolistener.effects.isolation.ability import CALL_S
 from corolistener.effects.keys import keys
 from corolistener.effects.peer.settings_files import shared_of
 from corolistener.errors import RequestRefused
 from corolistener.host import systemd
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.local_node import node_here
+from corolistener.host.nfs.mounts import share_of, suits
+from corolistener.host.nfs.trial import Unsafe, try_server
 from corolistener.host.storage_routes import shares_link
 from corolistener.settings import editing
 from corolistener.settings.schema import Settings, shipped
@@ -93,12 +97,22 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
     A timeout of the user's stays.
     """
     storages = wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)
+    suitable = outages.could_isolate(wanted.settings.get(("vms", "uri"), found.vms.uri), storages)
+    if suitable:
+        try:
+            for server in sorted({share_of(each).server for each in storages if suits(each)}):
+                asyncio.run(try_server(server, CALL_S))
+        except Unsafe as error:
+            suitable = False  # with the setting, a node that joins with 0.4.0 would lose its own locks there
+            wanted = wanted._replace(slow=str(error))
+        except OSError as error:
+            wanted = wanted._replace(slow=f"the trial of the NFS server fails ({error}); the daemon repeats it")
     if ".".join(WATCHDOG) in found.lines:
         return wanted
     settings = dict(wanted.settings)
     if len(wanted.addresses) == 1 and shares_link(storages, wanted.addresses[0]):
         settings[WATCHDOG] = ONE_LINK_MS
-    if ".".join(ISOLATION) not in found.lines and outages.could_isolate(settings.get(("vms", "uri"), found.vms.uri), storages):
+    if ".".join(ISOLATION) not in found.lines and suitable:
         settings[ISOLATION] = outages.SHORT_MS
     return wanted._replace(settings=settings)
 
@@ -117,18 +131,17 @@ def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
     short_ms = given.get(ISOLATION, found.fencing.isolation_watchdog_ms)
     fencing = replace(settings.fencing, watchdog_timeout_ms=timeout_ms, isolation_watchdog_ms=short_ms)
     settings = replace(settings, fencing=fencing)
-    figures = outages.expected(settings, settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100))
+    figures = outages.expected(settings, settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100), able=not wanted.slow)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
     if short_ms is not None and short_ms < timeout_ms:
         usual = f"{timeout_ms / 1000:g} s while a node cannot isolate its VMs"
         use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []
-    return [
-        *soft,
-        use,
-        *(f"  {it}" for it in outages.sentences(figures)),
-    ]
+    lines = [*soft, use, *(f"  {it}" for it in outages.sentences(figures, settings))]
+    if wanted.slow:
+        lines.append(f"  these are the times without isolation, because {wanted.slow}")
+    return lines
 
 
 def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:

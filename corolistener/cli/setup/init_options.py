@@ -54,12 +54,16 @@ def arguments(parser: Parser) -> None:
 
 
 class Wanted(NamedTuple):
-    """The values that the user has given to `init`. `settings` maps (table, key) to a shared setting."""
+    """The values that the user has given to `init`. `settings` maps (table, key) to a shared setting.
+
+    `slow`: why their NFS server allows no isolation, or ''.
+    """
 
     cluster: str
     addresses: tuple[str, ...]
     timers: str
     settings: Mapping[tuple[str, str], Any]
+    slow: str = ""
 
 
 def asked(args: argparse.Namespace, found: Settings) -> Wanted:

@@ -10,8 +10,9 @@ from corolistener.effects.isolation import block, freezer
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe
 from corolistener.host.nfs.cells import NfsCells
-from corolistener.host.nfs.client import Client
+from corolistener.host.nfs.client import Client, Server
 from corolistener.host.nfs.mounts import Share, share_of
+from corolistener.host.nfs.trial import Unsafe, try_server
 from corolistener.host.nfs.xdr import User
 from corolistener.host.threads import detached
 
@@ -25,39 +26,49 @@ class Ability:
     - `shares`: the storages that can be blocked.
     - `heartbeat`: the heartbeat file and the user that may write to it, if the block would cut it off too.
     - `obstacle`: why no isolation is possible, or ''.
+    - `unsafe`: the servers that have failed their trial. They are not tried again.
     """
 
     shares: dict[str, Share] = field(default_factory=dict)
     heartbeat: tuple[Share, User] | None = None
     obstacle: str = "its shares are not verified yet"
+    unsafe: frozenset[Server] = frozenset()
 
 
 async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str]) -> Ability:
     """Return the ability now. `storages` has the path of each storage, and `uuids` are the managed VMs."""
     shares = {}
+    unsafe = frozenset[Server]()
     why = "it has no shared storage"
     for storage, path in storages.items():
         try:
             share = await detached(partial(share_of, path))
             if share != before.shares.get(storage):
-                await _verify(share)
+                await _verify(share, before.unsafe | unsafe)
             shares[storage] = share
+        except Unsafe as error:
+            unsafe |= {error.server}
+            why = str(error)
         except OSError as error:
             why = error.strerror or str(error)
     if not shares:
-        return Ability(obstacle=why)
+        return Ability(obstacle=why, unsafe=unsafe)
     addresses = {each.server.address for each in shares.values()}
     heartbeat = None
+    obstacle = ""
     try:
         heartbeat = await _heartbeat(before, disk, addresses)
         await detached(block.refuse_earlier_rules)
         await detached(partial(_examine_processes, uuids, addresses))
     except OSError as error:
-        return Ability(shares, heartbeat, error.strerror or str(error))
-    return Ability(shares, heartbeat, "")
+        obstacle = error.strerror or str(error)
+    return Ability(shares, heartbeat, obstacle, unsafe)
 
 
-async def _verify(share: Share) -> None:
+async def _verify(share: Share, unsafe: Collection[Server]) -> None:
+    if share.server in unsafe:
+        raise Unsafe(share.server)
+    await try_server(share.server, CALL_S)
     with contextlib.closing(Client(share.server, CALL_S)) as client:
         if not await client.knows(share.client):
             raise OSError(f"{share.server.address} has no client {share.client!r}: after a rename, reboot this host")

@@ -23,7 +23,7 @@ DATA_MOST = 32 << 10
 REPLY_MOST = 64 << 10
 LAST_FRAGMENT = 1 << 31
 UPDATE = 0x40000000
-"""With this flag, EXCHANGE_ID only examines the record of a known client."""
+"""With this flag, EXCHANGE_ID should only examine the record of a known client. FreeBSD ignores it."""
 NO_STATE = bytes(16)
 FILE_SYNC = 2
 SIZE_AND_FILEID = 1 << 4 | 1 << 20
@@ -65,14 +65,17 @@ class Client:
     # -- clients and sessions
 
     async def knows(self, name: str) -> bool:
-        """Return whether the server has a client of this name, and would believe that it has restarted. Changes nothing."""
+        """Return whether the server has a client of this name, and would believe that it has restarted.
+
+        Some servers end that client's locks. So name a living client only after `trial.try_server`.
+        """
         try:
             await self._exchange(name, UPDATE)
         except Refused as error:
             if error.code not in (Code.NOENT, Code.NOT_SAME):
                 raise
             return error.code == Code.NOT_SAME
-        raise OSError("the server does not tell the boots of a client apart")
+        return False  # the server has taken the question for a new client
 
     async def begin(self, name: str) -> None:
         """Begin a session as a new boot of the client with this name. The server ends all that its former boot had."""
@@ -84,6 +87,10 @@ class Client:
         self._session = (await self._call(User(), create)).result(Op.CREATE_SESSION).fixed(16)
         self._sequence = 0
         await self._in_session(words(Op.RECLAIM_COMPLETE, 0))
+
+    async def renew(self) -> None:
+        """Renew the lease. Raises Refused if the session is gone."""
+        await self._in_session()
 
     async def end(self) -> None:
         """Have the server forget this client. Otherwise it would wait for the client after its own next boot."""

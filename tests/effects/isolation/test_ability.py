@@ -1,0 +1,54 @@
+"""The examination of a share costs this machine no lock, whatever the server makes of a question about a client."""
+
+import asyncio
+import os
+
+import pytest
+from host.nfs.nas import Nas
+
+from corolistener.effects.isolation import ability
+from corolistener.host.nfs.mounts import Share
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a port below 1024")
+
+KERNEL = "Linux NFSv4.1 n1"
+
+
+@pytest.fixture
+def nas(monkeypatch):
+    with Nas("linux") as made:
+        made.clients[KERNEL] = b"the boot"
+        monkeypatch.setattr(ability, "share_of", lambda path: Share(made.place, path, KERNEL))
+        monkeypatch.setattr(ability.block, "rehearse", lambda server: None)
+        yield made
+        assert made.clients == {KERNEL: b"the boot"}
+
+
+def examined(before=None):
+    return asyncio.run(ability.examine(before or ability.Ability(), {"vms": "/srv/vms"}, "", ()))
+
+
+def test_a_server_that_keeps_its_clients_is_asked_once(nas):
+    found = examined()
+    assert found.shares["vms"].client == KERNEL
+    nas.named.clear()
+    assert (examined(found), nas.named) == (found, [])
+
+
+@pytest.mark.parametrize("manner", ["freebsd", "drops and denies it", "knows no update"])
+def test_another_server_never_hears_the_name_of_this_machine(nas, manner):
+    nas.manner = manner
+    found = examined()
+    assert KERNEL not in nas.named
+    assert not found.shares
+    assert "cannot end the locks of a dead node safely" in found.obstacle
+    nas.named.clear()
+    assert (examined(found), nas.named) == (found, [])
+
+
+def test_a_busy_server_is_tried_again(nas):
+    nas.manner = "busy"
+    found = examined()
+    assert KERNEL not in nas.named
+    nas.manner = "linux"
+    assert examined(found).shares
