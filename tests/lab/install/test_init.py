@@ -207,6 +207,7 @@ def test_the_ring_follows_the_default_route_and_a_dry_run_refuses_what_would_fai
 
 def test_a_second_init_fails_without_an_answer(make_cluster):
     (node,) = fresh(make_cluster, 1, hypervisor=True)
+    node.hypervisor.stop()
     with typed(node, *INIT) as running:
         ended(node, running)
     code, said = on_terminal(node, "", "init", "--vms", "qemu:///system", "--shared-storage", SHARED)
