@@ -3,7 +3,6 @@
 import contextlib
 import os
 import pwd
-import re
 import subprocess
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -12,17 +11,15 @@ from typing import TYPE_CHECKING
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import libvirt_defaults
-from corolistener.cli.common.libvirt_defaults import MOST
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
-from corolistener.host import files
+from corolistener.host import libvirt_conf
 from corolistener.integrations.libvirt_hook.sources import ids_of
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
     from corolistener.effects.vm.audit import Use
 
-SETTING = re.compile(rb"^[ \t]*dynamic_ownership[ \t]*=[ \t]*([0-9]+)", re.MULTILINE)
 OPENS = 'while [ $# -gt 0 ]; do test "$1" "$2" && { test "$1" != -w || test -r "$2"; }; echo $?; shift 2; done'
 """Asks the kernel, and so an NFS server too. An `open` could recall a delegation, and makes udev renew a device."""
 
@@ -33,21 +30,9 @@ def matters(settings: Settings) -> bool:
     return shared and settings.vms.uri is not None and kind_of(settings.vms.uri).own_files
 
 
-def _changes_owners() -> bool:
-    """Return whether libvirt changes the owners of disks. Raises OSError."""
-    try:
-        value = SETTING.search(files.read(Path(libvirt_defaults.QEMU_CONF), MOST)[0])  # libvirt uses the first value
-    except FileNotFoundError:
-        return True
-    return value is None or bool(value[1].strip(b"0"))
-
-
 def is_off() -> bool:
     """Return whether libvirt is known to leave the owners of disks alone."""
-    try:
-        return not _changes_owners()
-    except OSError:
-        return False
+    return not libvirt_conf.changes_owners(libvirt_defaults.QEMU_CONF)
 
 
 def check(found: Found) -> Iterator[Finding]:
@@ -55,7 +40,7 @@ def check(found: Found) -> Iterator[Finding]:
     if not matters(found.settings):
         return
     harm = "with dynamic_ownership = 0, new disks, snapshots, backups and TPMs fail with 'Permission denied'"
-    if libvirt_defaults.changed():
+    if is_off() and libvirt_defaults.changed():
         yield Finding(
             WARNING, "vms", f"{harm}: {libvirt_defaults.COMMAND} restores libvirt's defaults", libvirt_defaults.QEMU_CONF
         )

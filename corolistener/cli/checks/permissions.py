@@ -1,8 +1,6 @@
 """Security checks: files that root uses must be writable only by root, and ring and migration traffic must be encrypted."""
 
-import contextlib
 import os
-import re
 import stat
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,12 +16,11 @@ from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.state import directories
 from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import ConfigError
-from corolistener.host import trust
+from corolistener.host import libvirt_conf, trust
 from corolistener.settings.schema import Settings
 
 PKI, PKI_MIGRATE = "/etc/pki/qemu", "/etc/pki/libvirt-migrate"
 CERTIFICATES = ("ca-cert.pem", "server-cert.pem", "server-key.pem", "client-cert.pem", "client-key.pem")
-CERTIFICATE_DIR = re.compile(r'\s*(migrate|default)_tls_x509_cert_dir\s*=\s*"([^"]+)"')
 Said = tuple[str, str, str, str]
 """A finding as the tuple (level, topic, text, path). `path` is "" if the finding is not about a file."""
 
@@ -122,13 +119,11 @@ def _migration(settings: Settings) -> Iterator[Said]:
 
 def certificates(qemu_conf: str) -> str:
     """Return the directory of QEMU's TLS certificates for migration. The search order is the same as libvirt's."""
-    said: dict[str, str] = {}
-    with contextlib.suppress(OSError):
-        for line in Path(qemu_conf).read_text(errors="replace").splitlines():
-            if found := CERTIFICATE_DIR.match(line):
-                said[found[1]] = found[2]
-    own = PKI_MIGRATE if "default" not in said and Path(PKI_MIGRATE).is_dir() else PKI
-    return said.get("migrate") or said.get("default") or own
+    if named := libvirt_conf.string(qemu_conf, "migrate_tls_x509_cert_dir"):
+        return named
+    if Path(PKI_MIGRATE).is_dir():
+        return PKI_MIGRATE
+    return libvirt_conf.string(qemu_conf, "default_tls_x509_cert_dir") or PKI
 
 
 def _programs(settings: Settings) -> Iterator[Said]:

@@ -15,6 +15,7 @@ from corolistener.coroconf.tree import Document
 from corolistener.effects.keys import certificates
 from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import libvirt_conf
 from corolistener.host.local_node import node_here
 from corolistener.host.reach import Reached, reach, silent_links, taken
 from corolistener.host.resolver import address_of
@@ -26,7 +27,8 @@ RING = 5405
 """corosync's port for link 0, unless `mcastport` is set. Each further link uses the next port."""
 LIBVIRT = {"tls": 16514, "tcp": 16509, "ssh": 22, "libssh": 22, "libssh2": 22}
 """libvirt's ports, by the transport in `[vms] migrate_uri`."""
-MEMORY = (49152, 49215)
+MEMORY_MIN = 49152
+MEMORY_MAX = 49215
 """libvirt's defaults for migration_port_min and migration_port_max in qemu.conf."""
 MEND = "open it in the firewalls of both machines"
 
@@ -73,9 +75,12 @@ def migration(settings: Settings) -> list[Port]:
     parts = urlsplit(kind_of(settings.vms.uri).peer(settings.vms.migrate_uri))
     port = parts.port or LIBVIRT.get(parts.scheme.partition("+")[2], LIBVIRT["tls"])
     idle = f"libvirt does not listen there for {parts.scheme}, so no VM can be migrated to this node"
+    conf = kind_of(settings.vms.uri).conf
+    first = libvirt_conf.number(conf, "migration_port_min", MEMORY_MIN)
+    last = libvirt_conf.number(conf, "migration_port_max", MEMORY_MAX)
     return [
         Port("TCP", port, port, "libvirt, for live migration", idle),
-        Port("TCP", *MEMORY, "memory of VMs, for live migration"),
+        Port("TCP", first, last, "memory of VMs, for live migration"),
     ]
 
 

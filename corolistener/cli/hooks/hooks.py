@@ -23,6 +23,8 @@ ACTIONS = ("list", "run", "install", "status", "restore-libvirt", "node-changed"
 DIRECTORY = "/etc/libvirt/hooks"
 VMMANAGER = "/usr/local/mgr5/sbin"
 """The directory in which VMmanager's scripts expect the `corolistener` program."""
+MISREADS = "static_owners"
+"""The text by which to tell the hook of 0.4.0, which reads qemu.conf otherwise than libvirt."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
 """The marker line that identifies our libvirt hook.
 
@@ -121,7 +123,7 @@ def renew(config: str | None) -> None:
     place = Path(DIRECTORY, QEMU.hook)
     with contextlib.suppress(ConfigError):
         found = _found(place) or ""
-        if MARK not in found or (GIVES in found and PROTECTS in found):
+        if MARK not in found or (GIVES in found and PROTECTS in found and MISREADS not in found):
             return
         settings = session.load(config)
         if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:

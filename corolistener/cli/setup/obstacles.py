@@ -3,7 +3,6 @@
 import contextlib
 import os
 import pwd
-import re
 from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
@@ -15,7 +14,7 @@ from corolistener.coroconf.tree import Document
 from corolistener.effects.disk.formatting import in_time
 from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host import storage_probe
+from corolistener.host import libvirt_conf, storage_probe
 from corolistener.settings import schema
 
 
@@ -55,10 +54,8 @@ def _refuse_closed(path: str, user: pwd.struct_passwd) -> None:
 
 
 def _qemu_user() -> pwd.struct_passwd | None:
-    named = []
-    with contextlib.suppress(OSError):
-        named = re.findall(r'(?m)^[ \t]*user\s*=\s*"\+?([^"]+)"', Path(QEMU_CONF).read_text(errors="replace"))
-    for name in named or storage_probe.QEMU_USERS:
+    named = libvirt_conf.string(QEMU_CONF, "user").removeprefix("+")
+    for name in [named] if named else storage_probe.QEMU_USERS:
         with contextlib.suppress(KeyError):
             return pwd.getpwuid(int(name)) if name.isdecimal() else pwd.getpwnam(name)
     return None

@@ -6,7 +6,6 @@ administrator manages that program's certificates, and we leave all TLS files of
 
 import contextlib
 import grp
-import re
 import socket
 import ssl
 import subprocess
@@ -16,7 +15,7 @@ from typing import NamedTuple
 
 from corolistener.effects.keys import keys
 from corolistener.errors import EffectError
-from corolistener.host import files, systemd
+from corolistener.host import files, libvirt_conf, systemd
 
 PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
 MARK = b"Made by corolistener from the key of the cluster.\n"
@@ -185,10 +184,8 @@ def _is_foreign(path: Path) -> bool:
 
 def _for_qemu() -> files.Owner:
     """Return the mode and owner for a private key that QEMU must read. QEMU does not run as root."""
-    named: list[str] = []
-    with contextlib.suppress(OSError):
-        named = re.findall(r'(?m)^[ \t]*group\s*=\s*"\+?([^"]+)"', QEMU_CONF.read_text(errors="replace"))
-    for name in (*named, *QEMU_GROUPS):
+    named = libvirt_conf.string(QEMU_CONF, "group").removeprefix("+")
+    for name in (named, *QEMU_GROUPS):
         with contextlib.suppress(KeyError):
             return files.Owner(0o640, 0, int(name) if name.isdecimal() else grp.getgrnam(name).gr_gid)
     return files.Owner(0o600)

@@ -11,13 +11,13 @@ from xml.etree import ElementTree
 
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
+from corolistener.host import libvirt_conf
 from corolistener.host.storage_probe import followed, mount_of, names_devices, volume_path
 
 LINKS_MOST = 8
 POOL = "pool:"
 NAMED = ("rbd", "iscsi", "volume")
 LVMLOCKD = "/run/lvm/lvmlockd.socket"
-MANAGER = re.compile(r"""^[ \t]*lock_manager[ \t]*=[ \t]*["'](?!nop["'])""", re.MULTILINE)
 LOCAL_LOCKS = frozenset({"nolock", "local_lock=all", "local_lock=posix"})
 """The options of an NFS mount that keep QEMU's locks on this host (nfs(5))."""
 MOUNT_STATS = "/proc/self/mountstats"
@@ -119,10 +119,7 @@ def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) ->
 
 def _has_manager(kind: Kind) -> bool:
     """Return whether libvirt takes locks of its own, through virtlockd or sanlock."""
-    try:
-        return MANAGER.search(Path(kind.conf).read_text(errors="replace")) is not None
-    except OSError:
-        return False
+    return libvirt_conf.string(kind.conf, "lock_manager") not in ("", "nop")
 
 
 def _locks(kind: Kind, place: str) -> bool:

@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
+from corolistener.host import libvirt_conf
 from corolistener.integrations.libvirt_hook.sources import ids_of, label_of, paths_of
 
 
@@ -25,9 +26,10 @@ def main(operation: str, managed: str, record: str, libvirt: str) -> None:
         unprotect(record)
         return
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
-    if operation == "start":
+    dynamic = libvirt_conf.changes_owners(f"{libvirt}/qemu.conf")
+    if operation == "start" and not dynamic:
         give_devices(domain, libvirt)
-    elif _is_managed(domain, managed):
+    elif operation == "stopped" and dynamic and _is_managed(domain, managed):
         for path, label in dict(_images(domain, libvirt)).items():
             with _reported(path):
                 protect(path, label, record)

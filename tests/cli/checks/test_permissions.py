@@ -107,8 +107,10 @@ def test_certificates_for_migrations(tmp_path: Path, monkeypatch: pytest.MonkeyP
     (tmp_path / "migrate").mkdir()
     assert permissions.certificates(str(conf)) == str(tmp_path / "migrate")
     conf.write_text('#migrate_tls_x509_cert_dir = "/a"\ndefault_tls_x509_cert_dir = "/b"\n')
+    assert permissions.certificates(str(conf)) == str(tmp_path / "migrate")
+    (tmp_path / "migrate").rmdir()
     assert permissions.certificates(str(conf)) == "/b"
-    conf.write_text('default_tls_x509_cert_dir = "/b"\n migrate_tls_x509_cert_dir="/c"\n')
+    conf.write_text('default_tls_x509_cert_dir = "/b"\n migrate_tls_x509_cert_dir="/c"\nmigrate_tls_x509_cert_dir="/d"\n')
     assert permissions.certificates(str(conf)) == "/c"
 
 

@@ -66,6 +66,25 @@ def test_a_protection_that_libvirtd_has_left_behind_ends_at_the_next_start():
         made.runs_on("web", n1)
 
 
+def test_the_hook_takes_the_first_of_two_values_as_libvirt_does():
+    def with_two_values(cluster):
+        with cluster.node(1).path(QEMU_CONF).open("ab") as file:
+            file.write(b"dynamic_ownership = 1\n" + LINES)
+        cluster.node(1).cli("hooks", "install")
+
+    with vms(nodes=1, verdict=False, before=with_two_values) as made:
+        n1 = made.node(1)
+        made.start("web", n1)
+        n1.cli("vm", "stop", "web", "--force")
+        assert made.cluster.storage.image("web").stat().st_uid == QEMU_UID
+        assert not [line for line in checked(n1) if "dynamic_ownership" in line]
+
+        hook = n1.path(HOOK).read_text()
+        n1.path(HOOK).write_text(hook.replace("owners stopped", "static_owners || owners stopped"))
+        n1.kill_daemon()
+        wait_for(lambda: n1.path(HOOK).read_text() == hook, "the next daemon renews the hook of 0.4.0")
+
+
 def test_a_host_of_an_earlier_init_works_beside_hosts_with_the_default():
     """That host gives no image to QEMU's user, so the others must never leave one to root."""
 
