@@ -19,7 +19,7 @@ from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.recovery import homes
+from corolistener.core.recovery import homes, restarts
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
@@ -130,21 +130,46 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
     instance starts to run soon. If the instance stays suspended, the master restarts the VM. The master also waits if neither
     node reports an instance, because the new node's report may be late.
     """
-    there, off = member_reports.report_of(s, row.vm.name, row.to), _shut_down(s, row)
-    over, anew = replace(row, node=row.to, to=NodeId(0), live=True, asked=False), row.generation + 1
+    there = member_reports.report_of(s, row.vm.name, row.to)
     if member_reports.free(s, row, row.to, lost):
-        if (again := asked(s, row, lost, now)) is not row:
-            return again
-        if off or row.node in lost:
-            return replace(row, to=NodeId(0), live=True, asked=False, on=not off)
-        if row.to in lost:
-            return replace(row, to=NodeId(0), live=True, asked=False, generation=anew)
-        return _told(s, replace(over, generation=anew)) if not row.live or _waited(s, row, now) else None
+        again = asked(s, row, lost, now)
+        return _vanished(s, row, lost, now) if again is row else again
     if there is None or there.state is None:
         return None
     if there.state is VmState.RUNNING:
-        return _told(s, over)
-    return _told(s, replace(over, generation=anew, on=not off)) if row.node in lost or _waited(s, row, now) else None
+        return _told(s, _on(row, row.to))
+    if moves.is_abandoned(row):
+        return None
+    if row.node not in lost:
+        if not _waited(s, row, now):
+            return None
+        if restarts.is_choosy(row) and (again := asked(s, row, lost, now)) is not row:
+            return again  # the target then reports whether the VM has run there
+    return _restarted_on_target(s, row) or moves.abandon(row)
+
+
+def _vanished(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed:
+    """Return the new row of a moving VM of which neither node has an instance."""
+    off = _shut_down(s, row)
+    if off or row.node in lost:
+        return replace(_on(row, row.node), on=not off)
+    if row.to in lost:
+        node = row.to if restarts.source_has_deleted(s, row) else row.node
+        return replace(_on(row, node), generation=row.generation + 1)
+    why = f"its newest data has not reached {presence.called(s, row.to)}"
+    return _restarted_on_target(s, row) or _not_moved(s, row, Report(row.vm, None, stuck=why), lost, now)
+
+
+def _restarted_on_target(s: RecoveryScope, row: Placed) -> Placed | None:
+    """Return the row that boots the VM on the target of its move, or None if it would lack data there."""
+    if moves.is_abandoned(row) or not restarts.may_boot_on_target(s, row):
+        return None
+    return _told(s, replace(_on(row, row.to), generation=row.generation + 1, on=row.on and not _shut_down(s, row)))
+
+
+def _on(row: Placed, node: NodeId) -> Placed:
+    """Return the row that ends the move on `node`."""
+    return replace(row, node=node, to=NodeId(0), live=True, asked=False)
 
 
 def _waited(s: RecoveryScope, row: Placed, now: Instant) -> bool:

@@ -1,5 +1,6 @@
 """Computes the desired state (target) of a VM instance from the VM's placement and this node's lease."""
 
+from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.vms.instance import Instance, Operation, Target
@@ -73,8 +74,8 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
     """Return the desired state of an instance while its VM moves to another node. core/vms/arrivals resumes it there.
 
     The source destroys its suspended instance if the destination runs the VM. The destination destroys its suspended instance
-    if the source reports a failed migration. If both instances are suspended, both end up destroyed, because it is unknown
-    which instance's memory matches the disk (core/recovery/migration).
+    if the source reports a failed migration, or if the master has abandoned the move. If both instances are suspended, both end
+    up destroyed, because it is unknown which instance's memory matches the disk (core/recovery/migration).
     """
     if me == placed.node:
         if not placed.live:
@@ -83,5 +84,6 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
             return Target.DESTROY
         return Target.MOVE if instance.tried != (placed.generation, placed.to) else Target.KEEP
     resuming = instance.ticket is not None and instance.operation is Operation.RESUME
-    abandoned = instance.state is VmState.SUSPENDED and not resuming and other is not None and bool(other.stuck)
+    failed = moves.is_abandoned(placed) if other is None else bool(other.stuck)
+    abandoned = instance.state is VmState.SUSPENDED and not resuming and failed
     return Target.DESTROY if abandoned else Target.KEEP

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 
 import libvirt
 
-from corolistener.core.model import origin
+from corolistener.core.model import needs, origin
 from corolistener.core.model.migration.transfer import Counters
 from corolistener.core.protocol.actions import (
     EditVm,
@@ -72,7 +72,9 @@ NO_TLS = (
     "its memory must be encrypted: give QEMU on every node certificates in /etc/pki/qemu (corolistener.toml(5), migrate_tls),"
     " or write migrate_tls = false in [vms]"
 )
-KEEP = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | getattr(libvirt, "VIR_DOMAIN_UNDEFINE_KEEP_TPM", 0)
+KEEP_TPM = getattr(libvirt, "VIR_DOMAIN_UNDEFINE_KEEP_TPM", 0)
+KEEP_TPM_SINCE = 8_009_000
+KEEP = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | KEEP_TPM
 """Flags that preserve irreplaceable data when a VM is undefined: the firmware variables and the TPM state."""
 HOPELESS = frozenset(
     {
@@ -410,7 +412,9 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
         parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))
         live = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
         flags |= MIGRATE | (libvirt.VIR_MIGRATE_PAUSED if action.paused else 0)
-        flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE if domain.isPersistent() else 0
+        keeps_tpm = _can_keep_tpm(domain, live)
+        if domain.isPersistent() and not keeps_tpm:
+            flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
         tuned, more = call.driver.tuning(action, to)
         preparing.prepare_target(to.uri, live, unlabelled)
 
@@ -424,7 +428,20 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
             if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
                 raise
             raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
+        if keeps_tpm:
+            with contextlib.suppress(libvirt.libvirtError):  # the VM has moved, and its definition is only a leftover
+                domain.undefineFlags(KEEP | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA)
     return Outcome(Result.DONE, facts=(("adapted", "; ".join(_said(moved))),)) if moved else DONE
+
+
+def _can_keep_tpm(domain: Domain, xml: str) -> bool:
+    """Return whether the VM has a TPM state that can outlast its definition.
+
+    A migration that undefines the VM deletes that state at once. But the VM boots here again if the target dies at its arrival.
+    """
+    if not any(kind.need == needs.TPM_STATE for kind, _ in domain_xml.content(xml).belongings):
+        return False
+    return bool(KEEP_TPM and domain.isPersistent() and domain.connect().getLibVersion() >= KEEP_TPM_SINCE)
 
 
 def _send_with_consoles(send: Callable[[str], None], live: str, theirs: tuple[str, ...]) -> dict[str, str]:

@@ -321,7 +321,6 @@ class Hypervisor(StorageClient):
             self.changed(name)
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]
-        self.belongings.files.pop(action.uuid, None)
         other.define(name, instance.vm.uuid)
         self.define(name, "")
         self.changed(name)

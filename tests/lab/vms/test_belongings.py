@@ -94,6 +94,41 @@ def test_variables_and_tpm_follow_the_vm(made):
     assert not n3.path(VARIABLES).exists()
 
 
+def tied(made, node):
+    """Start a VM whose state cannot be copied. Return the key of its TPM."""
+    for each in made.on:
+        shell(each)("ip rule add ipproto tcp dport 5406 prohibit")
+    start(made, node, "win", with_uefi(xml_of("win", memory_mib=128)))
+    wait_for(lambda: noted(node, "vm-not-copied"), "it is tied")
+    return tpm_key(node)
+
+
+def test_the_source_keeps_the_tpm_for_a_target_that_dies_at_the_arrival(made):
+    n1, n2, n3 = made.on
+    key = tied(made, n3)
+    n3.hypervisor.virsh("checkpoint-create-as", "win", "monday")
+    n3.hypervisor.virsh("migrate-setspeed", "win", "1")
+    n1.cli("vm", "migrate", "win", "--to", "n2", "--timeout", "1", check=False)
+    wait_for(n2.hypervisor.processes, "it is arriving")
+    n2.pause_daemon()
+    n3.hypervisor.virsh("migrate-setspeed", "win", "1000")
+    wait_for(lambda: not n3.hypervisor.processes(), "it has left")
+    n2.power_off()
+    assert holder(made, "win") is n3
+    assert tpm_key(n3) == key
+
+
+def test_a_migration_leaves_no_tpm_behind(made):
+    n1, n2, _ = made.on
+    start(made, n1, "win", with_uefi(xml_of("win", memory_mib=128)))
+    key = tpm_key(n1)
+    n1.cli("vm", "migrate", "win", "--to", "n2")
+    n1.cli("vm", "migrate", "win", "--to", "n1")
+    assert tpm_key(n1) == key
+    wait_for(lambda: not n2.hypervisor.states(), "n2 has undefined it")
+    wait_for(lambda: not any(n2.path("/var/lib/libvirt/swtpm").rglob("*.permall")), "n2 has removed the state")
+
+
 def test_records_and_rules_follow_the_vm(made):
     n1, _, n3 = made.on
     start(made, n1, "db", xml_of("db"))

@@ -7,6 +7,8 @@ from corolistener.core.model.rows import Placed
 
 KEY = "cancelled"
 """The key in a row's `later` that names the operator who has cancelled the move."""
+ABANDONED = "abandoned"
+"""The key in a row's `later` that names the move whose target must destroy what has arrived."""
 CANCELLED, DIVERGES = "it was cancelled by", "it does not converge"
 SLOW, HUNG = "slow", "hung"
 """The values of `Trouble.lag`. A hung migration has been aborted or has failed, but its move does not end."""
@@ -17,9 +19,23 @@ def cancel(row: Placed, by: str) -> Placed:
     return replace(row, later=tuple(sorted({**dict(row.later), KEY: json.dumps(by or "an operator")}.items())))
 
 
+def abandon(row: Placed) -> Placed:
+    """Return the row that asks the target to destroy its suspended instance."""
+    return replace(row, later=tuple(sorted({**dict(row.later), ABANDONED: _named(row)}.items())))
+
+
+def is_abandoned(row: Placed) -> bool:
+    """Return whether the master has given this move up. A master of an earlier release leaves the marks of past moves."""
+    return dict(row.later).get(ABANDONED) == _named(row)
+
+
+def _named(row: Placed) -> str:
+    return json.dumps([row.generation, row.to])
+
+
 def cleared(row: Placed) -> Placed:
-    """Return the row without a cancellation."""
-    return replace(row, later=tuple(each for each in row.later if each[0] != KEY)) if row.later else row
+    """Return the row without the marks of a move."""
+    return replace(row, later=tuple(each for each in row.later if each[0] not in (KEY, ABANDONED))) if row.later else row
 
 
 def cancelled(row: Placed) -> str:

@@ -1,0 +1,41 @@
+"""Where a VM may boot after a move in which its memory was lost (safety.md, "Moves").
+
+The planner gives no other node a VM with data that only its node has (`needs.own`). But it has chosen the target of a move
+earlier, and perhaps for a live migration, which would have carried that data.
+"""
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.model import needs
+from corolistener.core.model.levels import COPIES_SINCE
+from corolistener.core.model.rows import Placed
+from corolistener.core.recovery.scope import RecoveryScope
+
+
+def is_choosy(row: Placed) -> bool:
+    """Return whether it matters to the VM's data on which node it boots."""
+    return bool(needs.own(row.vm) or needs.state_of(row.vm))
+
+
+def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether the target has the VM's data. The source must have no instance, or be proven off."""
+    if not is_choosy(row) or source_has_deleted(s, row):
+        return True
+    if row.node in s.group.present and _has_not_run_on_target(s, row):
+        return False  # the source's files are newer than any copy, and QEMU writes the variables only when it resumes
+    return not needs.own(row.vm) or _is_handed_over(s, row)
+
+
+def source_has_deleted(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether only the target has the TPM state, because an earlier release has completed the migration."""
+    if not needs.own(row.vm, needs.TPM_STATE) or not _is_handed_over(s, row):
+        return False
+    return s.group.peers[row.node].protocol < COPIES_SINCE
+
+
+def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether the migration was complete. Only then does the source undefine the VM."""
+    return row.live and row.node in s.group.present and row.node not in member_reports.defining(s, row)
+
+
+def _has_not_run_on_target(s: RecoveryScope, row: Placed) -> bool:
+    return row.live and row.vm.name in s.group.peers[row.to].inventory.unresumed

@@ -1,0 +1,85 @@
+"""A VM with a TPM loses its memory in a move. It boots only where its state is (core/recovery/restarts)."""
+
+import pytest
+
+from corolistener.sim.machine import vm_jobs
+from corolistener.sim.runs import script
+from corolistener.sim.world.belongings import Belongings
+
+from .test_belongings import PAIR, played
+
+CLOSED = "hang n1 copies"
+HALF_WAY = "advance 5s; order n1 move a n1; advance 700ms"
+TIED_HALF_WAY = f"{HALF_WAY}; advance 10s"
+"""A move waits 10 s for a copy."""
+ARRIVED = "advance 5s; hang n1 vm-resume; order n1 move a n1; advance 13s"
+
+
+@pytest.fixture(autouse=True)
+def a_half_arrived_instance_stays(monkeypatch):
+    """A dead source closes no connection."""
+    monkeypatch.setattr(vm_jobs, "NOTICE_MS", (3_600_000,) * 3)
+
+
+@pytest.fixture
+def no_snapshots(monkeypatch):
+    """A snapshot without a copy would prevent the migration."""
+
+    def work(self, node, instance, again):
+        if instance.running:
+            self._write(node, instance)
+
+    monkeypatch.setattr(Belongings, "_work", work)
+
+
+def test_a_tied_vm_waits_for_its_dead_source(no_snapshots):
+    told = played(f"{TIED_HALF_WAY}; show vms; kill n2; advance 60s; show vms; power n2; advance 60s", PAIR, CLOSED)
+    assert "suspended on n1" in told
+    assert "a: placed on n2 generation=1; no instance" in told
+    assert "runs on n2" in told.splitlines()[-1]
+
+
+def test_a_tied_vm_stays_on_a_source_that_boots_before_the_proof(no_snapshots):
+    told = played(f"{TIED_HALF_WAY}; kill n2; power n2; advance 60s", PAIR, CLOSED)
+    assert "runs on n2 generation=2" in told
+
+
+def test_a_copied_vm_does_not_wait_for_its_dead_source():
+    assert "runs on n1 generation=2" in played(f"{HALF_WAY}; kill n2; advance 60s", PAIR)
+
+
+@pytest.mark.parametrize(("before", "steps"), [("settle", HALF_WAY), (CLOSED, TIED_HALF_WAY)])
+def test_a_vm_that_crashes_half_way_boots_on_its_source(no_snapshots, before, steps):
+    assert "runs on n2 generation=2" in played(f"{steps}; vm crash a on n2; advance 40s", PAIR, before)
+
+
+def test_a_tied_vm_boots_on_its_source_if_the_target_dies_at_the_arrival(no_snapshots):
+    assert "runs on n2 generation=2" in played(f"{ARRIVED}; kill n1; advance 60s", PAIR, CLOSED)
+
+
+def test_a_vm_that_is_tied_during_a_cold_move_stays():
+    told = played("hang n2 vm-shutdown; order n1 move a n1 cold; install 5 n3; advance 10s; works n2 vm-shutdown; advance 40s")
+    assert "runs on n2 generation=2" in told
+
+
+TARGET_IS_FENCED = """# The migration ends while n2 has no daemon, and n2 is then switched off.
+
+nodes 2 priority=50,40 replication=on,on seed=86000090 two_node repeats=200 disk
+vms watchdog=off agents boots=never locks state
+power-at 0ms n1
+power-at 0ms n2
+at 3000ms vm-created n1 v1
+at 0ms migration-network n1
+at 8000ms vm-hangs n1 vm-migrate for 3000ms
+at 7000ms operator-moves n1 v1 n2 live
+at 7000ms when vm-half-here cut n2 for 4500ms
+at 8605ms daemon-crashes n2 10 for 7000ms
+until 52000ms
+heal-everything
+settle-for-good
+----
+"""
+
+
+def test_the_source_still_has_the_last_state_if_the_target_is_fenced():
+    assert "n1 StartVm(v1, generation=2" in script.told(script.parse(TARGET_IS_FENCED))
