@@ -17,7 +17,7 @@ from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
-from corolistener.core.recovery import adoption, calm, disarming, homes, migration, stranded, voluntary
+from corolistener.core.recovery import adoption, calm, disarming, failing, homes, migration, stranded, voluntary
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
@@ -77,7 +77,7 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
 
 def _next_group(s: RecoveryScope, lost: set[NodeId], now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the most urgent VMs that must leave their nodes."""
-    return _relocate(s, lost) or stranded.moves(s, now) or migration.given_up(s, now) or migration.drained(s, now)
+    return _relocate(s, lost) or stranded.moves(s, now) or failing.given_up(s, now) or migration.drained(s, now)
 
 
 def _proven_lost(s: RecoveryScope, proven: tuple[Proven, ...]) -> set[NodeId]:

@@ -1,0 +1,67 @@
+"""Finds another node for a VM that its node cannot keep running."""
+
+from dataclasses import replace
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import choices, inputs
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.recovery.migration import AGAIN_MS, move
+from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.ids import Instant, VmName
+
+
+def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
+    """Return a new placement for a VM that keeps failing on its node.
+
+    If the VM has failed on all nodes, the VM stays on its current node, and that node tries to start it again later."""
+    rows = s.replica.ledger.placements
+    for node in s.group.present:
+        for trouble in s.group.peers[node].inventory.troubles:
+            row = rows.get(trouble.name)
+            if row is None or row.node != node or not row.on or row.frozen or row.to:
+                continue
+            if trouble.elsewhere == row.generation and (anew := _taken_off(s, row, trouble.why, now)) is not None:
+                return {trouble.name: anew}
+            if trouble.given_up != row.generation:
+                continue
+            if member_reports.released(s, row, node) and (anew := _elsewhere(s, row, trouble.why, now)) is not None:
+                return {trouble.name: anew}
+    return {}
+
+
+def _taken_off(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
+    """Return a ledger row that relocates a VM after failed resumes. Return None if the VM fits on no untried node."""
+    tried = (*row.tried, row.node)
+    planned = inputs.choose(s, [row], tried)
+    if planned.placements:
+        return replace(move(s, row, choices.chosen(s.out, planned.placements[0], "given-up"), live=False), tried=tried)
+    s.tell(
+        f"vm-{row.vm.name}",
+        NoteCode.VM_NOT_MOVED,
+        vm=row.vm.name,
+        why=f"{why}; elsewhere: {inputs.shown(planned.owed[0].refusals)}",
+    )
+    s.planning.retry_at.setdefault(row.vm.name, Instant(now + AGAIN_MS))
+    return None
+
+
+def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed | None:
+    tried, generation = (*row.tried, row.node), row.generation + 1
+    planned = inputs.choose(s, [row], tried)
+    if planned.placements:
+        to = choices.chosen(s.out, planned.placements[0], "given-up")
+        s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=row.node, generation=generation, why=why)
+        return replace(row, node=to, generation=generation, tried=tried)
+    s.tell(
+        f"vm-{row.vm.name}",
+        NoteCode.VM_NO_ROOM,
+        vm=row.vm.name,
+        why=f"{why}; elsewhere: {inputs.shown(planned.owed[0].refusals)}",
+    )
+    if row.vm.name not in s.planning.retry_at:
+        s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
+    if now < s.planning.retry_at[row.vm.name]:
+        return None
+    del s.planning.retry_at[row.vm.name]
+    return replace(row, generation=generation, tried=())
