@@ -156,7 +156,8 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held)
             if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
-            if watchdog.founding(s):
+            hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46
+            if watchdog.founding(s) or hastens:
                 continue
             if watchdog.guards_vms(s) and not (leased or watchdog.harmless(s, now)):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"

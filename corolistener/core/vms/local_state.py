@@ -108,6 +108,11 @@ class Isolation:
         return self.stage is IsolationStage.CONFIRMED
 
     @property
+    def checked(self) -> bool:
+        """True if this process has the outcome of a check of this isolation."""
+        return self.ask_at > 0
+
+    @property
     def uuids(self) -> frozenset[str]:
         """The isolated VMs."""
         return frozenset(() if self.vms is None else (uuid for uuid, _ in self.vms.generations))

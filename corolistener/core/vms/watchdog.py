@@ -26,7 +26,9 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.watchdog.feed_at = Instant(now + s.config.timing.feed_ms(s.watchdog.timeout_ms))
     leased = _is_leased(s, now)
     until = Until(s.group.ring, s.lease.ends) if leased and s.lease.ends is not None else None
-    if _starves(s, until is not None, now):
+    starves = _starves(s, until is not None, now)
+    new_ms = _sooner_ms(s, now) if starves else _new_ms(s, until is not None)
+    if starves and not new_ms:
         s.watchdog.starving = s.watchdog.starving if s.watchdog.starving is not None else now
         if now >= s.watchdog.starving + unannounced_ms(s):
             s.tell("starving", NoteCode.STARVING, timeout_ms=s.watchdog.timeout_ms)
@@ -34,7 +36,7 @@ def feed(s: VmsScope, now: Instant) -> None:
     s.watchdog.starving = None
     s.out.told.pop("starving", None)
     s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
-    s.out.do(FeedWatchdog(s.watchdog.feeding, until, _new_ms(s, until is not None)))
+    s.out.do(FeedWatchdog(s.watchdog.feeding, until, new_ms))
 
 
 def _is_leased(s: VmsScope, now: Instant) -> bool:
@@ -70,9 +72,10 @@ def _announce_new(s: VmsScope) -> None:
 def _new_ms(s: VmsScope, leased: bool) -> int:
     """Return the timeout that this feed must set, or 0. The ledger must have it first (safety rule 33).
 
-    An isolated node needs no reset for the proof, and stays isolated until the ledger has its timeout.
+    An isolated node whose service has stopped needs no reset for the proof, and stays isolated until the ledger has its
+    timeout. If it needs the reset after all, `_sooner_ms` takes the longer timeout back.
     """
-    if s.isolation.confirmed and s.watchdog.coming_ms:
+    if s.isolation.confirmed and s.duties.service_stopped and s.watchdog.coming_ms:
         return _wanted_ms(s)
     known = leased and s.watchdog.coming_ms and not s.out.hello and admission.known(s, replication.committed(s))
     return _wanted_ms(s) if known else 0
@@ -86,7 +89,7 @@ def retimes(s: VmsScope) -> bool:
 
 def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
     if s.isolation.resets:
-        return not _shortens(s, now)
+        return True
     if s.arming.unwatched:
         return False  # a device that cannot be stopped must be fed
     if s.guard.starves(leased):
@@ -98,10 +101,22 @@ def _starves(s: VmsScope, leased: bool, now: Instant) -> bool:
     return guards_vms(s) and not (leased or harmless(s, now))
 
 
-def _shortens(s: VmsScope, now: Instant) -> bool:
-    """Return True if an isolated node that awaits its reset needs one more feed, which sets the short timeout."""
-    pending = s.watchdog.starving is None and retimes(s) and _wanted_ms(s) < s.watchdog.timeout_ms
-    return pending and harmless(s, now) and not service_overruns(s, now)
+def _sooner_ms(s: VmsScope, now: Instant) -> int:
+    """Return the short timeout if an isolated node that starves its watchdog must set it, else 0 (safety rule 46).
+
+    Setting a timeout feeds the device. So that is done once, in place of the first feed that is left out. A new process
+    does not know the time of the last feed, but no proof relies on a longer timeout than the ledger has.
+    """
+    dog = s.watchdog
+    config = s.config.vms.isolation
+    if config is None or not s.isolation.checked:
+        return 0
+    if dog.timeout_ms <= config.short_ms or dog.asked_ms == config.short_ms:
+        return 0
+    sooner = dog.starving is None and now + config.short_ms < dog.fed_at + dog.timeout_ms
+    row = s.replica.ledger.known.get(s.me)
+    uncounted = row is not None and 0 < row.watchdog_ms < dog.timeout_ms
+    return config.short_ms if sooner or uncounted else 0
 
 
 def harmless(s: VmsScope, now: Instant) -> bool:

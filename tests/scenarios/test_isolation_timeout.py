@@ -1,0 +1,59 @@
+"""An isolated node may have a longer timeout than the other nodes count, but only while no proof needs its reset."""
+
+import pytest
+
+from .test_isolation import Isolating
+from .test_sequences import PAIR, THREE
+
+
+def isolated(nodes=PAIR, after="15s"):
+    hosts = Isolating(nodes)
+    hosts.unplug()
+    hosts.play(f"advance {after}")
+    assert hosts.status(2)["isolation"]["state"] == "isolated"
+    assert hosts.timeout_ms(2) == 60_000
+    return hosts
+
+
+@pytest.mark.parametrize(("nodes", "after"), [(PAIR, "15s"), (THREE, "15s"), ("nodes 3", "70s")])
+def test_a_check_that_fails_brings_the_short_timeout_back(nodes, after):
+    hosts = isolated(nodes, after)
+    hosts.play("hang n2 isolation", "advance 12s")
+    assert hosts.off() == {2}
+
+
+def test_so_does_the_first_check_of_a_new_daemon():
+    hosts = isolated()
+    hosts.play("daemon-kill n2", "hang n2 isolation", "daemon-start n2", "advance 12s")
+    assert hosts.off() == {2}
+
+
+def test_new_daemons_do_not_put_that_reset_off():
+    hosts = isolated()
+    hosts.play("hang n2 isolation")
+    for _ in range(3):
+        hosts.play("advance 3s", "daemon-kill n2", "daemon-start n2")
+    hosts.play("advance 3s")
+    assert hosts.off() == {2}
+
+
+def test_a_check_that_fails_for_a_moment_costs_nothing():
+    hosts = isolated()
+    hosts.play("hang n2 isolation", "advance 3s", "works n2 isolation", "advance 20s")
+    assert hosts.timeout_ms(2) == 60_000
+    hosts.plug()
+    hosts.play("advance 10s")
+    assert hosts.kept() == {"v1", "v2"}
+
+
+def test_the_timeout_stays_short_until_the_service_has_stopped():
+    hosts = Isolating()
+    (master,) = (node for node in hosts.world.machines if hosts.status(node)["acting"])
+    hosts.play(f"fault service-not-killable n{master} 15000ms", "advance 5s")
+    hosts.play(f"hang n{master} service-stop", f"fault kills-fail n{master} 1000")
+    hosts.unplug()
+    hosts.play("advance 12s")
+    assert hosts.status(master)["isolation"]["state"] == "isolated"
+    assert hosts.timeout_ms(master) == 10_000
+    hosts.play("advance 20s")
+    assert hosts.off() == {master}
