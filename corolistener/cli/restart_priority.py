@@ -27,11 +27,16 @@ def restarting(words: list[str]) -> bool:
             verbs.append(word)
     if len(verbs) != 1 or verbs[0] not in VERBS:
         return False
+    return posix.access(f"{likely_run_directory(config)}/{HELD}", posix.F_OK)
+
+
+def likely_run_directory(config: str | None) -> str:
+    """Return the run directory, or the usual one if the settings are invalid."""
     try:
         directory = run_directory.run_directory(config)
     except ConfigError:
-        directory = run_directory.RUN_DIRECTORY  # the daemon then starts with its last valid settings
-    return "\0" not in directory and posix.access(f"{directory}/{HELD}", posix.F_OK)
+        return run_directory.RUN_DIRECTORY
+    return run_directory.RUN_DIRECTORY if "\0" in directory else directory
 
 
 def hurry(words: list[str]) -> None:

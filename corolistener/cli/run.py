@@ -6,6 +6,7 @@ import gc
 from pathlib import Path
 
 from corolistener.cli.common.parser import Parser
+from corolistener.cli.restart_priority import likely_run_directory
 
 
 def arguments(parser: Parser) -> None:
@@ -18,6 +19,9 @@ def run(args: argparse.Namespace) -> int:
         # Set the process name that ps, top and the kernel log show instead of "python3".
         Path("/proc/self/comm").write_text("corolistener", "ascii")
     gc.disable()  # garbage collection would only slow down the imports, which create many objects but no garbage
+    from corolistener.daemon.process import sdnotify
+
+    sdnotify.hold_inherited(likely_run_directory(args.config))  # before anything that a bad update can break
     _refuse_old_corosync()
     from corolistener.daemon import main
 

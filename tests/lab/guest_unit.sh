@@ -4,7 +4,7 @@ dog=/sys/class/watchdog/watchdog0/state
 count() { grep -c -- "$1" /run/told; }
 await() { until [ "$(count "$1")" -ge "$2" ]; do sleep 1; done; }
 fed() { await '^fed' $(($(count '^fed') + 3)); }
-kept() { echo $(($(systemctl show -P NFileDescriptorStore corolistener.service) + $(ls /run/corolistener | grep -c holder))); }
+kept() { ls /run/corolistener | grep -c holder; }
 say() {
     echo "story: $1: opened=$(count adopted=no) adopted=$(count adopted=yes) kept=$(kept) $(cat $dog)"
 }

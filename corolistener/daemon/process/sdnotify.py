@@ -4,12 +4,11 @@ This module does nothing if NOTIFY_SOCKET is not set. See sd_notify(3), sd_liste
 """
 
 import array
+import contextlib
 import os
 import select
 import socket
-from collections.abc import Callable, Collection, Mapping
-from functools import partial
-from typing import NamedTuple
+from collections.abc import Collection, Mapping
 
 from corolistener.daemon.process.holder import Holder
 from corolistener.daemon.process.restart_job import old_systemd
@@ -106,20 +105,48 @@ class Notifier:
         return read
 
 
-class Store(NamedTuple):
-    """Keeps the watchdog's descriptor for the next process. `kept` is the descriptor of the previous process."""
+class Store:
+    """Keeps the watchdog's descriptor in the holder and in systemd's store. `kept` is the descriptor of the previous process.
 
-    kept: int | None
-    keep: Callable[[int], bool]
-    forget: Callable[[], object]
+    systemd's copy serves a daemon of an earlier release, and outlasts a kill of the holder. systemd 219 refuses that copy.
+    """
+
+    def __init__(self, notifier: Notifier, holder: Holder, inherited: int | None) -> None:
+        self._notifier = notifier
+        self._holder = holder
+        self._in_systemd = inherited is not None
+        self.kept = holder.take() if inherited is None else inherited
+
+    def keep(self, descriptor: int) -> bool:
+        """Keep the descriptor, unless it is kept already, and return True. Raises OSError."""
+        self._holder.keep(descriptor)
+        if not self._in_systemd and not old_systemd():
+            self._notifier.keep(WATCHDOG, descriptor)
+            self._in_systemd = True
+        return True
+
+    def forget(self) -> None:
+        """Close both copies."""
+        if self._in_systemd:
+            self._notifier.forget(WATCHDOG)
+            self._in_systemd = False
+        self._holder.forget()
 
 
 def watchdog_store(notifier: Notifier, kept: Mapping[str, int], run: str) -> Store:
-    """Return systemd's store, or a holder in the run directory if systemd is too old. `kept`: the result of `take_kept`."""
-    if old_systemd():
-        holder = Holder(run)
-        return Store(holder.take(), holder.keep, holder.forget)
-    return Store(kept.get(WATCHDOG), partial(notifier.keep, WATCHDOG), partial(notifier.forget, WATCHDOG))
+    """Return the store for this run directory, and replace a copy that is missing. `kept`: the result of `take_kept`."""
+    store = Store(notifier, Holder(run), kept.get(WATCHDOG))
+    if store.kept is not None:
+        with contextlib.suppress(OSError):  # an armed watchdog must be fed in any case
+            store.keep(store.kept)
+    return store
+
+
+def hold_inherited(run: str) -> None:
+    """Give the watchdog that systemd has passed to a holder. A daemon of an earlier release has started no holder."""
+    if os.environ.get("LISTEN_PID") == str(os.getpid()) and os.environ.get("LISTEN_FDNAMES") == WATCHDOG:
+        with contextlib.suppress(OSError):  # the daemon tries again
+            Holder(run).keep(FIRST)
 
 
 def _is_number(text: str) -> bool:

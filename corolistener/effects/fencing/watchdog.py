@@ -4,8 +4,8 @@
   rely on this node being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a
   restart), the watchdog keeps running.
 - Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although no working daemon
-  controls the VMs. So systemd holds the descriptor during a restart, and the new process takes over the descriptor without
-  feeding the device.
+  controls the VMs. So the descriptor stays open in other processes until the watchdog is disarmed (daemon/process/holder), and
+  a new daemon takes over the descriptor without feeding the device.
 - A feed is one short call, but some drivers (IPMI) wait for slow hardware. So feeds run in a separate thread and do not block
   the event loop. The thread feeds only on request. A feed is rejected while the previous feed is still in progress, because a
   queued feed could happen too late and postpone a required reset.
@@ -247,7 +247,7 @@ class Watchdog:
             raise EffectError("watchdog", why) from None
 
     def _disarm(self, taken: Taken) -> None:
-        """Take the descriptor back from systemd, then stop and release the device.
+        """Close the kept descriptor, then stop and release the device.
 
         If the process dies between the steps, the device either is already stopped or will reset the machine. The next process
         never gets the descriptor of a stopped device, which it could not tell from a running one (IPMI).

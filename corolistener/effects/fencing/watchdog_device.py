@@ -27,10 +27,10 @@ import struct
 import subprocess
 from pathlib import Path
 
+from corolistener.effects.fencing import watchdog_sysfs as sysfs
 from corolistener.effects.fencing.watchdog import Taken
 from corolistener.errors import EffectError
 
-SYSFS = Path("/sys/class/watchdog")
 IPMI, IPMI_PARAMETERS = "IPMI", Path("/sys/module/ipmi_watchdog/parameters")
 """The identity that ipmi_watchdog reports, and the parameters of that module."""
 TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
@@ -38,8 +38,6 @@ TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
 IDENTITIES = {"softdog": "Software Watchdog"}
 """The identities of the watchdogs for which sysfs names neither their module, nor an identity that begins like it."""
 USUAL = "/dev/watchdog"
-FIRST = os.makedev(10, 130)
-"""Device number of /dev/watchdog, the old name of the first watchdog."""
 INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
 NUMBER = struct.Struct("i")
 # Constants from <linux/watchdog.h>. The ioctl numbers are valid on all architectures except alpha, mips, powerpc and sparc.
@@ -83,7 +81,7 @@ class DeviceFile:
                 return self._adopt(kept)
             if self._module is not None and not os.path.exists(self._path):
                 _load(self._module)
-            elif self._module is not None and self._path == USUAL and _told(FIRST, "identity") in TWO_ROUNDS:
+            elif self._module is not None and self._path == USUAL and sysfs.attribute(sysfs.FIRST, "identity") in TWO_ROUNDS:
                 self._path = _device_of(self._module) or USUAL  # the kernel has loaded that driver unasked
             self._look()
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
@@ -155,7 +153,7 @@ class DeviceFile:
         found = os.stat(self._path)
         if not stat.S_ISCHR(found.st_mode):
             raise EffectError("take", f"{self._path} is not a device")
-        if _told(found.st_rdev, "state") == "active":
+        if sysfs.attribute(found.st_rdev, "state") == "active":
             whose = f"{REMEDIES[errno.EBUSY]}; or that program has died, and the machine will be reset"
             raise EffectError("take", f"{self._path} is already armed: {whose}")
 
@@ -239,9 +237,9 @@ def _device_of(module: str) -> str:
     """Load a module, and return the path of its watchdog; '' if it has none."""
     with contextlib.suppress(EffectError):
         _load(module)
-    for each in sorted(SYSFS.glob("watchdog*")):
+    for each in sorted(sysfs.WATCHDOGS.glob("watchdog*")):
         driven_by = (each / "device/driver/module").resolve().name
-        named = (_text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
+        named = (sysfs.text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
         if named or driven_by == module.replace("-", "_"):
             return f"/dev/{each.name}"
     return ""
@@ -252,34 +250,18 @@ def objection(path: str) -> str:
     found = os.stat(path)
     if not stat.S_ISCHR(found.st_mode):
         return "it is not a device"
-    identity = _told(found.st_rdev, "identity") or (IPMI if found.st_rdev == FIRST else path)
-    return _harmless(identity, int(_told(found.st_rdev, "options") or "0", 16))
+    identity = sysfs.attribute(found.st_rdev, "identity") or (IPMI if found.st_rdev == sysfs.FIRST else path)
+    return _harmless(identity, int(sysfs.attribute(found.st_rdev, "options") or "0", 16))
 
 
 def _harmless(identity: str, options: int) -> str:
     """Return why the expiry of this watchdog does not stop the machine, or ''."""
     if options & WDIOF_ALARMONLY:
         return f"{identity} only raises an alarm and does not reset the machine (WDIOF_ALARMONLY)"
-    if identity == IPMI and _text(IPMI_PARAMETERS / "action") == "none":
+    if identity == IPMI and sysfs.text(IPMI_PARAMETERS / "action") == "none":
         return "ipmi_watchdog does not reset the machine (action=none): load the module with action=reset"
     return ""
 
 
 def _nowayout(descriptor: int) -> bool:
-    return _told(os.fstat(descriptor).st_rdev, "nowayout") == "1"
-
-
-def _told(device: int, name: str) -> str | None:
-    """Read a watchdog's sysfs attribute. Returns None if the attribute is missing (old drivers, no CONFIG_WATCHDOG_SYSFS)."""
-    directory, first = Path(f"/sys/dev/char/{os.major(device)}:{os.minor(device)}"), SYSFS / "watchdog0"
-    # If ipmi_watchdog has /dev/watchdog, watchdog0 is a different piece of hardware.
-    if device == FIRST and (directory / "device").exists() == (first / "device").exists():
-        directory = first
-    return _text(directory / name)
-
-
-def _text(path: Path) -> str | None:
-    try:
-        return path.read_text(encoding="ascii").strip()
-    except OSError:
-        return None
+    return sysfs.attribute(os.fstat(descriptor).st_rdev, "nowayout") == "1"

@@ -1,4 +1,4 @@
-"""The process that holds the watchdog's descriptor under an old systemd. A pipe shows when its last writer is closed."""
+"""The process that holds the watchdog's descriptor. A pipe shows when its last writer is closed."""
 
 import os
 import select
@@ -13,7 +13,8 @@ def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp
     run = str(tmp_path / "run")
     assert Holder(run).take() is None
     try:
-        assert Holder(run).keep(writing)
+        Holder(run).keep(writing)
+        Holder(run).keep(writing)  # a second holder would outlast `forget`
         os.close(writing)
         for word in (b"1", b"2"):
             copy = Holder(run).take()
@@ -30,5 +31,5 @@ def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp
 def test_a_holder_that_cannot_start_is_an_error(tmp_path, monkeypatch):
     monkeypatch.setattr("sys.executable", "/bin/false")
     monkeypatch.setattr("corolistener.daemon.process.holder.START_S", 60)
-    with open(os.devnull) as file, pytest.raises(OSError, match=r"ended|reset|refused|Broken"):
+    with open(os.devnull) as file, pytest.raises(OSError, match=r"ended"):
         Holder(str(tmp_path)).keep(file.fileno())

@@ -1,0 +1,61 @@
+"""The holder's process: it keeps the watchdog open until the watchdog is disarmed, and never writes to it.
+
+Its end could be the last close, which feeds the device. So it belongs to no unit, ignores signals, has a name that a `pkill`
+for corolistener or Python does not match, and needs no file after its start. This file imports only the standard library.
+"""
+
+import contextlib
+import os
+import signal
+import socket
+import sys
+
+NAME = "watchdog-holder"
+GIVE = b"g"
+END = b"x"
+ANSWER_S = 5.0
+LOOK_S = 0.5
+"""The time between two looks at the device's state. A daemon tries for a second to open a device that is busy."""
+ROOT_CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")
+"""The hierarchies in which systemd tracks processes, with cgroup v2, with both versions, and with v1."""
+
+
+def main(listening: socket.socket, descriptor: int, state: str) -> None:
+    """Hold the descriptor in a child. The parent's exit shows that the child is protected. `state`: the file in sysfs."""
+    _protect()
+    if os.fork():
+        os._exit(0)
+    listening.settimeout(LOOK_S)
+    while _read(state) != b"inactive":  # a daemon of an earlier release disarms without sending END
+        with contextlib.suppress(OSError), listening.accept()[0] as line:
+            line.settimeout(ANSWER_S)
+            request = line.recv(1)
+            if request == END:
+                os.close(descriptor)
+                return
+            if request == GIVE:
+                socket.send_fds(line, [b"."], [descriptor])
+
+
+def _protect() -> None:
+    signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    _write("/proc/self/comm", NAME)
+    _write("/proc/self/oom_score_adj", "-1000")
+    if b"/corolistener" in _read("/proc/self/cgroup"):  # `systemctl kill` reaches every process in the unit's cgroup
+        for root in ROOT_CGROUPS:
+            _write(f"{root}/cgroup.procs", str(os.getpid()))
+
+
+def _read(path: str) -> bytes:
+    with contextlib.suppress(OSError), open(path, "rb") as file:
+        return file.read().strip()
+    return b""
+
+
+def _write(path: str, text: str) -> None:
+    with contextlib.suppress(OSError), open(path, "r+b", buffering=0) as file:
+        file.write(text.encode())
+
+
+if __name__ == "__main__":
+    main(socket.socket(fileno=int(sys.argv[1])), int(sys.argv[2]), sys.argv[3])

@@ -1,0 +1,63 @@
+"""No order of stopping, killing, upgrading and removing the units feeds or stops the watchdog of a daemon that does not work.
+
+The units are the shipped ones, under a real systemd. The guest's kernel reports what happens to the device.
+"""
+
+import itertools
+import sys
+from pathlib import Path
+
+import pytest
+
+from lab import systemd_guest as guest
+from lab.machine import CHECKOUT
+
+ORDERS = [" ".join(each) for each in itertools.permutations(("stop", "kill", "upgrade", "remove"))]
+DAEMON = f"[Service]\nEnvironment=PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests\nTimeoutStopSec=200ms\nWatchdogSec=0\nExecStartPre=\n"
+KEEPER = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\nWatchdogSec=0\n"
+
+
+def play(*lines):
+    if reason := guest.cannot():
+        pytest.skip(f"no guest with systemd here: {reason}")
+    units = {
+        "story.target": "[Unit]\nWants=story.service\n",
+        "story.service": f"[Service]\nExecStart=/bin/sh /run/story\n{guest.CONSOLE}",
+        "corolistener.service": guest.shipped("/bin/sh /run/daemon") + DAEMON + guest.CONSOLE + "RestartSec=1s\n",
+        "corolistener-keeper.service": (CHECKOUT / "conf/corolistener-keeper.service").read_text() + KEEPER,
+    }
+    story = [f"python={sys.executable}", f". {CHECKOUT}/tests/lab/guest_orders.sh", *lines, "busybox poweroff -f"]
+    return guest.boot(units, {"/run/story": "\n".join(story)})
+
+
+@pytest.mark.parametrize("half", [ORDERS[:12], ORDERS[12:]], ids=["first", "second"])
+@pytest.mark.parametrize("fault", ["hangs", "cannot_import", "exits_78"])
+def test_every_order(fault, half):
+    """After each order, a repaired daemon gets the descriptor from the holder."""
+    told = play(*(f"play {fault} {order}" for order in half))
+    assert told.lines == [f"{order}: touched=0 active" for order in half], told.console
+
+
+def test_from_and_to_a_release_without_a_holder():
+    """The first line is the control. The real program fails in this guest, which has no settings."""
+    disarm = "import fcntl, struct; fcntl.ioctl(3, 0x80045704, struct.pack('i', 1)); raise SystemExit(78)"
+    told = play(
+        "begin earlier; daemon_exits_78; step_stop; report 'no holder'",
+        f"begin earlier; runs exec {Path(sys.executable).with_name('corolistener')} --config /missing run",
+        "step_upgrade; await_holder; step_stop; step_kill; report 'failed upgrade'",
+        f'begin; echo "{disarm}" >/run/disarm; runs exec $python -S /run/disarm; step_upgrade; await_failure',
+        "while pgrep -x watchdog-holder; do sleep 0.2; done",
+        "begin earlier; report 'armed again after a downgrade'",
+    )
+    assert told.lines == [
+        "no holder: touched=1 active",
+        "failed upgrade: touched=0 active",
+        "armed again after a downgrade: touched=0 active",
+    ], told.console
+
+
+def test_the_holder_does_not_delay_a_shutdown():
+    """systemd would wait 90 s for a process that ignores SIGTERM, and then kill it."""
+    told = play("begin", "systemctl poweroff", "sleep infinity")
+    assert [name for name, _ in told.events] == ["guest-shutdown"], told
+    assert "did not stop" not in told.console

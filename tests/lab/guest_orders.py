@@ -1,0 +1,34 @@
+"""In place of the daemon in a guest: gets and keeps the watchdog as the daemon does, and then hangs.
+
+It imports little, because a test starts it once for each order of steps. With `earlier`, it uses only systemd's store.
+"""
+
+import fcntl
+import os
+import signal
+import struct
+import sys
+
+from corolistener.daemon.process.sdnotify import WATCHDOG, Notifier, take_kept, watchdog_store
+
+WDIOC_SETTIMEOUT = 0xC0045706
+LONGER_THAN_THE_TEST_S = 2000
+
+
+def arm():
+    descriptor = os.open("/dev/watchdog", os.O_WRONLY)
+    fcntl.ioctl(descriptor, WDIOC_SETTIMEOUT, struct.pack("i", LONGER_THAN_THE_TEST_S))
+    return descriptor
+
+
+if __name__ == "__main__":
+    notifier = Notifier()
+    if "earlier" in sys.argv:
+        notifier.keep(WATCHDOG, arm())
+    else:
+        store = watchdog_store(notifier, take_kept((WATCHDOG,)), "/run/corolistener")
+        if store.kept is None:
+            store.keep(arm())
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    notifier.ready()
+    signal.pause()
