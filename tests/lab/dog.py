@@ -3,8 +3,9 @@
 - `Dog` is for the test. It starts the process and reports what the process did.
 - `serve` is the process. It is started at every power on and ends when the machine does.
 - `DogLine` is the device that a daemon on the machine gets instead of /dev/watchdog (effects.watchdog.Device). It sends
-  requests over a socket in the machine's /run. Its timeout runs on whatever happens to the daemon. Taking a running watchdog
-  adopts it and does not feed it, so no descriptor has to be kept (for a real device, systemd keeps it).
+  requests over a socket in the machine's /run. That connection is the device's descriptor, and its last close feeds the
+  watchdog, as with a real device. A daemon of an earlier release keeps no descriptor without systemd, so a new connection
+  adopts a running watchdog too.
 """
 
 import contextlib
@@ -50,7 +51,7 @@ class Dog:
 
     @property
     def told(self) -> list[str]:
-        """Return what the watchdog did since the machine's power on: armed MS, adopted, shortened MS, stopped, bite."""
+        """Return what the watchdog did since the power on: armed MS, adopted, shortened MS, fed by a close, stopped, bite."""
         return self._log.read_text().splitlines() if self._log.exists() else []
 
     @property
@@ -73,15 +74,16 @@ class DogLine:
         self._socket: socket.socket | None = None
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
-        """Arm the watchdog, or adopt it if it is already running. There is no descriptor to keep."""
-        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET | socket.SOCK_CLOEXEC)
+        """Arm the watchdog, or adopt it if it is already running."""
+        self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET, fileno=kept)
         self._socket.settimeout(ANSWER_S)
         try:
-            self._socket.connect(self._path)
+            if kept is None:
+                self._socket.connect(self._path)
         except OSError as error:
             raise EffectError("take", f"{self._path}: {error.strerror}") from error
         answer = self._ask("take", timeout_ms=timeout_ms)
-        return Taken("the lab's", answer["timeout_ms"], answer["adopted"], True, None)
+        return Taken("the lab's", answer["timeout_ms"], answer["adopted"], True, self._socket.fileno())
 
     def feed(self) -> None:
         self._ask("feed")
@@ -103,9 +105,12 @@ class DogLine:
     def _ask(self, verb: str, **more: int) -> Any:
         if self._socket is None:
             raise EffectError(verb, "not taken")
+        number = time.monotonic_ns()
+        answer = {"number": 0}
         try:
-            self._socket.sendall(json.dumps({"verb": verb, **more}).encode())
-            answer = json.loads(self._socket.recv(LONGEST) or '{"refused": "it has gone"}')
+            self._socket.sendall(json.dumps({"verb": verb, "number": number, **more}).encode())
+            while answer.get("number", number) != number:  # a killed daemon may have left its last answer
+                answer = json.loads(self._socket.recv(LONGEST) or '{"refused": "it has gone"}')
         except OSError as error:
             raise EffectError(verb, f"{self._path}: {error}") from error
         if why := answer.get("refused"):
@@ -128,7 +133,7 @@ class Watch:
 
     def answer(self, asking: socket.socket, question: dict[str, Any]) -> dict[str, Any]:
         """Carry out a request and return the answer."""
-        if self.holder not in (None, asking):
+        if self.holder is not asking and question["verb"] != "take":
             return {"refused": "another program has it"}
         match question["verb"]:
             case "take":
@@ -149,6 +154,15 @@ class Watch:
                 self.note("stopped")
                 return {}
         return {"refused": "not armed"}
+
+    def closed(self, line: socket.socket) -> None:
+        """Handle the last close of a connection: an armed watchdog is fed."""
+        if self.holder is not line:
+            return
+        self.holder = None
+        if self._fed_at is not None:
+            self._fed_at = time.monotonic()
+            self.note("fed by a close")
 
     def note(self, line: str) -> None:
         with self._log.open("a") as file:
@@ -186,13 +200,14 @@ def _hear(asking: socket.socket, watch: Watch, held: list[socket.socket]) -> Non
     with contextlib.suppress(ConnectionError):
         data = asking.recv(LONGEST)
     if data:
+        question = json.loads(data)
+        answer = {"number": question["number"], **watch.answer(asking, question)}
         with contextlib.suppress(BrokenPipeError):
-            asking.sendall(json.dumps(watch.answer(asking, json.loads(data))).encode())
+            asking.sendall(json.dumps(answer).encode())
         return
     held.remove(asking)
     asking.close()
-    if watch.holder is asking:
-        watch.holder = None
+    watch.closed(asking)
 
 
 if __name__ == "__main__":

@@ -13,12 +13,14 @@ class Watchdog:
     - `timeout_ms`: the timeout, or 0 if the machine has no watchdog.
     - `first_ms`: the timeout that a new daemon sets. `most_ms`: the longest that the device accepts.
     - `works`: False if the watchdog is defective: it never resets the machine, although the cluster relies on the reset.
+    - `kept`: False if no holder keeps the descriptor open. The end of the daemon is then the last close.
     """
 
     def __init__(self, heap: Heap, timeout_ms: int, bite: Callable[[], None]) -> None:
         self.heap, self.timeout_ms, self.bite = heap, timeout_ms, bite
         self.first_ms, self.most_ms = timeout_ms, 600_000
         self.works = True
+        self.kept = True
         self.fed_at: int | None = None
         self.armed_at = 0
         self.held: int | None = None
@@ -56,6 +58,11 @@ class Watchdog:
     def feed(self) -> None:
         if self.armed:
             self._feed()
+
+    def close(self) -> None:
+        """Close the daemon's descriptor. The last close feeds the device."""
+        if not self.kept:
+            self.feed()
 
     def disarm(self) -> None:
         """Disarm the watchdog until it is opened again. A power loss also disarms it."""

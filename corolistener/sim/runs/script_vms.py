@@ -235,10 +235,13 @@ class VmVerbs:
 
     def do_watchdog(self, name: str, state: str) -> None:
         """Break or repair a node's watchdog: `watchdog n1 works|broken`. A broken watchdog never resets its node, although the
-        cluster relies on the reset. `most=30s` limits the timeouts that the device accepts."""
+        cluster relies on the reset. `most=30s` limits the timeouts that the device accepts. With `unkept`, no holder keeps
+        the device open."""
         watchdog = self.vm_world.nodes[_node(name)].watchdog
         if state.startswith("most="):
             watchdog.most_ms = span_ms(state.removeprefix("most=")) or 0
+        elif state == "unkept":
+            watchdog.kept = False
         else:
             watchdog.works = state == "works"
 

@@ -188,6 +188,7 @@ class VmWorld:
 
     def daemon_ended(self, node: NodeId) -> None:
         self.nodes[node].hypervisor.disconnect()
+        self.nodes[node].watchdog.close()
 
     def power_off(self, node: NodeId) -> None:
         self.volumes.locks.power_off(node, self.nodes[node].hypervisor)

@@ -57,7 +57,7 @@ COMMANDS = {
     "share": f"_ {TIMING}",
     "database-server": "_ on off",
     "vm": f"_ NAME {VM}",
-    "watchdog": "_ works broken most=",
+    "watchdog": "_ works broken unkept most=",
     "storage": "_ lost back",
     "memory": "_ full reserve room",
     "fence": "_ _ at NODE",

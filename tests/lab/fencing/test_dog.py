@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from corolistener.daemon.process.holder import Holder
 from lab.dog import Dog
 from lab.machine import CHECKOUT, Machine
 from lab.waiting import stays, wait_for
@@ -16,12 +17,15 @@ PROGRAM = """
 import asyncio, signal, sys
 from corolistener.core.protocol.actions import DisarmWatchdog
 from corolistener.core.protocol.actions import FeedWatchdog
+from corolistener.daemon.process.sdnotify import Notifier, watchdog_store
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.ids import Ticket
 from lab.dog import DogLine
 
 async def life(timeout_ms):
-    dog, asked = Watchdog(Mode.REQUIRED, DogLine(), timeout_ms), asyncio.Event()
+    store = watchdog_store(Notifier(), {}, "/run/corolistener")
+    dog = Watchdog(Mode.REQUIRED, DogLine(), timeout_ms, kept=store.kept, keep=store.keep, forget=store.forget)
+    asked = asyncio.Event()
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, asked.set)
     print("open", await dog.open(), dict(dog.found)["adopted"], flush=True)
     while not asked.is_set():
@@ -85,6 +89,14 @@ def test_a_killed_program_is_followed_by_one_that_adopts_and_a_starved_machine_i
     assert dog.told == []
 
 
+def test_the_last_close_feeds_it(machine: Machine, dog: Dog) -> None:
+    start(machine, 60_000)
+    machine.stop("program", signal.SIGKILL)
+    assert dog.told == ["armed 60000"]
+    Holder(str(machine.path("/run/corolistener"))).forget()
+    wait_for(lambda: dog.told == ["armed 60000", "fed by a close"], "the close feeds it")
+
+
 def test_disarmed_it_bites_nobody(machine: Machine, dog: Dog) -> None:
     start(machine, 3000)
     machine.stop("program", signal.SIGTERM)
@@ -97,4 +109,4 @@ def test_it_goes_with_its_machine(machine: Machine, dog: Dog) -> None:
     start(machine, 60_000)
     machine.power_down()
     dog.reap()
-    assert dog.told == ["armed 60000"]
+    assert dog.told in (["armed 60000"], ["armed 60000", "fed by a close"])  # its processes end one after the other
