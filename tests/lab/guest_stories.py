@@ -10,9 +10,11 @@ import socket
 import sys
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from pathlib import Path
 
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.effects.fencing import watchdog_bmc
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile, objection
 from corolistener.errors import EffectError
@@ -246,6 +248,28 @@ async def ipmi() -> None:
         await asyncio.sleep(EVERY_S)
 
 
+async def busy_bmc() -> None:
+    """Change the timer of lab.watchdog_bmc in every way. After each step, tell what is announced and what the BMC has."""
+    device = DeviceFile()
+
+    def step(name: str, work: Callable[[], object]) -> None:
+        try:
+            announced = work()
+        except EffectError:
+            announced = "refused"
+        timer = watchdog_bmc.ask()
+        tell(**{name: announced}, bmc=timer and (timer.timeout_ms if timer.resets else "stopped"))
+
+    taken = device.take(None, 120_000)
+    step("armed", lambda: taken.timeout_ms)
+    for timeout_ms in (10_000, 60_000, 13_000):
+        step("retimed", partial(device.retime, timeout_ms))
+    step("shortened", partial(device.shorten, 13_000))
+    step("adopted", lambda: DeviceFile().take(taken.descriptor, 120_000).timeout_ms)
+    step("stopped", device.stop)
+    step("adopted", lambda: DeviceFile().take(taken.descriptor, 120_000).timeout_ms)
+
+
 def provide_modprobe() -> None:
     """Only the initramfs has modules and modprobe."""
     write(modprobe := Path("/run/modprobe"), '#!/bin/sh\nexec busybox chroot /proc/1/root /bin/busybox modprobe "$@"\n')
@@ -278,7 +302,7 @@ async def softdog() -> None:
     await asyncio.sleep(LONG_S)
 
 
-STORIES = {each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, intel)}
+STORIES = {each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, busy_bmc, intel)}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

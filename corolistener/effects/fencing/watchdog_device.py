@@ -15,7 +15,8 @@ The kernel's behaviour leads to these rules:
   in a crash loop would prevent the reset.
 
 ipmi_watchdog does not use the kernel's watchdog core. It implements the magic close and WDIOC_SETTIMEOUT, but reports no option
-flags and has no attributes in sysfs. Its timer starts with the first feed, and WDIOS_ENABLECARD feeds it.
+flags and has no attributes in sysfs. Its timer starts with the first feed, and WDIOS_ENABLECARD feeds it. It reports success
+even if the BMC has refused a change, and reads back its own variable. So we ask the BMC after each change.
 """
 
 import contextlib
@@ -25,14 +26,15 @@ import os
 import stat
 import struct
 import subprocess
-from pathlib import Path
+from functools import partial
 
+from corolistener.effects.fencing import watchdog_bmc as bmc
 from corolistener.effects.fencing import watchdog_sysfs as sysfs
 from corolistener.effects.fencing.watchdog import Taken
 from corolistener.errors import EffectError
 
-IPMI, IPMI_PARAMETERS = "IPMI", Path("/sys/module/ipmi_watchdog/parameters")
-"""The identity that ipmi_watchdog reports, and the parameters of that module."""
+IPMI = "IPMI"
+"""The identity that ipmi_watchdog reports."""
 TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
 """The identities of the watchdogs that may reset the machine only when their timer has run out twice (docs/fencing.md)."""
 IDENTITIES = {"softdog": "Software Watchdog"}
@@ -73,12 +75,15 @@ class DeviceFile:
         self._descriptor: int | None = None
         self._adopted = False
         self._rounds = 1
+        self._ipmi = False
+        self._bmc_ms = 0
+        """With IPMI, the longest timeout that the BMC may have."""
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
         """Open the device, or take over `kept`. Raises EffectError if the device is missing, busy or unsuitable."""
         try:
             if kept is not None:
-                return self._adopt(kept)
+                return self._adopt(kept, timeout_ms)
             if self._module is not None and not os.path.exists(self._path):
                 _load(self._module)
             elif self._module is not None and self._path == USUAL and sysfs.attribute(sysfs.FIRST, "identity") in TWO_ROUNDS:
@@ -108,7 +113,8 @@ class DeviceFile:
     def shorten(self, timeout_ms: int) -> int:
         """Set a shorter timeout, and return the timeout that was read back. Raises EffectError."""
         try:
-            fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
+            self._set_timeout(-(-timeout_ms // 1000))
+            self._confirm_timeout()
             return self._reset_ms()
         except OSError as error:
             raise self._refusal("shorten", error) from error
@@ -120,9 +126,11 @@ class DeviceFile:
         """
         self.feed()
         try:
+            if self._ipmi:
+                return self._retime_bmc(timeout_ms // 1000)
             for seconds in range(timeout_ms // 1000 // self._rounds, 0, -1):
                 with contextlib.suppress(OSError):
-                    fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))
+                    self._set_timeout(seconds)
                     if self._reset_ms() <= timeout_ms:
                         break
             return self._reset_ms()
@@ -140,6 +148,12 @@ class DeviceFile:
             if error.errno not in UNKNOWN:
                 # Ignore only the error for an unsupported ioctl. `release` stops such a device with the magic close.
                 raise self._refusal("stop", error) from error
+        if self._ipmi:
+            timer = bmc.insist(partial(self._set, WDIOS_DISABLECARD), lambda timer: not timer.resets)
+            if timer is not None and timer.resets:
+                with contextlib.suppress(OSError):
+                    self._set(WDIOS_ENABLECARD)  # otherwise the driver would drop the next feeds
+                raise EffectError("stop", "the BMC refuses to stop its watchdog")
 
     def release(self) -> None:
         """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
@@ -157,13 +171,15 @@ class DeviceFile:
             whose = f"{REMEDIES[errno.EBUSY]}; or that program has died, and the machine will be reset"
             raise EffectError("take", f"{self._path} is already armed: {whose}")
 
-    def _adopt(self, kept: int) -> Taken:
+    def _adopt(self, kept: int, usual_ms: int) -> Taken:
         self._descriptor, self._adopted = kept, True
         os.set_inheritable(kept, False)
         _, identity = self._support()
         if identity != IPMI:
             with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
                 self._set(WDIOS_ENABLECARD)
+        else:
+            self._require_bmc_armed(usual_ms)
         return Taken(identity, self._reset_ms(), True, not _nowayout(kept), kept, rounds=self._rounds)
 
     def _arm(self, timeout_ms: int) -> Taken:
@@ -177,9 +193,38 @@ class DeviceFile:
         self._drop_pretimeout()
         with contextlib.suppress(OSError):  # the timeout may be fixed or out of range; the actual timeout is read back
             # Round up to whole seconds. Rounding down could make the timeout shorter than a restart of the daemon.
-            fcntl.ioctl(descriptor, WDIOC_SETTIMEOUT, NUMBER.pack(-(-timeout_ms // 1000)))
+            self._set_timeout(-(-timeout_ms // 1000))
         os.write(descriptor, FOOD)
+        if self._ipmi:
+            self._require_bmc_armed(timeout_ms)
+            self._confirm_timeout()
         return Taken(identity, self._reset_ms(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds)
+
+    def _require_bmc_armed(self, assumed_ms: int) -> None:
+        """Arm the BMC if it is stopped, and learn its timeout. `assumed_ms` counts if the BMC cannot be asked."""
+        timer = bmc.insist(partial(self._set, WDIOS_ENABLECARD), lambda timer: timer.resets)
+        if timer is not None and not timer.resets:
+            raise EffectError("take", "the BMC refuses to arm its watchdog: see `ipmitool mc watchdog get`")
+        self._bmc_ms = assumed_ms if timer is None else timer.timeout_ms
+
+    def _confirm_timeout(self) -> None:
+        """With IPMI, see that the BMC has the driver's timeout. Without its answer, the longer of old and new counts."""
+        if not self._ipmi:
+            return
+        asked_ms = self._ms(WDIOC_GETTIMEOUT)
+        timer = bmc.insist(partial(self._set_timeout, asked_ms // 1000), lambda timer: timer.timeout_ms == asked_ms)
+        self._bmc_ms = max(self._bmc_ms, asked_ms) if timer is None else timer.timeout_ms
+
+    def _retime_bmc(self, seconds: int) -> int:
+        """Take back a timeout that the BMC has not confirmed, or the reset could come much earlier than the core expects."""
+        self._set_timeout(seconds)
+        self._confirm_timeout()
+        if self._bmc_ms != seconds * 1000:
+            self._set_timeout(-(-self._bmc_ms // 1000))
+        return self._reset_ms()
+
+    def _set_timeout(self, seconds: int) -> None:
+        fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))
 
     def _drop_pretimeout(self) -> None:
         if self._pretimeout_ms():
@@ -197,10 +242,11 @@ class DeviceFile:
         options, _, identity = INFO.unpack(answer)
         name = identity.split(b"\0", 1)[0].decode("utf-8", "replace")
         self._rounds = 2 if name in TWO_ROUNDS else 1
+        self._ipmi = name == IPMI
         return options, name or self._path
 
     def _reset_ms(self) -> int:
-        return self._rounds * self._ms(WDIOC_GETTIMEOUT)
+        return max(self._rounds * self._ms(WDIOC_GETTIMEOUT), self._bmc_ms)
 
     def _ms(self, request: int) -> int:
         answer = fcntl.ioctl(self._open(), request, NUMBER.pack(0))
@@ -258,7 +304,7 @@ def _harmless(identity: str, options: int) -> str:
     """Return why the expiry of this watchdog does not stop the machine, or ''."""
     if options & WDIOF_ALARMONLY:
         return f"{identity} only raises an alarm and does not reset the machine (WDIOF_ALARMONLY)"
-    if identity == IPMI and sysfs.text(IPMI_PARAMETERS / "action") == "none":
+    if identity == IPMI and sysfs.text(bmc.PARAMETERS / "action") == "none":
         return "ipmi_watchdog does not reset the machine (action=none): load the module with action=reset"
     return ""
 

@@ -9,6 +9,7 @@ import pytest
 
 from lab import kernel_guest as guest
 from lab.kernel_guest import Told
+from lab.watchdog_bmc import busy_bmc
 
 
 @pytest.fixture(autouse=True)
@@ -82,7 +83,7 @@ def test_a_death_resets_the_machine_only_after_the_rest_is_over() -> None:
 
 def test_the_watchdog_of_ipmi() -> None:
     """QEMU's BMC resets the machine without the event WATCHDOG."""
-    told = guest.play("ipmi", bmc="timeout=10 pretimeout=3 preaction=pre_int preop=preop_panic")
+    told = guest.play("ipmi", bmc="timeout=10 pretimeout=3 preaction=pre_int preop=preop_panic", drivers="ipmi_devintf")
     again = r"timeout_ms=3000 adopted=yes"
     in_order(
         told,
@@ -98,6 +99,29 @@ def test_the_watchdog_of_ipmi() -> None:
     )
     assert "Kernel panic" not in told.console
     assert [name for name, _ in told.events] == ["guest-reset"], told
+
+
+def test_a_bmc_that_refuses_each_change_once_and_one_timeout_always(monkeypatch) -> None:
+    with busy_bmc(never_s=13) as options:
+        monkeypatch.setattr(guest, "BMC", options)
+        told = guest.play("busy_bmc", bmc="action=reset", drivers="ipmi_devintf")
+    assert told.lines == [
+        "armed=120000 bmc=120000",
+        "retimed=10000 bmc=10000",
+        "retimed=60000 bmc=60000",
+        "retimed=60000 bmc=60000",
+        "shortened=60000 bmc=60000",
+        "adopted=60000 bmc=60000",
+        "stopped=None bmc=stopped",
+        "adopted=refused bmc=stopped",
+    ], told.console
+
+
+def test_the_longest_timeout_counts_if_the_bmc_cannot_be_asked() -> None:
+    """The guest lacks ipmi_devintf."""
+    told = guest.play("busy_bmc", bmc="action=reset")
+    steps = ("armed", "retimed", "retimed", "retimed", "shortened", "adopted")
+    assert told.lines[:6] == [f"{step}=120000 bmc=None" for step in steps], told.console
 
 
 def test_the_watchdog_of_intels_chipset() -> None:
