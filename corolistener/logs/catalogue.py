@@ -420,8 +420,8 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "fence-refused": Entry(
         WARNING,
-        "The result of a fence agent was not accepted, for the reason shown.",
-        "Test the agent with `corolistener fence --test NODE`.",
+        "A fence agent was cancelled, or its result was not accepted, for the reason shown.",
+        "If it has failed, test the agent with `corolistener fence --test NODE`.",
         fields=("node", "why"),
     ),
     "fenced": Entry(INFO, "A node has been switched off.", fields=("node",)),

@@ -4,7 +4,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from corolistener.core.fencing import start_grace
+from corolistener.core.fencing import agents, start_grace
 from corolistener.core.ledger import resignation
 from corolistener.core.membership import uplink
 from corolistener.core.vms import abandonment, watchdog
@@ -35,6 +35,12 @@ CASES = {
         "nodes 2 two_node; vms agents",
         "fault port-down n1; advance 15s",
         (uplink, "doubted_ms", lambda s, now: 0),
+        "node 2 loses its power .is switched off",
+    ),
+    "an agent runs on without a quorum": Case(
+        "nodes 3; vms agents",
+        "agent n2 works 4s; cut n2; advance 1s; daemon-kill n3; advance 10s",
+        (agents, "cancel_needless", lambda s, now: None),
         "node 2 loses its power .is switched off",
     ),
     "a timer frees locks that no node waits for": Case(

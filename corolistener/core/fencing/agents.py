@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, drill_results, proofs, side, start_grace, vm_witness
+from corolistener.core.fencing import alone, drill_results, kinds, proofs, side, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -18,17 +18,22 @@ WHY_MOST = 300
 
 
 def proceed(s: FencingScope, now: Instant) -> None:
-    """Cancel the fencing of nodes that have returned. On the master, fence lost nodes unless the cluster is in a panic, or
+    """Cancel the agents whose reason has ended. On the master, fence lost nodes unless the cluster is in a panic, or
     the proof could not be committed."""
-    cancel_for_returned(s)
+    cancel_needless(s, now)
     if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
     elif (sync.halves(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
         return  # the master keeps its lease until the new ring has been counted, but may be the part that loses
-    elif not (replication.stranded(s) or replication.enough(s, {*s.group.present, *s.group.pending})):
-        return  # a minority that is quorate by the device's votes
+    elif _too_few(s):
+        return
     elif s.replica.ledger.panic is None and not settings_row.outdated(s):
         fence_lost(s, now)
+
+
+def _too_few(s: FencingScope) -> bool:
+    """Return whether the members could not commit a proof. A quorum also counts a device, and nodes without a daemon."""
+    return not (replication.stranded(s) or replication.enough(s, s.group.present))
 
 
 def deadline(s: FencingScope) -> list[Instant]:
@@ -88,6 +93,7 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
         if proofs.needless(s, node) or vm_witness.holds(s, node, now):
             return
         attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
+        attempt.ordered = node in fencing.requested or node in s.drill.struck
         s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
         s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
 
@@ -97,17 +103,32 @@ def _proves(s: FencingScope, node: NodeId) -> bool:
     return bool(s.fencing.about(node, s.replica.ledger.known[node].boot, proofs.accepted(s, node)))
 
 
-def cancel_for_returned(s: FencingScope) -> None:
-    """Cancel the fencing of nodes that have returned.
-
-    Fencing is no longer needed, and would force these nodes to boot again. Without the cancellation, a node that boots before
-    its fence agent finishes would be switched off repeatedly.
-    """
+def cancel_needless(s: FencingScope, now: Instant) -> None:
+    """Cancel each running agent that would take a node's power, and let nothing run by that."""
     for node, attempt in sorted(s.fencing.attempts.items()):
-        if attempt.ticket is not None and not attempt.cancelled and presence.here(s, node):
+        if attempt.ticket is not None and not attempt.cancelled and (why := _why_needless(s, node, attempt, now)):
             attempt.cancelled = True
-            s.out.note(NoteCode.FENCE_REFUSED, node=node, why="returned")
+            s.out.note(NoteCode.FENCE_REFUSED, node=node, why=why)
             s.out.do(CancelFence(s.out.ticket(), node))
+
+
+def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> str:
+    """Return what has ended the reason for an agent, or ''.
+
+    A timeout does not end it: the node may hang, or keep the images of its suspended VMs locked.
+    """
+    if presence.here(s, node):
+        return "returned"  # otherwise a node that boots faster than its agent would be switched off after every boot
+    if attempt.ordered:
+        return ""
+    proof = s.replica.ledger.proven(node)
+    if proof is not None and not kinds.KINDS[proof.kind].needs_clock:
+        return "proven"
+    if s.replica.ledger.panic is not None:
+        return "panic"
+    if not s.lease.valid(now) or (s.quorate and s.group.settled and _too_few(s)):
+        return "no-quorum"
+    return ""
 
 
 def _judge(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> None:

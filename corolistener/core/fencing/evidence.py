@@ -17,7 +17,8 @@ class Attempt:
     """The progress of fencing a node, valid for one boot id: the fence agent is running, has succeeded, or waits for a retry.
 
     - `done_at`: when the agent reported that the node is off.
-    - `cancelled`: True if the agent was cancelled because the node returned.
+    - `cancelled`: True if the agent was cancelled because its reason has ended.
+    - `ordered`: True if an operator wants the node off, whatever the cluster needs.
     - `why`: why the last attempt failed; '' if no attempt has failed.
     """
 
@@ -27,6 +28,7 @@ class Attempt:
     retry_at: Instant = Instant(0)
     done_at: Instant | None = None
     cancelled: bool = False
+    ordered: bool = False
     why: str = ""
 
 
@@ -107,6 +109,8 @@ class Fencing:
     def request(self, node: NodeId) -> None:
         """Record an operator's request to fence this lost node."""
         self.requested.add(node)
+        if node in self.attempts:
+            self.attempts[node].ordered = True
 
     def spare(self, nodes: Iterable[NodeId], until: Instant) -> None:
         """Delay the fencing of these nodes, in case they are lost before `until`."""

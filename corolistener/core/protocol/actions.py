@@ -512,7 +512,7 @@ class Fence:
 
 @dataclass(frozen=True, slots=True)
 class CancelFence:
-    """Cancel fencing of a node that has rejoined. Power it on if an agent may have powered it off. Lane `fence:NODE`."""
+    """Cancel the needless fencing of a node. Power it on if an agent may have powered it off. Lane `fence:NODE`."""
 
     ticket: Ticket
     node: NodeId

@@ -35,6 +35,8 @@ END_S = 4.0
 """Maximum time needed to terminate a program after its timeout has expired (host/programs)."""
 METADATA_S, METADATA_BYTES = 10.0, 1 << 16
 """The limits for an agent's metadata. METADATA_BYTES is the capacity of a pipe."""
+LATE_OFF_S = 20.0
+"""How long a device may need for a command that a cancelled agent has sent: the default `power_timeout` of fence agents."""
 ON, OFF = 0, 2
 POWERLESS = "does not cut the power, so its success proves nothing: use an agent for a BMC or a PDU, or a watchdog"
 MISTAKE, USAGE = "Failed: ", "Please use '-h' for usage"
@@ -124,6 +126,7 @@ class FenceAgents:
         self._programs = Programs()
         self._turns: dict[NodeId, asyncio.Lock] = {}
         self._rising: dict[NodeId, asyncio.Task[None]] = {}
+        self._second_looks: dict[NodeId, asyncio.Task[None]] = {}
         self._at_work: dict[NodeId, Level] = {}
 
     def configure(self, agents: Sequence[Agent], names: Mapping[NodeId, str]) -> None:
@@ -132,7 +135,7 @@ class FenceAgents:
 
     async def close(self) -> None:
         """Cancel all power-on attempts in progress, and log each of them. The fenced nodes stay off."""
-        for node in list(self._rising):
+        for node in {*self._rising, *self._second_looks}:
             await self._stay_down(node)
         self._programs.close()
 
@@ -172,7 +175,9 @@ class FenceAgents:
         node = action.node
         if isinstance(action, CancelFence):
             async with self._turns.setdefault(node, asyncio.Lock()):
-                self._raise(self._at_work.pop(node, []), node)
+                if level := self._at_work.pop(node, []):
+                    self._raise(level, node)
+                    self._second_looks[node] = asyncio.create_task(self._look_again(level, node))
             return Outcome(Result.DONE)
         if node == self._me:
             raise EffectError("Fence", "a node cannot fence itself")
@@ -362,8 +367,19 @@ class FenceAgents:
             self._rising[node] = asyncio.get_running_loop().create_task(rise(agents))
             self._rising[node].add_done_callback(lambda _: self._rising.pop(node))
 
+    async def _look_again(self, level: Level, node: NodeId) -> None:
+        """Power on a node that a cancelled agent's command has switched off late. The first power-on found it still on."""
+        await asyncio.sleep(LATE_OFF_S)
+        try:
+            if agents := [agent for agent in level if agent.then == "on"]:
+                await self.restore(agents, node)
+        except EffectError as error:
+            self._tell("power-on-failed", {"node": str(node), "why": error.why})
+
     async def _stay_down(self, node: NodeId) -> None:
         """Cancel a running attempt to power the node on. Otherwise the attempt could complete after the next power-off."""
+        if (look := self._second_looks.pop(node, None)) is not None and look.cancel():
+            await asyncio.wait((look,))
         if (task := self._rising.get(node)) is not None and task.cancel():
             self._tell("power-on-failed", {"node": str(node), "why": "given up"})
             await asyncio.wait((task,))

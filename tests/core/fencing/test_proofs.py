@@ -147,10 +147,12 @@ def test_whatever_falls_due_is_considered() -> None:
 
 def test_an_agent_is_told_once_to_give_up_a_node_that_is_back() -> None:
     s = acting().state
+    s.quorum.expected = 3
+    s.quorum.votes = dict.fromkeys((ME, OTHER, GONE), 1)
     s.fencing.attempts = {OTHER: Attempt("boot-2", Ticket(7)), GONE: Attempt("boot-3", Ticket(8))}
-    agents.cancel_for_returned(s)
+    agents.cancel_needless(s, NOW)
     assert [each for each in s.out.take() if isinstance(each, CancelFence)] == [CancelFence(Ticket(1), OTHER)]
-    agents.cancel_for_returned(s)
+    agents.cancel_needless(s, NOW)
     assert s.out.take() == []
 
 

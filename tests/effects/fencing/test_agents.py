@@ -451,6 +451,22 @@ def test_a_node_that_is_spared_is_switched_on_if_it_may_just_have_been_switched_
     assert stage.calls() == calls
 
 
+def test_a_spared_node_that_goes_off_late_is_switched_on_again(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corolistener.effects.fencing.agents.LATE_OFF_S", 0.1)
+    effect = stage.effect(stage.agent(f"case $action in off) {DIES};; status) exit 2;; esac", then="on"))
+
+    async def story() -> None:
+        fencing = asyncio.create_task(effect.perform(act()))
+        await eventually(lambda: len(stage.pids()) == 2)
+        fencing.cancel()
+        await effect.perform(CancelFence(Ticket(2), TWO))
+        await eventually(lambda: stage.calls().count("agent on") == 2)
+        await effect.close()
+
+    asyncio.run(story())
+    assert sorted(stage.calls()) == ["agent off", "agent on", "agent on", "agent status"]
+
+
 def test_a_node_that_nobody_is_switching_off_is_spared_by_doing_nothing(stage: Stage) -> None:
     effect = stage.effect(stage.agent("", then="on"))
 

@@ -6,6 +6,7 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
   sim/checkers/progress then demands that this side runs the VM, if it fits.
 - Such a side has begun to take over: by a fence agent, a poison request, a stored proof or a placement. It may have failed
   since, or the node may have returned.
+- A master runs an agent, and cannot know yet that a daemon of its quorum has failed. It must cancel the agent when it can.
 - An operator or the VM's user caused it: `fence`; a stop or a second instance of the VM; a migration whose target has failed,
   or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
   keeps its node from the quorum.
@@ -26,7 +27,7 @@ from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Known
-from corolistener.core.protocol.actions import Fence, MigrateVm, ResumeVm, StopVm, TicketedAction
+from corolistener.core.protocol.actions import CancelFence, Fence, MigrateVm, ResumeVm, StopVm, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Records, VmRule
@@ -61,7 +62,8 @@ class HarmChecker(VmRule):
     - `stalled`: the same for a fault of its daemon, corosync, service or block, or an order to leave without a quorum.
     - `unflushed`: for each node, the last time at which it had pending writes or no storage, in too long an outage.
     - `united`: for each node, the last time at which it was in the only side.
-    - `fenced`: the nodes whose last fence was justified when its agent was started.
+    - `fenced`: the nodes whose last fence was justified when its agent was started, or was cancelled in time.
+    - `fencer`: for each node, the node that last started an agent against it.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
     - `resumed`: when each node last began to resume each VM.
@@ -81,6 +83,7 @@ class HarmChecker(VmRule):
         self.unflushed: dict[NodeId, int] = {}
         self.united: dict[NodeId, int] = {}
         self.fenced: set[NodeId] = set()
+        self.fencer: dict[NodeId, NodeId] = {}
         self.forfeit: set[Instance] = set()
         self.moving: dict[VmName, Move] = {}
         self.resumed: dict[tuple[NodeId, VmName], int] = {}
@@ -169,8 +172,11 @@ class HarmChecker(VmRule):
         elif isinstance(action, Fence):
             self._record()
             self.fenced.discard(action.node)
+            self.fencer[action.node] = machine.id
             if self._power_may_go(action.node) or self._just_back(action.node):
                 self.fenced.add(action.node)
+        elif isinstance(action, CancelFence) and self._may_fence(action.node):
+            self.fenced.add(action.node)  # the agent may have sent its command
         elif isinstance(action, StopVm) and self.world.xapi is None:
             return self._destroys(machine.id, action.name)
         return None
@@ -291,9 +297,12 @@ class HarmChecker(VmRule):
             instances = self.vm_world.nodes[node].hypervisor.instances
             lost = [name for name, each in sorted(instances.items()) if not self._memory_may_go(node, each)]
             return f"node {node} is shut down, and its guest {lost[0]} is not" if lost else None
-        if self._power_may_go(node) or (node in self.fenced if "agent" in how else self._must_bite(node)):
+        if self._power_may_go(node) or (self._may_fence(node) if "agent" in how else self._must_bite(node)):
             return None
         return f"node {node} loses its power ({how}), {NO_HEIR}"
+
+    def _may_fence(self, node: NodeId) -> bool:
+        return node in self.fenced or (node in self.fencer and self.sides.misled(self.fencer[node], node))
 
     def _host_loses_power(self, xapi: Xapi, node: NodeId, how: str) -> str | None:
         """Judge in xapi mode, where only a reset ends the VMs of a host. So the watchdog's timeout limits every outage."""

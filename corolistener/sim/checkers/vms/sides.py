@@ -3,6 +3,8 @@
 The answers come from the simulated machines and their disks. They do not depend on what a core believes.
 """
 
+from collections.abc import Collection
+
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.health import MET_MS
 from corolistener.sim.corosync.totem import LOSS_MS
@@ -24,6 +26,8 @@ class Sides:
     - `awaited`: the nodes that have been absent since a quorum returned, each with the end of its grace.
     - `unplugged`: for each node, the last time at which its public link was dead.
     - `deserted`: the nodes that have lost their quorum only because other daemons were asked to leave.
+    - `paused_at`: for each node, the last time at which its daemon was paused.
+    - `trusted`: for each node, until when the daemons of its ring may believe that its daemon runs.
     """
 
     def __init__(self, world: World) -> None:
@@ -36,11 +40,14 @@ class Sides:
         self.awaited: dict[NodeId, int] = {}
         self.unplugged: dict[NodeId, int] = {}
         self.deserted: set[NodeId] = set()
+        self.paused_at: dict[NodeId, int] = {}
+        self.trusted: dict[NodeId, int] = {}
 
     def look(self) -> None:
         """Update all records."""
         world, now = self.world, self.world.heap.now
         self._note_links(now)
+        self._note_daemons(now)
         found = self._find()
         if found != self.now:
             self._changed(found)
@@ -58,6 +65,26 @@ class Sides:
             proven_at = now - world.options.timing.lease_ms + SLACK_MS
             self.unplugged = {node: at for node, at in self.unplugged.items() if at > proven_at}
 
+    def _note_daemons(self, now: int) -> None:
+        """Only a lease's end reveals a paused daemon. An intact ring reports a dead daemon at once."""
+        world = self.world
+        for node, corosync in world.totem.nodes.items():
+            if self._runs(node):
+                self.trusted[node] = now + world.options.timing.lease_ms + SLACK_MS
+            elif node in world.daemons and world.daemons[node].paused:
+                self.paused_at[node] = now
+            elif world.totem.lives(corosync.ring):
+                self.trusted[node] = min(self.trusted.get(node, 0), now + SLACK_MS)
+
+    def misled(self, master: NodeId, lost: NodeId) -> bool:
+        """Return whether the master would have a side without `lost`, but for a failed daemon that it cannot know of yet."""
+        now = self.world.heap.now
+        if not self._runs(master) or self.includes(master) or now < self.awaited.get(lost, 0):
+            return False
+        ring = self.world.totem.nodes[master].ring
+        group = [node for node in ring.nodes if node != lost and now <= self.trusted.get(node, 0)]
+        return not all(map(self._runs, group)) and self._quorate(group)
+
     def _find(self) -> list[Side]:
         world = self.world
         rings = filter(world.totem.lives, dict.fromkeys(corosync.ring for corosync in world.totem.nodes.values()))
@@ -68,7 +95,7 @@ class Sides:
         daemon = self.world.daemons.get(node)
         return daemon is not None and daemon.responsive and daemon.connected and node not in self.world.totem.strangers
 
-    def _quorate(self, group: Side) -> bool:
+    def _quorate(self, group: Collection[NodeId]) -> bool:
         """Return whether these daemons have the votes, or are all the nodes in sync."""
         world, first = self.world, next(iter(group), None)
         if first is None:
@@ -86,7 +113,8 @@ class Sides:
     def _changed(self, found: list[Side]) -> None:
         world, now, timing = self.world, self.world.heap.now, self.world.options.timing
         members = {node for side in found for node in side}
-        if found and not self.now and now > self.quorate_at + timing.lease_ms + LOSS_MS[2] + MET_MS:
+        awake_at = min((self.paused_at.get(node, 0) for node in members), default=0)  # a paused daemon sees no outage
+        if found and not self.now and now > max(self.quorate_at, awake_at) + timing.lease_ms + LOSS_MS[2] + MET_MS:
             self.awaited = dict.fromkeys(world.machines, now + timing.start_grace_ms - SLACK_MS)
         self.awaited = {node: until for node, until in self.awaited.items() if node not in members}
         for side in self.now:
