@@ -1144,7 +1144,7 @@ CATALOGUE: dict[str, Entry] = {
     "nfs-locks-stay": Entry(
         WARNING,
         "The NFS server could not be told that a lost node has restarted. Its VMs may wait for the end of the server's lease.",
-        "Mend what `why` names. See docs/storage.md.",
+        "Mend what `why` names. A node that answers a ping keeps its locks on purpose. See docs/storage.md.",
         fields=("node", "why"),
     ),
     "watchdog-starves": Entry(

@@ -8,15 +8,23 @@ from corolistener.core.model.rows import Known
 
 ISOLATES = "isolates"
 CLIENTS = "nfs"
+ADDRESSES = "nfs_addresses"
+UNWATCHED = "nfs_unwatched"
 
 
-def offer(isolating: bool, clients: Iterable[tuple[str, str]]) -> Later:
-    """Return the fields for `Known.later`. `clients`: storages, each with the node's name on its NFS server."""
+def offer(
+    isolating: bool, clients: Iterable[tuple[str, str]], addresses: tuple[str, ...] = (), unwatched: tuple[str, ...] = ()
+) -> Later:
+    """Return the fields for `Known.later`. The last three arguments are as in `IsolationConfig`."""
     fields = []
     if isolating:
         fields.append((ISOLATES, "true"))
     if names := dict(clients):
         fields.append((CLIENTS, json.dumps(names, sort_keys=True)))
+    if addresses:
+        fields.append((ADDRESSES, json.dumps(addresses)))
+    if unwatched:
+        fields.append((UNWATCHED, json.dumps(unwatched)))
     return tuple(fields)
 
 
@@ -28,6 +36,12 @@ def isolates(known: Known) -> bool:
 def clients_of(known: Known) -> dict[str, str]:
     """Return the node's name on the NFS server of each storage."""
     found: dict[str, str] = json.loads(dict(known.later).get(CLIENTS, "{}"))
+    return found
+
+
+def listed(known: Known, field: str) -> list[str]:
+    """Return ADDRESSES or UNWATCHED. Release 0.4.0 announces neither."""
+    found: list[str] = json.loads(dict(known.later).get(field, "[]"))
     return found
 
 

@@ -306,6 +306,8 @@ class IsolationConfig:
     - `shares`: the storages that can be blocked, each with the verified name of this node on its NFS server.
     - `obstacle`: why the machine cannot isolate, or ''.
     - `restarting`: True if the daemon is about to restart.
+    - `addresses`: the addresses from which this node reaches the servers of `shares`.
+    - `unwatched`: those of `shares` whose server does not hold the heartbeat disk.
     """
 
     short_ms: int
@@ -314,6 +316,8 @@ class IsolationConfig:
     shares: tuple[tuple[str, str], ...] = ()
     obstacle: str = ""
     restarting: bool = False
+    addresses: tuple[str, ...] = ()
+    unwatched: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

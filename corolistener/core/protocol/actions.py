@@ -480,7 +480,16 @@ class ReportRestart:
     clients: tuple[tuple[str, str], ...]
 
 
-IsolationAction = Isolate | EndIsolation | ReportRestart
+@dataclass(frozen=True, slots=True)
+class PingHost:
+    """Ping a lost node. The result is DONE only if none of its addresses answers. Lane `restart:NODE`."""
+
+    ticket: Ticket
+    node: NodeId
+    addresses: tuple[str, ...]
+
+
+IsolationAction = Isolate | EndIsolation | ReportRestart | PingHost
 
 
 @dataclass(frozen=True, slots=True)

@@ -31,6 +31,7 @@ from corolistener.core.protocol.actions import (
     MendConfig,
     MigrateVm,
     NoteAbstention,
+    PingHost,
     PingVms,
     PrepareConfig,
     ReadConfig,
@@ -126,7 +127,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "belongings"
         case SetVolumes() | FreeDisks():
             return "volumes"
-        case Isolate() | EndIsolation() | ReportRestart():
+        case Isolate() | EndIsolation() | ReportRestart() | PingHost():
             return "isolation"
         case Fence() | CancelFence() | PingVms():
             return "fence"
@@ -161,7 +162,7 @@ def lane_of(action: TicketedAction) -> str:
             return f"ping:{action.node}"
         case FreeDisks():
             return "release"
-        case ReportRestart():
+        case ReportRestart() | PingHost():
             return f"restart:{action.node}"
         case AccessStateFile():
             return "xapi:file"

@@ -208,6 +208,7 @@ class LostLocks:
     - `proven_at`: for each of these nodes, the version of the ledger in which this node first saw its proof.
     - `asked`: the VMs for which the storage hook was asked, each with its holder. `ticket`: that action, while in flight.
     - `reports`: the last report of each such node's restart to NFS servers. `report_at`: when a failed one is repeated.
+    - `pings`: the pings in flight that precede a report. `quiet_until`: until when a node's unanswered ping allows the report.
     """
 
     holders: dict[VmName, NodeId] = field(default_factory=dict)
@@ -216,6 +217,8 @@ class LostLocks:
     ticket: Ticket | None = None
     reports: dict[NodeId, ReportRestart] = field(default_factory=dict)
     report_at: Instant = Instant(0)
+    pings: dict[Ticket, NodeId] = field(default_factory=dict)
+    quiet_until: dict[NodeId, Instant] = field(default_factory=dict)
 
 
 Key = tuple[str, str]

@@ -53,7 +53,9 @@ class Isolating:
         short_ms = min(usual_ms, _as_armed(fencing.isolation_watchdog_ms, rounds))
         ability = self.effect.ability
         shares = tuple((storage, share.client) for storage, share in sorted(ability.shares.items()))
-        return IsolationConfig(short_ms, usual_ms, rounds, shares, ability.obstacle, self.restarting)
+        return IsolationConfig(
+            short_ms, usual_ms, rounds, shares, ability.obstacle, self.restarting, ability.sources, ability.unwatched
+        )
 
     async def beat(self, disk: Heartbeat, action: BeatDisk) -> Outcome:
         """Beat on the disk, past the block if necessary."""

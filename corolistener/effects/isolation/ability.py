@@ -27,12 +27,20 @@ class Ability:
     - `heartbeat`: the heartbeat file and the user that may write to it, if the block would cut it off too.
     - `obstacle`: why no isolation is possible, or ''.
     - `unsafe`: the servers that have failed their trial. They are not tried again.
+    - `sources`: the addresses from which this machine reaches the servers of `shares`.
     """
 
     shares: dict[str, Share] = field(default_factory=dict)
     heartbeat: tuple[Share, User] | None = None
     obstacle: str = "its shares are not verified yet"
     unsafe: frozenset[Server] = frozenset()
+    sources: tuple[str, ...] = ()
+
+    @property
+    def unwatched(self) -> tuple[str, ...]:
+        """The storages whose server does not hold the heartbeat file."""
+        watched = None if self.heartbeat is None else self.heartbeat[0].server
+        return tuple(sorted(storage for storage, share in self.shares.items() if share.server != watched))
 
 
 async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str]) -> Ability:
@@ -62,7 +70,13 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
         await detached(partial(_examine_processes, uuids, addresses))
     except OSError as error:
         obstacle = error.strerror or str(error)
-    return Ability(shares, heartbeat, obstacle, unsafe)
+    sources = await detached(partial(_sources, [storages[each] for each in shares]))
+    return Ability(shares, heartbeat, obstacle, unsafe, sources)
+
+
+def _sources(paths: Collection[str]) -> tuple[str, ...]:
+    options = {each.partition("=") for path in paths for each in storage_probe.mount_of(path).options}
+    return tuple(sorted(value for name, _, value in options if name == "clientaddr"))
 
 
 async def _verify(share: Share, unsafe: Collection[Server]) -> None:

@@ -16,10 +16,10 @@ from typing import TypeVar
 
 import msgspec
 
-from corolistener.core.protocol.actions import EndIsolation, Isolate, IsolationAction, ReportRestart
+from corolistener.core.protocol.actions import EndIsolation, Isolate, IsolationAction, PingHost, ReportRestart
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.isolated import IsolatedVms
-from corolistener.effects.isolation import ability, block, freezer, reconnection
+from corolistener.effects.isolation import ability, block, freezer, life_signs, reconnection
 from corolistener.effects.isolation.ability import CALL_S, Ability
 from corolistener.errors import EffectError
 from corolistener.host import files, storage_probe, threads
@@ -98,6 +98,8 @@ class IsolationEffect:
                 case EndIsolation():
                     await self._alone(self._end)
                     self.open()
+                case PingHost():
+                    await life_signs.refuse_living(action.addresses)
                 case ReportRestart():
                     await self._report(action)
         except OSError as error:

@@ -17,6 +17,7 @@ from corolistener.core.protocol.actions import (
     KillNode,
     MarkVm,
     MigrateVm,
+    PingHost,
     PingVms,
     ReadDefinition,
     ReportRestart,
@@ -92,6 +93,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             | KeepDefinitions()
             | ReadDefinition()
             | PingVms()
+            | PingHost()
             | SetVolumes()
             | SteerMigration()
             | SaveCopy()

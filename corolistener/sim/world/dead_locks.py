@@ -1,13 +1,15 @@
 """Image locks that outlive their machine (`vms locks=90s`), and the storage hook that ends them (`vms release`)."""
 
-from corolistener.core.protocol.actions import FreeDisks
+from corolistener.core.protocol.actions import FreeDisks, PingHost, ReportRestart
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.engine.ports import Cancel, Finish
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.world.nodes import Nodes
+from corolistener.sim.world.storage import Path
 
 RELEASE_MS = 700
+PING_MS = 200
 
 
 class DeadLocks:
@@ -33,6 +35,23 @@ class DeadLocks:
         if hypervisor.isolated is None:
             return True
         return not hypervisor.forgotten and self.world.heap.now < hypervisor.isolated_at + self.lock_ms
+
+    def start(self, caller: NodeId, action: PingHost | ReportRestart, path: Path, finish: Finish) -> None:
+        """Carry out an action about the machine that has this path."""
+        if isinstance(action, PingHost):
+            self._ping(caller, path, finish)
+        else:
+            outcome = self.report_restart(caller, path.hypervisor)
+            self.world.heap.after(0, lambda: finish(outcome))
+
+    def _ping(self, caller: NodeId, path: Path, finish: Finish) -> None:
+        """A machine answers on the networks of the ring and of the storage."""
+        lost = path.hypervisor
+        reached = path.wire != "hangs" or self.world.totem.hears(caller, lost.node)
+        outcome = Outcome(Result.DONE)
+        if reached and self.world.machines[lost.node].powered and not lost.frozen:
+            outcome = Outcome(Result.FAILED, "the node answers a ping")
+        self.world.heap.after(PING_MS, lambda: finish(outcome))
 
     def report_restart(self, caller: NodeId, lost: Hypervisor) -> Outcome:
         """End all locks of a machine. With the fault `activate-fails`, the server refuses."""

@@ -51,6 +51,7 @@ class VmOptions:
     - `lvm`: True if each VM has a logical volume that needs activation.
     - `state`: True if each VM has a TPM and a snapshot.
     - `isolation_ms`: the watchdog's timeout while a node can isolate its VMs; 0 if no node does.
+    - `disk_elsewhere`: True if the heartbeat disk is not on the NFS server of the storage.
     """
 
     watchdog_ms: int = 10_000
@@ -78,6 +79,7 @@ class VmOptions:
     lvm: bool = False
     state: bool = False
     isolation_ms: int = 0
+    disk_elsewhere: bool = False
     progress: bool = False
     tolerate: int = 0
     refuses_overcommit: bool = True
@@ -105,7 +107,8 @@ class VmOptions:
     def isolation_of(self, node: NodeId) -> IsolationConfig | None:
         if not self.isolation_ms:
             return None
-        return IsolationConfig(self.isolation_ms, self.watchdog_ms, shares=((STORAGE, f"client {node}"),))
+        unwatched = (STORAGE,) if self.disk_elsewhere else ()
+        return IsolationConfig(self.isolation_ms, self.watchdog_ms, shares=((STORAGE, f"client {node}"),), unwatched=unwatched)
 
     def memory_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
@@ -147,7 +150,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
-    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s]`
+    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -172,6 +175,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         lvm="lvm" in named,
         state="state" in named,
         isolation_ms=span_ms(named.get("isolation", "off")) or 0,
+        disk_elsewhere="disk-elsewhere" in named,
         progress="progress" in named,
         tolerate=int(named.get("tolerate", 0)),
         refuses_overcommit="only-warn" not in named,

@@ -25,6 +25,7 @@ from corolistener.core.protocol.actions import (
     Isolate,
     MarkVm,
     MigrateVm,
+    PingHost,
     PingVms,
     ReportRestart,
     ResumeVm,
@@ -239,8 +240,8 @@ class VmWorld:
                 return self.volumes.start(machine.id, action, answer)
             case Isolate() | EndIsolation():
                 Isolator(node.path).start(action, answer)
-            case ReportRestart(node=lost):
-                world.heap.after(0, partial(answer, self.volumes.locks.report_restart(machine.id, self.nodes[lost].hypervisor)))
+            case PingHost(node=lost) | ReportRestart(node=lost):
+                self.volumes.locks.start(machine.id, action, self.nodes[lost].path, answer)
             case PingVms():
                 self.pings.start(action, machine.hung, answer)
             case CancelFence():

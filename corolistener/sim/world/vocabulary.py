@@ -24,7 +24,7 @@ VM = f"{POLICY} memory= cpus= order= uuid= needs= storage="
 VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"
     " witness= lvm storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
-    " balance=rules balance=memory hold-off= overcommit= state isolation="
+    " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere"
 )
 NODES = (
     "priority= replication= seed= later= keep database commits= two_node xapi xapi= repeats= votes= expected= device= disk"

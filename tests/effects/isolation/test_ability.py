@@ -52,3 +52,10 @@ def test_a_busy_server_is_tried_again(nas):
     assert KERNEL not in nas.named
     nas.manner = "linux"
     assert examined(found).shares
+
+
+def test_the_heartbeat_watches_only_the_shares_of_its_server():
+    near = Share(("192.0.2.10", 2049), "/a", KERNEL)
+    shares = {"a": near, "b": near._replace(path="/b"), "far": near._replace(server=("192.0.2.11", 2049))}
+    assert ability.Ability(shares, (near, ability.User())).unwatched == ("far",)
+    assert ability.Ability(shares).unwatched == ("a", "b", "far")

@@ -84,6 +84,23 @@ def test_a_survivor_ends_the_locks_of_a_dead_node(real):
     assert not before.logged("vm-failed", *before.others), "no start has met a lock"
 
 
+def test_a_node_keeps_its_locks_while_its_address_answers(real):
+    """The NAS answers for the node, because a host of the rack does not boot before its proof."""
+    before = Before(real)
+    address = f"{before.holder.address()}/32 dev lo"
+    before.holder.power_off()
+    real.storage.server.sh(f"ip address add {address}")
+    try:
+        for node in before.others:
+            node.sh("ip neighbour flush all")
+        before.await_log("nfs-locks-stay", *before.others)
+        assert not before.logged("nfs-locks-ended", *before.others)
+    finally:
+        real.storage.server.sh(f"ip address delete {address}")
+    before.await_log("nfs-locks-ended", *before.others)
+    before.await_boot_of_guest()
+
+
 def test_a_cable_returns_before_the_proof(real):
     before = Before(real)
     before.holder.cut(RING)

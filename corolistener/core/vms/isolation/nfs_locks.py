@@ -9,7 +9,7 @@ from corolistener.core.disk import beats
 from corolistener.core.fencing import offers
 from corolistener.core.membership import admission
 from corolistener.core.model.config import ProofKind
-from corolistener.core.protocol.actions import ReportRestart, Until
+from corolistener.core.protocol.actions import PingHost, ReportRestart, Until
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
@@ -18,6 +18,8 @@ from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, Ticket
 
 RETRY_MS = 2000
+FRESH_MS = 500
+"""How long an unanswered ping counts. The node may boot at any time."""
 
 
 def proceed(s: VmsScope, now: Instant) -> None:
@@ -28,21 +30,39 @@ def proceed(s: VmsScope, now: Instant) -> None:
         return
     for node in locks.proven_at:
         silent_at = _silent_at(s, node)
-        if silent_at is None or now < max(silent_at, locks.report_at):
+        if silent_at is None or now < silent_at or node in locks.pings.values():
             continue
         clients = _awaited(s, node, now)
         reported = locks.reports[node].clients if node in locks.reports else ()
-        if clients.difference(reported):
+        if clients.issubset(reported):
+            continue
+        if now < locks.quiet_until.pop(node, now):
             until = Until(s.group.ring, s.lease.ends or now)
             locks.reports[node] = ReportRestart(s.out.ticket(Owner.NFS_LOCKS), until, node, tuple(sorted(clients)))
             s.out.do(locks.reports[node])
+        elif now >= locks.report_at:
+            _ping(s, node)
+
+
+def _ping(s: VmsScope, node: NodeId) -> None:
+    """A node that has booted without corosync has no heartbeat, but may hold new locks under its old name."""
+    addresses = offers.listed(s.replica.ledger.known[node], offers.ADDRESSES)
+    if (entry := s.entry(node)) is not None:
+        addresses.append(entry.address)
+    ticket = s.out.ticket(Owner.NFS_LOCKS)
+    s.locks.pings[ticket] = node
+    s.out.do(PingHost(ticket, node, tuple(addresses)))
+
+
+def _was_switched_off(s: VmsScope, node: NodeId) -> bool:
+    proof = s.replica.ledger.proven(node)
+    return proof is not None and proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR)
 
 
 def _silent_at(s: VmsScope, node: NodeId) -> Instant | None:
     """Return from when the node counts as off, or as cut from the storage; None if this node cannot tell."""
-    proof = s.replica.ledger.proven(node)
     moved_at = s.disk.moved.get(node, Instant(0))
-    if proof is not None and proof.kind in (ProofKind.AGENT, ProofKind.OPERATOR):
+    if _was_switched_off(s, node):
         return Instant(moved_at + beats.late_ms(s))
     if s.config.disk is None or s.disk.why:
         return None
@@ -51,12 +71,13 @@ def _silent_at(s: VmsScope, node: NodeId) -> Instant | None:
 
 def _awaited(s: VmsScope, node: NodeId, now: Instant) -> set[tuple[str, str]]:
     """Return the node's names on the storages on which a VM or a drill of this node waits for its locks."""
+    clients = _clients(s, node) if _was_switched_off(s, node) else _watched_clients(s, node)
     if node in s.drill.struck and s.drill.sender == s.me and image_locks.is_proven(s, node):
-        return set(_clients(s, node).items())
+        return set(clients.items())
     rows = (s.replica.ledger.placements[name] for name, holder in s.locks.holders.items() if holder == node)
     waiting = (row for row in rows if image_locks.may_release(s, row, node) and image_locks.left_ms(s, row, node, now))
     storages = {storage for row in waiting for storage in row.vm.storages}
-    return {(storage, name) for storage, name in _clients(s, node).items() if storage in storages}
+    return {(storage, name) for storage, name in clients.items() if storage in storages}
 
 
 def _clients(s: VmsScope, node: NodeId) -> dict[str, str]:
@@ -64,15 +85,28 @@ def _clients(s: VmsScope, node: NodeId) -> dict[str, str]:
     return offers.unique_clients(known[node], known.values()) if node in known else {}
 
 
+def _watched_clients(s: VmsScope, node: NodeId) -> dict[str, str]:
+    """Return the node's names on the server of the heartbeat disk. A heartbeat that stands says nothing about other servers."""
+    known = s.replica.ledger.known
+    unwatched = {storage for each in (node, s.me) if each in known for storage in offers.listed(known[each], offers.UNWATCHED)}
+    return {storage: name for storage, name in _clients(s, node).items() if storage not in unwatched}
+
+
 def would_end(s: VmsScope, node: NodeId, storages: Set[str]) -> bool:
     """Return whether every member that may get the node's VMs would end its locks on these storages."""
     hosts = (each for each in s.group.present if s.group.peers[each].hypervisor)
-    return s.has_disk and all(storages <= _clients(s, each).keys() for each in (node, *hosts))
+    return s.has_disk and all(storages <= _watched_clients(s, each).keys() for each in (node, *hosts))
 
 
 def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Log the outcome. A failed report is repeated until the server's lease has ended."""
+    """Take the outcome of a ping or a report. After a failure, both are repeated until the server's lease has ended."""
     locks = s.locks
+    if (pinged := locks.pings.pop(ticket, None)) is not None:
+        if outcome.result is Result.DONE:
+            locks.quiet_until[pinged] = Instant(now + FRESH_MS)
+        else:
+            _retry(s, pinged, outcome, now)
+        return True
     node = next((node for node, report in locks.reports.items() if report.ticket == ticket), None)
     if node is None:
         return True
@@ -81,10 +115,14 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
         s.out.told.pop(f"nfs-{node}", None)
         return True
     del locks.reports[node]
-    locks.report_at = Instant(now + RETRY_MS)
+    _retry(s, node, outcome, now)
+    return True
+
+
+def _retry(s: VmsScope, node: NodeId, outcome: Outcome, now: Instant) -> None:
+    s.locks.report_at = Instant(now + RETRY_MS)
     if outcome.result is not Result.SUPERSEDED:
         s.tell(f"nfs-{node}", NoteCode.NFS_LOCKS_STAY, node=node, why=outcome.why)
-    return True
 
 
 def deadline(s: VmsScope) -> list[Instant | None]:
