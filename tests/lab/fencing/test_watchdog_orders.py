@@ -12,7 +12,7 @@ import pytest
 from lab import systemd_guest as guest
 from lab.machine import CHECKOUT
 
-ORDERS = [" ".join(each) for each in itertools.permutations(("stop", "kill", "upgrade", "remove"))]
+STEPS = ("stop", "kill", "upgrade", "remove")
 DAEMON = f"[Service]\nEnvironment=PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests\nTimeoutStopSec=200ms\nWatchdogSec=0\nExecStartPre=\n"
 KEEPER = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\nWatchdogSec=0\n"
 
@@ -30,12 +30,13 @@ def play(*lines):
     return guest.boot(units, {"/run/story": "\n".join(story)})
 
 
-@pytest.mark.parametrize("half", [ORDERS[:12], ORDERS[12:]], ids=["first", "second"])
+@pytest.mark.parametrize("first", STEPS)
 @pytest.mark.parametrize("fault", ["hangs", "cannot_import", "exits_78"])
-def test_every_order(fault, half):
+def test_every_order(fault, first):
     """After each order, a repaired daemon gets the descriptor from the holder."""
-    told = play(*(f"play {fault} {order}" for order in half))
-    assert told.lines == [f"{order}: touched=0 active" for order in half], told.console
+    orders = [" ".join(each) for each in itertools.permutations(STEPS) if each[0] == first]
+    told = play(*(f"play {fault} {order}" for order in orders))
+    assert told.lines == [f"{order}: touched=0 active" for order in orders], told.console
 
 
 def test_from_and_to_a_release_without_a_holder():
