@@ -13,7 +13,7 @@ from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import libvirt_defaults
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
-from corolistener.host import libvirt_conf
+from corolistener.host.hypervisor import libvirt_conf
 from corolistener.integrations.libvirt_hook.sources import ids_of
 from corolistener.settings.schema import Settings
 

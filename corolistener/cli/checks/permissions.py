@@ -16,7 +16,8 @@ from corolistener.effects.keys.keys import AUTHKEY
 from corolistener.effects.state import directories
 from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import ConfigError
-from corolistener.host import libvirt_conf, trust
+from corolistener.host import trust
+from corolistener.host.hypervisor import libvirt_conf
 from corolistener.settings.schema import Settings
 
 PKI, PKI_MIGRATE = "/etc/pki/qemu", "/etc/pki/libvirt-migrate"

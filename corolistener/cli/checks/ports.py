@@ -15,7 +15,7 @@ from corolistener.coroconf.tree import Document
 from corolistener.effects.keys import certificates
 from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host import libvirt_conf
+from corolistener.host.hypervisor import libvirt_conf
 from corolistener.host.local_node import node_here
 from corolistener.host.reach import Reached, reach, silent_links, taken
 from corolistener.host.resolver import address_of

@@ -14,7 +14,8 @@ from corolistener.coroconf.tree import Document
 from corolistener.effects.disk.formatting import in_time
 from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.errors import EffectError, RequestRefused
-from corolistener.host import libvirt_conf, storage_probe
+from corolistener.host import storage_probe
+from corolistener.host.hypervisor import libvirt_conf
 from corolistener.settings import schema
 
 

@@ -15,7 +15,8 @@ from typing import NamedTuple
 
 from corolistener.effects.keys import keys
 from corolistener.errors import EffectError
-from corolistener.host import files, libvirt_conf, systemd
+from corolistener.host import files, systemd
+from corolistener.host.hypervisor import libvirt_conf
 
 PKI, QEMU_CONF = Path("/etc/pki"), Path("/etc/libvirt/qemu.conf")
 MARK = b"Made by corolistener from the key of the cluster.\n"

@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
-from corolistener.host import libvirt_conf
+from corolistener.host.hypervisor import libvirt_conf
 from corolistener.host.storage_probe import followed, mount_of, names_devices, volume_path
 
 LINKS_MOST = 8

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
-from corolistener.host import libvirt_conf
+from corolistener.host.hypervisor import libvirt_conf
 from corolistener.integrations.libvirt_hook.sources import ids_of, label_of, paths_of
 
 

@@ -5,7 +5,7 @@ import ctypes.util
 
 import pytest
 
-from corolistener.host import libvirt_conf
+from corolistener.host.hypervisor import libvirt_conf
 
 TEXTS = [
     "",

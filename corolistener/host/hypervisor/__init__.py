@@ -1,0 +1,1 @@
+"""Reads the hypervisor's own files, for programs that must not call libvirt."""
