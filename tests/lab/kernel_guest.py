@@ -159,13 +159,13 @@ def arguments(directory: Path, monitor: int, memory: str) -> list[str]:
     ]
 
 
-def initramfs(directory: Path, init: str) -> None:
+def initramfs(directory: Path, init: str, modules: Path = MODULES) -> None:
     """Make DIRECTORY/initramfs from busybox, the kernel's modules and `init`."""
     root = directory / "root"
     for name in ("bin", "proc", "sys", "dev", "host"):
         (root / name).mkdir(parents=True)
     shutil.copy(shutil.which(BUSYBOX) or BUSYBOX, root / "bin/busybox")
-    shutil.copytree(MODULES, root / "lib")
+    shutil.copytree(modules, root / "lib")
     (root / "init").write_text(init)
     (root / "init").chmod(0o755)
     packing = 'find . | "$1" cpio -o -H newc 2>/dev/null >../initramfs'
