@@ -82,6 +82,7 @@ def _sources(paths: Collection[str]) -> tuple[str, ...]:
 async def _verify(share: Share, unsafe: Collection[Server]) -> None:
     if share.server in unsafe:
         raise Unsafe(share.server)
+    await detached(block.refuse_earlier_rules)  # otherwise each examination would repeat the trial in vain
     await try_server(share.server, CALL_S)
     with contextlib.closing(Client(share.server, CALL_S)) as client:
         if not await client.knows(share.client):
