@@ -11,7 +11,7 @@ from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.drill import orders as drill_orders
 from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, start_grace, vm_witness
-from corolistener.core.ledger import abstention, recovered, replication, resignation, sync
+from corolistener.core.ledger import abstention, recovered, replication, resignation, sweep, sync
 from corolistener.core.mastership import (
     ability,
     database,
@@ -156,7 +156,8 @@ def _announcements(s: State, now: Instant) -> Deadlines:
 def _ledger(s: State, now: Instant) -> Deadlines:
     """Replicate the ledger. This step runs before the VM step, so that new placements are written to disk early."""
     replication.keep(s, now)
-    return *replication.deadline(s), *abstention.deadline(s), *s.definitions.deadline()
+    sweep.proceed(s, now)
+    return *replication.deadline(s), *abstention.deadline(s), *s.definitions.deadline(), s.definitions.sweep_at
 
 
 def _belongings(s: State, now: Instant) -> Deadlines:

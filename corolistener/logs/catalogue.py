@@ -936,8 +936,8 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "vm-definition-not-kept": Entry(
         WARNING,
-        "The definition of a VM cannot be sent to the other nodes, so no other node can start the VM.",
-        "Shorten the definition, or free space on the disk named in the log entry.",
+        "The definition of a VM cannot be stored, read or sent, so a failover of the VM may fail.",
+        "Shorten the definition, or free space on the disk named in the log entry. A lost file is fetched again.",
         fields=("vm", "why"),
     ),
     "vm-definition-replaced": Entry(

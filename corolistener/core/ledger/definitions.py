@@ -11,7 +11,7 @@ from itertools import accumulate
 
 from corolistener.core.model.levels import CHANGES_SINCE, FIRST
 from corolistener.core.model.vm import Key
-from corolistener.core.protocol.actions import KeepDefinitions, Multicast, ReadDefinition
+from corolistener.core.protocol.actions import KeepDefinitions, Multicast, ReadDefinition, SweepDefinitions
 from corolistener.core.protocol.events import Defined, DefinitionsListed, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Definition, DefinitionRequest, Definitions
@@ -71,6 +71,14 @@ class DefinitionStore:
     asked: int = 0
     awaited: tuple[Key, ...] = ()
     """The definitions in the last request, if more were missing than fit into it."""
+    requested: tuple[VmName, ...] = ()
+    """The VMs whose definitions this node has asked for. Its inventory names them, so that `plan` knows."""
+    local: dict[VmName, Definition] = field(default_factory=dict)
+    """The newest text of each VM in the local hypervisor. It replaces a file that all nodes have lost."""
+    recent: set[Key] = field(default_factory=set)
+    """The definitions that have come since the last sweep (core/ledger/sweep). Their rows may still follow."""
+    sweep_at: Instant | None = None
+    sweeping: SweepDefinitions | None = None
 
     def expected(self, ticket: Ticket, outcome: Outcome) -> bool:
         """Return True if the action `ticket` has written definitions successfully, and none of them must be multicast."""
@@ -94,6 +102,7 @@ class DefinitionStore:
             return
         self.refused.pop(event.name, None)
         text = Definition(event.name, event.definition, event.text)
+        self.local[event.name] = text
         if key not in self.replicated:
             self.to_multicast.add(key)
             self.own[key] = text
@@ -119,6 +128,7 @@ class DefinitionStore:
     def _keep(self, message: Definition) -> None:
         key = message.name, message.definition
         self.missing.discard(key)
+        self.recent.add(key)
         if key not in self.on_disk and not any(key in texts for texts in self.writing.values()):
             self.failed.pop(key, None)
             self.unwritten[key] = message
@@ -150,7 +160,7 @@ class DefinitionStore:
             self.to_multicast |= self.on_disk & set(message.definitions)
 
     def finished(self, ticket: Ticket, outcome: Outcome, now: Instant, retry_ms: int, out: Out) -> bool:
-        """Handle the outcome of writing or reading definitions. Return False if the ticket belongs to another action."""
+        """Handle the outcome of an action on definitions. Return False if the ticket belongs to another action."""
         if (written := self.writing.pop(ticket, None)) is not None:
             if outcome.result is Result.DONE:
                 self.on_disk.update(written)
@@ -166,12 +176,33 @@ class DefinitionStore:
                 self.on_its_way.add(found)
                 out.do(Multicast(Definition(*found, outcome.text)))
             else:
-                self.to_multicast.discard(found)
-                self.on_disk.discard(found)
-                self.missing.add(found)
-                out.note(NoteCode.DEFINITION, vm=found[0], why=outcome.why or outcome.result.value)
+                self._gone(found, outcome.why or outcome.result.value, Instant(now + ASK_AGAIN_MS), out)
+            return True
+        if self.sweeping is not None and self.sweeping.ticket == ticket:
+            if outcome.result is Result.DONE:
+                self._swept(set(self.sweeping.needed), outcome, now, out)
+            self.sweeping = None
             return True
         return False
+
+    def _swept(self, needed: set[Key], outcome: Outcome, now: Instant, out: Out) -> None:
+        intact = needed.difference(outcome.facts)
+        self.on_disk |= intact
+        self.missing -= intact
+        for key in sorted((needed - intact) & self.on_disk):
+            self._gone(key, "its file is missing or damaged", now, out)
+
+    def _gone(self, key: Key, why: str, again: Instant, out: Out) -> None:
+        """Get a definition again whose file is lost: from the local hypervisor's text, or else from a member."""
+        name, definition = key
+        out.note(NoteCode.DEFINITION, vm=name, why=why)
+        self.on_disk.discard(key)
+        text = self.local.get(name)
+        if text is not None and text.definition == definition:
+            self.failed[key] = text, again
+        else:
+            self.to_multicast.discard(key)
+            self.missing.add(key)
 
     def _not_written(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
         """Handle a failed write. A batch is retried immediately, one definition at a time, to isolate a faulty definition."""
@@ -218,6 +249,9 @@ class DefinitionStore:
         `wanted`: the missing definitions that ledger rows still refer to, each with its VM's node.
         """
         self.missing = set(wanted)
+        names = {name for name, _ in wanted}
+        if len(names) <= ASK_MOST or not names.issubset(self.requested):  # a long list is not sent again after each batch
+            self.requested = tuple(sorted(names))
         others = [node for node in present if node != me]
         if not wanted or not others or now < self.ask_at:
             return

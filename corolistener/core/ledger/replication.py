@@ -310,6 +310,8 @@ def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
         missing = [(rows[name], key) for name, key in definitions.missing if name in rows]
         wanted = {(row.vm.name, key): row.node for row, key in missing if row.vm.definition == key}
         definitions.ask(wanted, s.group.present, s.me, now, s.out)
+    if not definitions.missing:
+        definitions.requested = ()
 
 
 def _open(s: LedgerScope, now: Instant) -> None:

@@ -99,8 +99,12 @@ class InstanceInput(Protocol):
 
 
 class InstancesInput(Protocol):
-    """The VMs that have an instance on this node."""
+    """The VMs that have an instance or a definition on this node."""
 
+    @property
+    def known(self) -> bool: ...
+    @property
+    def defined(self) -> Mapping[VmName, str]: ...
     @property
     def vms(self) -> Mapping[VmName, InstanceInput]: ...
     @property

@@ -112,6 +112,7 @@ class Inventory:
     - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
+    `requested` names the VMs of any node whose stored definitions the node lacks.
     `number` counts the inventories of one process. It is 0 if no `InventoryChange` may follow, and MISSED after a gap.
     """
 
@@ -131,6 +132,7 @@ class Inventory:
     belongings: Copies = Copies()
     unprotected: int = 0
     unresumed: tuple[VmName, ...] = ()
+    requested: tuple[VmName, ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

@@ -501,6 +501,17 @@ class KeepDefinitions:
 
 
 @dataclass(frozen=True, slots=True)
+class SweepDefinitions:
+    """Verify the `needed` definitions, and allow the deletion of all others. Lane `store`.
+
+    The outcome's facts are the needed definitions that are missing or damaged.
+    """
+
+    ticket: Ticket
+    needed: tuple[tuple[VmName, str], ...]
+
+
+@dataclass(frozen=True, slots=True)
 class ReadDefinition:
     """Read a stored definition in order to send it to another node. The outcome contains the text. Lane `store`."""
 
@@ -777,6 +788,7 @@ TicketedAction = (
     | BelongingsAction
     | KeepDefinitions
     | ReadDefinition
+    | SweepDefinitions
     | Fence
     | CancelFence
     | PingVms

@@ -59,6 +59,7 @@ from corolistener.core.protocol.actions import (
     StoreCheckpoint,
     StoreReceipt,
     SuspendVm,
+    SweepDefinitions,
     SwitchWatchdog,
     TakeDatabase,
     TakeLock,
@@ -109,7 +110,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "config"
         case StageSettings() | InstallSettings():
             return "settings"
-        case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition():
+        case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition() | SweepDefinitions():
             return "store"
         case (
             StartVm()

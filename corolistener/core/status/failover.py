@@ -56,6 +56,7 @@ class Lack(Enum):
     STREAM = "not-streaming"
     LOCKS = "image-locks"
     CONSOLE = "old-console"
+    DEFINITION = "no-definition"
     FINDING = "finding"
     UNKNOWN = "not-known-yet"
 
@@ -260,9 +261,20 @@ def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent
     old = [node for node in targets if peers[node].protocol < CONSOLES_SINCE]
     if old and any(each.startswith(needs.CONSOLE) for vm in vms for each in needs.loses(vm)):
         found.append(_gap(Lack.CONSOLE, old))
+    if lacking := _without_definition(s, vms):
+        found.append(_gap(Lack.DEFINITION, lacking))
     if targets & silent and any(map(needs.needs_of, vms)):
         found.append(_gap(Lack.UNKNOWN, targets & silent))
     return found
+
+
+def _without_definition(s: StatusScope, vms: Collection[Vm]) -> list[NodeId]:
+    """Return the members that lack a definition of these VMs.
+
+    Any member counts: it asks in vain only if the targets lack the file too, which an earlier release does not report.
+    """
+    names = {vm.name for vm in vms}
+    return [node for node in s.group.present if not names.isdisjoint(s.group.peers[node].inventory.requested)]
 
 
 def finding_gaps(s: StatusScope, lost: Collection[NodeId], vms: Collection[Vm]) -> list[Gap]:

@@ -36,7 +36,8 @@ def say(s: VmsScope, now: Instant) -> None:
         return
     instances, at = s.instances, s.replica.version if s.replica.open else Version()
     named = unlisted.named(s)
-    if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, dict(s.definitions.refused)):
+    definitions = dict(s.definitions.refused), s.definitions.requested
+    if not instances.compared.changed(instances.turn, instances.begun, instances.known, named, at, definitions):
         return
     told = instances.told
     for name in instances.vms if s.definitions.refused else instances.unsettled():
@@ -176,6 +177,7 @@ def inventory(
         edited=tuple(written.edited(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
         unprotected=len(unmanaged),
+        requested=store.requested,
     )
 
 

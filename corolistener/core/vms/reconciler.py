@@ -149,6 +149,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         (s.mode, s.arming.stage, s.departure.halting),
         stopping(s, now),
         len(s.definitions.on_disk),
+        s.definitions.sweeping is None,
         abandonment.inputs(s, now),
         s.instances.taken_in,
         s.isolation.active,

@@ -25,9 +25,9 @@ from corolistener.core.protocol.actions import (
     KeepDefinitions,
     PingVms,
     ReadDefinition,
-    Record,
     SetVolumes,
     ShortenWatchdog,
+    SweepDefinitions,
     SwitchWatchdog,
     TicketedAction,
 )
@@ -222,12 +222,9 @@ class VmEffects:
         order."""
 
         async def perform(action: TicketedAction) -> Outcome:
-            if isinstance(action, KeepDefinitions | ReadDefinition):
+            if isinstance(action, KeepDefinitions | ReadDefinition | SweepDefinitions):
                 return await self.definitions.perform(action)
-            outcome = await ledger(action)
-            if isinstance(action, Record):
-                self.definitions.use((row.vm.name, row.vm.definition) for row in action.rows.placed if row.vm.definition)
-            return outcome
+            return await ledger(action)
 
         return perform
 

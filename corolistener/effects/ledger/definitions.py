@@ -1,27 +1,30 @@
 """Stores VM definitions on this node as DIRECTORY/VM/SHA256.xml. Only root can read them, because they may hold secrets.
 
-Each file is written atomically and named after the checksum of its content, so definitions cannot be mixed up. For each VM, the
-store retains the KEPT newest definitions. Calls of lane `store` run in a separate thread. The method `text` blocks, so the
-hypervisor effect calls it in a thread.
+Each file is written atomically and named after the checksum of its content, so definitions cannot be mixed up. Only
+`SweepDefinitions` deletes files. Calls of lane `store` run in a separate thread. The method `text` blocks, so the hypervisor
+effect calls it in a thread.
 """
 
 import asyncio
 import contextlib
 import hashlib
 import os
-from collections.abc import Iterable
+from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from urllib.parse import quote, unquote
 
 from corolistener.core.ledger.definitions import TEXT_MOST
-from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition
+from corolistener.core.model.vm import Key
+from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition, SweepDefinitions
 from corolistener.core.protocol.events import DefinitionsListed, Outcome, Result
+from corolistener.effects import forgetting
 from corolistener.errors import EffectError
 from corolistener.host import files
 from corolistener.ids import VmName
 
 KEPT = 10
+"""How many definitions of a VM stay for its user, beside those that the core needs."""
 SUFFIX = ".xml"
 LONG = 240
 """Maximum length of a directory name in bytes; file systems allow 255. Percent-encoding can expand one character of a VM's name
@@ -44,22 +47,12 @@ class Definitions:
         self._thread = ThreadPoolExecutor(1, "definitions")
 
     async def recall(self) -> DefinitionsListed:
-        """The VMs and definitions in the store. Raises EffectError if the directory cannot be read."""
+        """The intact definitions in the store. Raises EffectError if the directory cannot be read."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._recall)
 
-    async def perform(self, action: KeepDefinitions | ReadDefinition) -> Outcome:
+    async def perform(self, action: KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
         """Carry out one action. Raises EffectError with the system's error message."""
         return await asyncio.get_running_loop().run_in_executor(self._thread, self._perform, action)
-
-    def use(self, named: Iterable[tuple[VmName, str]]) -> None:
-        """Mark the definitions that the ledger refers to as the newest of their VMs, so that `_tidy` does not remove them."""
-        with contextlib.suppress(RuntimeError):  # the store is already closed
-            self._thread.submit(self._touch, tuple(named))
-
-    def _touch(self, named: Iterable[tuple[VmName, str]]) -> None:
-        for name, definition in named:
-            with contextlib.suppress(OSError):
-                os.utime(self._path(name, definition))
 
     async def close(self) -> None:
         """Stop accepting calls. Pending writes are still completed."""
@@ -89,9 +82,16 @@ class Definitions:
                     found += [(name, each.stem) for each in sorted(vm.iterdir()) if each.suffix == SUFFIX]
         except OSError as error:
             raise EffectError("definitions", files.words(error, self._directory)) from None
-        return DefinitionsListed(tuple(found))
+        return DefinitionsListed(tuple(key for key in found if self._is_intact(key)))
 
-    def _perform(self, action: KeepDefinitions | ReadDefinition) -> Outcome:
+    def _is_intact(self, key: Key) -> bool:
+        try:
+            self.text(*key)
+        except EffectError:
+            return False
+        return True
+
+    def _perform(self, action: KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
         match action:
             case KeepDefinitions(texts=texts):
                 for each in texts:
@@ -99,6 +99,9 @@ class Definitions:
                 return Outcome(Result.DONE)
             case ReadDefinition(name=name, definition=definition):
                 return Outcome(Result.DONE, text=self.text(name, definition))
+            case SweepDefinitions(needed=needed):
+                self._sweep(needed)
+                return Outcome(Result.DONE, facts=tuple(key for key in needed if not self._is_intact(key)))
 
     def _keep(self, name: VmName, definition: str, text: bytes) -> None:
         if checksum(text) != definition:
@@ -111,18 +114,23 @@ class Definitions:
                 files.sync_directory(directory.parent)
             if path.parent.name != PREFIX + quote(name, safe=""):
                 files.put(path.parent / NAME, name.encode(), files.Owner(0o600), path.parent / f"{NAME}.new")
+            forgetting.remember(path.parent)
             files.put(path, text, files.Owner(0o600), path.with_suffix(".new"))
         except OSError as error:
             raise EffectError("definition", files.words(error, path)) from None
-        self._tidy(path)
 
-    def _tidy(self, newest: Path) -> None:
-        """Remove all but the KEPT newest definitions of a VM. `use` keeps the ledger's definition among the newest."""
-        with contextlib.suppress(OSError):
-            others = [each for each in newest.parent.iterdir() if each.suffix == SUFFIX and each != newest]
-            others.sort(key=lambda each: os.stat(each).st_mtime_ns, reverse=True)
-            for old in others[KEPT - 1 :]:
-                old.unlink()
+    def _sweep(self, needed: Collection[Key]) -> None:
+        paths = {self._path(*key) for key in needed}
+        used = {path.parent for path in paths}
+        for folder in self._directory.glob(f"{PREFIX}*"):
+            with contextlib.suppress(OSError):  # the next sweep tries again
+                others = set(folder.glob(f"*{SUFFIX}")) - paths
+                for old in sorted(others, key=os.path.getmtime, reverse=True)[KEPT:]:
+                    old.unlink()
+                if folder in used:
+                    forgetting.remember(folder)
+                else:
+                    forgetting.forget(folder)
 
     def _path(self, name: VmName, definition: str) -> Path:
         return self._directory / _directory_of(name) / (quote(definition, safe="") + SUFFIX)

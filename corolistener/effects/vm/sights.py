@@ -19,6 +19,7 @@ class Announced:
     def everything(self, instances: Iterable[ObservedInstance], sights: Mapping[VmName, Inspection]) -> None:
         """Report all instances and all defined VMs."""
         named = [seen for name in sorted(sights) if (seen := _definition_of(name, sights[name])).uuid]
+        self._texts = {name: definition for name, definition in self._texts.items() if name in sights}
         self._named = {each.name: each for each in named}
         defined = tuple((each.name, each.uuid) for each in named)
         saved = tuple((each.name, each.saved) for each in named if each.saved)
@@ -26,6 +27,8 @@ class Announced:
 
     def definition(self, name: VmName, inspected: Inspection | None) -> None:
         """Report that a VM was defined or undefined, or that its definition or its saved memory image has changed."""
+        if inspected is None:
+            self._texts.pop(name, None)  # the core forgets the text of a VM that is gone
         seen = _definition_of(name, inspected)
         if self._named.get(name, DefinitionSeen(name, "")) != seen:
             self._named.update({name: seen}) if seen.uuid else self._named.pop(name)

@@ -24,6 +24,7 @@ from corolistener.core.protocol.actions import (
     RelocateVms,
     StartService,
     StopService,
+    SweepDefinitions,
     TakeDatabase,
     TakeLock,
     TellPlacements,
@@ -217,7 +218,7 @@ def do(machine: Machine, action: TicketedAction, reload: Callable[[], None]) -> 
             machine.locks = machine.locks | {lock} if takes else machine.locks - {lock}
         case TakeDatabase() | FollowDatabase() | StartService() | StopService() | KillService():
             return _serve(machine, action)
-        case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition():
+        case Record() | NoteAbstention() | KeepDefinitions() | ReadDefinition() | SweepDefinitions():
             return _store(machine, action)
         case ReloadConfig():
             return _reload(machine, action, reload)
@@ -261,7 +262,7 @@ def _serve(machine: Machine, action: TakeDatabase | FollowDatabase | StartServic
     return Outcome(Result.DONE)
 
 
-def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions | ReadDefinition) -> Outcome:
+def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions | ReadDefinition | SweepDefinitions) -> Outcome:
     memory = machine.memory
     if isinstance(action, NoteAbstention):
         memory.abstains = action.abstains
@@ -269,6 +270,9 @@ def _store(machine: Machine, action: Record | NoteAbstention | KeepDefinitions |
     if isinstance(action, ReadDefinition):
         found = memory.definitions.get((action.name, action.definition))
         return Outcome(Result.DONE, text=found) if found is not None else Outcome(Result.FAILED, "no such definition")
+    if isinstance(action, SweepDefinitions):  # deletes at once all that it may
+        memory.definitions = {key: memory.definitions[key] for key in action.needed if key in memory.definitions}
+        return Outcome(Result.DONE, facts=tuple(key for key in action.needed if key not in memory.definitions))
     if memory.full or machine.read_only or (memory.on_reserve and not isinstance(action, Record)):
         return Outcome(Result.FAILED, machine.state_disk)
     if isinstance(action, Record):

@@ -34,6 +34,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     StoreReceipt,
     SuspendVm,
+    SweepDefinitions,
     TellExpected,
     TicketedAction,
 )
@@ -92,6 +93,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             MarkVm()
             | KeepDefinitions()
             | ReadDefinition()
+            | SweepDefinitions()
             | PingVms()
             | PingHost()
             | SetVolumes()

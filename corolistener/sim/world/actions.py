@@ -9,6 +9,7 @@ from corolistener.core.protocol.actions import (
     ReloadConfig,
     StartService,
     StopService,
+    SweepDefinitions,
     TicketedAction,
 )
 from corolistener.core.protocol.events import (
@@ -75,12 +76,18 @@ def begin(
         over = True
 
     if fault_of(action) not in machine.hung:
-        takes_ms = world.chance.vary(*LATENCY_MS.get(type(action), CONFIG_MS))
+        takes_ms = _takes_ms(daemon, action)
         when = world.heap.now + (machine.stop_ms or takes_ms if isinstance(action, StopService) else takes_ms)
         if isinstance(action, StartService | StopService):  # systemd runs one job at a time, regardless of the caller
             when = machine.jobs_until = max(when, machine.jobs_until + 1)
         world.heap.at(when, end)
     return cancel
+
+
+def _takes_ms(daemon: Daemon, action: TicketedAction) -> int:
+    if isinstance(action, SweepDefinitions):
+        return 1  # without dice, so that the course of a seed does not depend on the interval of sweeps
+    return daemon.world.chance.vary(*LATENCY_MS.get(type(action), CONFIG_MS))
 
 
 def _survives(daemon: Daemon, action: TicketedAction) -> bool:

@@ -2,11 +2,12 @@
 
 import asyncio
 import contextlib
+import os
 from pathlib import Path
 
 import pytest
 
-from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition
+from corolistener.core.protocol.actions import KeepDefinitions, ReadDefinition, SweepDefinitions
 from corolistener.core.protocol.events import DefinitionsListed, Outcome, Result
 from corolistener.core.protocol.messages import Definition
 from corolistener.effects.ledger.definitions import KEPT, Definitions, checksum
@@ -63,14 +64,48 @@ def test_what_is_missing_or_damaged_is_told(tmp_path: Path) -> None:
     assert read(shelf, checksum(b"<domain/>")) == b"<domain/>"
 
 
-def test_old_ones_go_and_the_newest_stay(tmp_path: Path) -> None:
-    shelf = Definitions(tmp_path / "definitions")
+def sweep(shelf: Definitions, *needed: bytes) -> Outcome:
+    return asyncio.run(shelf.perform(SweepDefinitions(T, tuple((WEB, checksum(text)) for text in needed))))
+
+
+def age(directory: Path, days: int) -> None:
+    for path in directory.rglob("*"):
+        then = path.stat().st_mtime - days * 86_400
+        os.utime(path, (then, then))
+
+
+def listed(shelf: Definitions) -> set[str]:
+    return {definition for _, definition in asyncio.run(shelf.recall()).definitions}
+
+
+def test_only_a_sweep_deletes_and_it_spares_the_needed_and_the_newest(tmp_path: Path) -> None:
+    shelf = Definitions(tmp_path)
     texts = [f"<domain id='{number}'/>".encode() for number in range(KEPT + 5)]
     for text in texts:
         keep(shelf, text)
-    assert {definition for _, definition in asyncio.run(shelf.recall()).definitions} >= {checksum(t) for t in texts[-KEPT:]}
-    assert len(asyncio.run(shelf.recall()).definitions) == KEPT
-    assert read(shelf, checksum(texts[-1])) == texts[-1]
+        age(tmp_path, 1)
+    assert listed(shelf) == set(map(checksum, texts))
+    assert sweep(shelf, texts[0]).facts == ()
+    assert listed(shelf) == set(map(checksum, [texts[0], *texts[-KEPT:]]))
+
+
+def test_a_vm_goes_a_week_after_it_was_last_needed(tmp_path: Path) -> None:
+    shelf = Definitions(tmp_path)
+    keep(shelf, b"<domain/>")
+    for needed, days in (([], 30), ([b"<domain/>"], 30), ([], 6), ([], 2)):
+        sweep(shelf, *needed)
+        assert listed(shelf)
+        age(tmp_path, days)
+    sweep(Definitions(tmp_path))
+    assert not list(tmp_path.iterdir())
+
+
+def test_a_damaged_file_counts_as_missing(tmp_path: Path) -> None:
+    shelf = Definitions(tmp_path)
+    keep(shelf, b"<domain/>")
+    next(tmp_path.rglob("*.xml")).write_bytes(b"<domain>")
+    assert sweep(shelf, b"<domain/>", b"gone").facts == ((WEB, checksum(b"<domain/>")), (WEB, checksum(b"gone")))
+    assert not listed(shelf)
 
 
 @root
@@ -113,13 +148,3 @@ def test_a_name_that_is_too_long_for_a_file_is_kept_under_a_name_of_its_own(tmp_
     again = Definitions(tmp_path / "definitions")
     assert set(asyncio.run(again.recall()).definitions) == {(name, checksum(name.encode())) for name in names}
     assert [read(again, checksum(name.encode()), name) for name in names] == [name.encode() for name in names]
-
-
-def test_the_definition_that_the_ledger_names_is_never_an_old_one(tmp_path: Path) -> None:
-    """A VM's definition changes every night and then reverts. The original file is not rewritten, but must not be pruned."""
-    shelf = Definitions(tmp_path / "definitions")
-    keep(shelf, b"<domain/>")
-    for night in range(2 * KEPT):
-        keep(shelf, b"<domain>%d</domain>" % night)
-        shelf.use([(WEB, checksum(b"<domain/>"))])
-        assert read(shelf, checksum(b"<domain/>")) == b"<domain/>"

@@ -109,6 +109,21 @@ def test_a_vm_starts_from_a_snapshot_that_was_taken_while_it_was_stopped() -> No
         assert disks(n2) == [f"{SHARED}/web.two"]
 
 
+def test_a_definition_survives_many_edits_and_the_loss_of_all_its_files() -> None:
+    with vms(timers=CALM, fencing=PATIENT) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        for day in (*range(12), 0):
+            n3.hypervisor.virsh("desc", "web", "--config", f"day{day}.")
+            await_text(n1, f"day{day}.")
+        folders = [node.path("/var/lib/corolistener/definitions/vm-web") for node in made.on]
+        for folder in folders:
+            shutil.rmtree(folder)
+        wait_for(lambda: all(any(folder.glob("*.xml")) for folder in folders), "the sweeps have noticed", 150)
+        await_lost(n1, n3)
+        made.runs_on("web", n1, n2)
+
+
 def test_an_edit_while_the_daemon_is_down_is_kept() -> None:
     with vms(timers=CALM, fencing=PATIENT) as made:
         n1, _, n3 = made.cluster.nodes

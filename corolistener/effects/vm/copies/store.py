@@ -4,13 +4,12 @@ import contextlib
 import errno
 import hashlib
 import os
-import shutil
 import threading
-import time
 from collections.abc import Callable, Container
 from pathlib import Path
 from urllib.parse import quote
 
+from corolistener.effects import forgetting
 from corolistener.host import files
 from corolistener.wire.pull import COPY_MOST
 
@@ -22,9 +21,6 @@ OWN = "own"
 ASIDE = "aside"
 """The directory for belongings that were replaced or removed, and that no copy had."""
 RECEIPT = "receipt"
-FORGOTTEN = "forgotten"
-FORGET_S = 7 * 86_400
-"""The copies of a VM that has left the ledger are removed after this time."""
 
 
 def checksum(copy: bytes) -> str:
@@ -101,15 +97,12 @@ class CopyStore:
         return path
 
     def retain(self, uuids: Container[str]) -> None:
-        """Remove the copies of the VMs that have not been among `uuids` for FORGET_S."""
+        """Remove the copies of the VMs that have not been among `uuids` for a week."""
         for folder in self._directory.glob("*"):
-            mark = folder / FORGOTTEN
             if folder.name in uuids:
-                mark.unlink(missing_ok=True)
-            elif not mark.exists():
-                mark.touch(0o600)
-            elif time.time() > mark.stat().st_mtime + FORGET_S:
-                shutil.rmtree(folder)
+                forgetting.remember(folder)
+            else:
+                forgetting.forget(folder)
 
     def _write(self, uuid: str, path: Path, copy: bytes) -> None:
         with self._writing:
