@@ -1,9 +1,7 @@
 """Finds which shared storage contains a disk, which storages have locks between nodes, and for how long."""
 
-import contextlib
 import glob
 import os
-import re
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import NamedTuple
@@ -12,6 +10,7 @@ from xml.etree import ElementTree
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.host.hypervisor import libvirt_conf
+from corolistener.host.nfs.stats import MOUNT_STATS, granted
 from corolistener.host.storage_probe import followed, mount_of, names_devices, volume_path
 
 LINKS_MOST = 8
@@ -20,7 +19,6 @@ NAMED = ("rbd", "iscsi", "volume")
 LVMLOCKD = "/run/lvm/lvmlockd.socket"
 LOCAL_LOCKS = frozenset({"nolock", "local_lock=all", "local_lock=posix"})
 """The options of an NFS mount that keep QEMU's locks on this host (nfs(5))."""
-MOUNT_STATS = "/proc/self/mountstats"
 LEASE_MS, WATCH_MS = 90_000, 30_000
 """The default lease of Linux's NFS server, and Ceph's default osd_client_watch_timeout."""
 
@@ -141,18 +139,12 @@ def lasting(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> 
 
 
 def _nfs_ms(place: str) -> int:
-    _, _, system, options = mount_of(place)
+    _, point, system, options = mount_of(place)
     if system not in ("nfs", "nfs4") or not LOCAL_LOCKS.isdisjoint(options):
         return 0
-    return _lease_ms(options) if system == "nfs4" or any(each.startswith("vers=4") for each in options) else UNTIL_BOOT
+    return _lease_ms(point) if system == "nfs4" or any(each.startswith("vers=4") for each in options) else UNTIL_BOOT
 
 
-def _lease_ms(options: tuple[str, ...]) -> int:
+def _lease_ms(point: str) -> int:
     """Return the lease that the server of this mount has granted. Linux shows it since 5.6."""
-    server = {each for each in options if each.startswith("addr=")}
-    with contextlib.suppress(OSError):
-        for mount in Path(MOUNT_STATS).read_text(errors="replace").split("\ndevice "):
-            lease = re.search(r"\blease_time=([0-9]+)", mount)
-            if lease and server <= set(re.split(r"[,\s]", mount)):
-                return int(lease[1]) * 1000
-    return LEASE_MS
+    return int(granted(MOUNT_STATS, point).get("lease_time", 0)) * 1000 or LEASE_MS

@@ -2,7 +2,6 @@
 
 import contextlib
 import ipaddress
-import re
 import socket
 from pathlib import Path
 from typing import NamedTuple
@@ -10,6 +9,7 @@ from typing import NamedTuple
 from corolistener.host import storage_probe
 from corolistener.host.local_node import own_addresses
 from corolistener.host.nfs.client import KERNEL_PORT, Server
+from corolistener.host.nfs.stats import MOUNT_STATS, granted
 
 PORT = 2049
 NEEDED = ("hard", "proto=tcp", "sec=sys")
@@ -38,7 +38,7 @@ def share_of(path: str) -> Share:
     if wrong := [each for each in FORBIDDEN if each in options]:
         raise OSError(f"{path} is mounted with {wrong[0]}")
     server = Server(options["addr"], int(options.get("port", 0)) or PORT)
-    if why := _passes_the_block(server):
+    if why := _passes_the_block(server, mount.point):
         raise OSError(f"{path}: {why}")
     export = storage_probe.source_of(mount).partition(":")[2]
     below = storage_probe.followed(path).removeprefix(mount.point)
@@ -53,15 +53,14 @@ def suits(path: str) -> bool:
     return True
 
 
-def _passes_the_block(server: Server) -> str:
+def _passes_the_block(server: Server, point: str) -> str:
     address = ipaddress.ip_address(server.address)
     if address.is_loopback or address in own_addresses():
         return "its server is this machine"
     if int(_text(LOWEST_PORT) or KERNEL_PORT) < KERNEL_PORT:
         return f"sunrpc.min_resvport is below {KERNEL_PORT}"
-    for mount in _text("/proc/self/mountstats").split("\ndevice "):
-        if f"addr={server.address}" in re.split(r"[,\s]", mount) and "pnfs=LAYOUT" in mount:
-            return "with pNFS, writes go to other servers"
+    if granted(MOUNT_STATS, point).get("pnfs", "").startswith("LAYOUT"):
+        return "with pNFS, writes go to other servers"
     return ""
 
 

@@ -26,10 +26,10 @@ def nas(tmp_path, monkeypatch):
     with Nas("linux") as made:
         options = f"rw,vers=4.1,hard,proto=tcp,sec=sys,port={made.place.port},addr=127.0.0.1"
         (tmp_path / "mounts").write_text(f"1 0 8:1 / / rw - ext4 /dev/a rw\n7 1 0:9 / /srv/vms rw - nfs4 a:/b {options}\n")
-        (tmp_path / "stats").write_text(f"{options},lease_time=60\n")
+        (tmp_path / "stats").write_text("device a:/b mounted on /srv/vms with fstype nfs4\n\tnfsv4:\tlease_time=60\n")
         monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
         monkeypatch.setattr(storages, "MOUNT_STATS", str(tmp_path / "stats"))
-        monkeypatch.setattr(mounts, "_passes_the_block", lambda server: "")
+        monkeypatch.setattr(mounts, "_passes_the_block", lambda server, point: "")
         yield made
 
 

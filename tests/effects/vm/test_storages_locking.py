@@ -21,10 +21,10 @@ MOUNTS = """\
 """
 STATS = """\
 device other:/ mounted on /mnt with fstype nfs4 statvers=1.1
-\topts:\trw,vers=4.2,clientaddr=10.0.0.1,local_lock=none,addr=10.0.0.11
+\topts:\trw,vers=4.2,clientaddr=10.0.0.1,local_lock=none
 \tnfsv4:\tbm0=0xfdffbfff,sessions,pnfs=not configured,lease_time=60,lease_expired=0
 device nas:/a mounted on /srv/v4 with fstype nfs4 statvers=1.1
-\topts:\trw,vers=4.2,clientaddr=10.0.0.7,local_lock=none,addr=10.0.0.1
+\topts:\trw,vers=4.2,clientaddr=10.0.0.7,local_lock=none
 \tnfsv4:\tbm0=0xfdffbfff,sessions,pnfs=not configured,lease_time=15,lease_expired=0
 """
 FILES = {"/srv/v4", "/srv/flock", "/srv/no locks", "/dev/shm/vms", "pool:files", "pool:unknown"}

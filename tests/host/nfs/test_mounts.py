@@ -40,3 +40,12 @@ def test_another_mount_is_refused_with_its_reason(mount, old, new, why):
     mount(OPTIONS.replace(old, new))
     with pytest.raises(OSError, match=why):
         share_of("/srv/vms")
+
+
+def test_pnfs_is_refused(mount, tmp_path, monkeypatch):
+    mount(OPTIONS)
+    stats = tmp_path / "mountstats"
+    stats.write_text("device nas:/a mounted on /srv/vms with fstype nfs4\n\tnfsv4:\tsessions,pnfs=LAYOUT_NFSV4_1_FILES\n")
+    monkeypatch.setattr("corolistener.host.nfs.mounts.MOUNT_STATS", str(stats))
+    with pytest.raises(OSError, match="pNFS"):
+        share_of("/srv/vms")

@@ -75,6 +75,11 @@ def problems(node):
     return {each["code"] for each in json.loads(node.sh("corolistener status --json 2>/dev/null"))["problems"]}
 
 
+def test_check_states_the_lease_that_the_server_has_granted(real):
+    lease_s = 60 if isinstance(real.storage, Ganesha) else 90
+    assert f"its lease of {lease_s} s" in real.nodes[0].sh("corolistener check", check=False)
+
+
 def test_a_survivor_ends_the_locks_of_a_dead_node(real):
     before = Before(real)
     assert "a survivor then ends its locks" in before.holder.sh(f"corolistener plan --lose {before.holder.name}")
