@@ -192,3 +192,22 @@ def test_upgrade_node_by_node_and_back(previous: Path) -> None:
         made.runs_on("web", n2, n3)  # an old master continues the ledger of a new one
         for code in ("disallowed", "bad-message"):
             assert not [line for node in made.cluster.nodes for line in noted(node, code)]
+
+
+@pytest.mark.long
+def test_an_upgrade_brings_back_a_definition_that_all_nodes_have_deleted(machine_can: None) -> None:
+    with cluster_of(built("badd7f4b")) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("web", n3)
+        one_ledger(made)
+        for node in made.on:
+            node.run(["rm", "-r", "/var/lib/corolistener/definitions/vm-web"])
+        for node in (n1, n2):
+            switch(made, node, None)
+        planned = n1.cli("plan", "--lose", "n3", check=False)
+        assert planned.returncode == 1
+        assert "its stored definition is missing" in planned.stdout
+        switch(made, n3, None)
+        wait_for(lambda: n1.cli("plan", "--lose", "n3", check=False).returncode == 0, "plan says yes")
+        n3.power_off()
+        made.runs_on("web", n1, n2)

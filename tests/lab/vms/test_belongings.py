@@ -118,6 +118,20 @@ def test_the_source_keeps_the_tpm_for_a_target_that_dies_at_the_arrival(made):
     assert tpm_key(n3) == key
 
 
+def test_a_tied_vm_waits_for_a_source_that_dies_half_way(made):
+    n1, n2, n3 = made.on
+    tied(made, n3)
+    n3.hypervisor.virsh("migrate-setspeed", "win", "1")
+    n1.cli("vm", "migrate", "win", "--to", "n2", "--timeout", "1", check=False)
+    wait_for(lambda: len(shown(n1, "win")["instances"]) == 2, "it is arriving")
+    made.cluster.split([n3], [n1, n2])  # a dead host closes no connection
+    n3.power_off()
+    wait_for(lambda: shown(n1, "win")["why"] == "no-room", "it waits", 90)
+    assert not n2.hypervisor.processes()
+    n1.cli("vm", "start", "win", "--on", "n2", "--blank-state")
+    assert holder(made, "win") is n2
+
+
 def test_a_migration_leaves_no_tpm_behind(made):
     n1, n2, _ = made.on
     start(made, n1, "win", with_uefi(xml_of("win", memory_mib=128)))
