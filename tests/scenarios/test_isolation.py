@@ -140,6 +140,16 @@ def test_an_isolation_that_is_not_confirmed_ends_in_a_reset_before_the_proof(fau
     assert (hosts.off(), hosts.executes("v2")) == ({2}, set())
 
 
+@pytest.mark.parametrize("after", ["12s", "30300ms"])
+def test_a_block_that_begins_to_leak_ends_in_a_reset_after_the_short_timeout(after):
+    hosts = Isolating(options="watchdog=120s")
+    hosts.unplug("n2")
+    hosts.play(f"advance {after}")
+    assert hosts.status(2)["isolation"]["state"] == "isolated"
+    hosts.play("fault block-leaks n2", "advance 12s")
+    assert hosts.off() == {2}
+
+
 def test_a_brief_leak_costs_nothing():
     hosts = Isolating()
     hosts.unplug()
