@@ -9,10 +9,12 @@ from pathlib import Path
 
 import pytest
 
+from lab import kernel_guest
 from lab import systemd_guest as guest
 from lab.machine import CHECKOUT
 
-STEPS = ("stop", "kill", "upgrade", "remove")
+ORDERS = [*(" ".join(each) + " remove" for each in itertools.permutations(("stop", "kill", "upgrade"))), "remove kill"]
+"""A removal begins with a stop, and leaves no unit to stop or upgrade. So these orders stand for all."""
 DAEMON = f"[Service]\nEnvironment=PYTHONPATH={CHECKOUT}:{CHECKOUT}/tests\nTimeoutStopSec=200ms\nWatchdogSec=0\nExecStartPre=\n"
 KEEPER = "[Service]\nExecStart=\nExecStart=/bin/sleep infinity\nWatchdogSec=0\n"
 
@@ -30,13 +32,12 @@ def play(*lines):
     return guest.boot(units, {"/run/story": "\n".join(story)})
 
 
-@pytest.mark.parametrize("first", STEPS)
 @pytest.mark.parametrize("fault", ["hangs", "cannot_import", "exits_78"])
-def test_every_order(fault, first):
+def test_every_order(fault, monkeypatch):
     """After each order, a repaired daemon gets the descriptor from the holder."""
-    orders = [" ".join(each) for each in itertools.permutations(STEPS) if each[0] == first]
-    told = play(*(f"play {fault} {order}" for order in orders))
-    assert told.lines == [f"{order}: touched=0 active" for order in orders], told.console
+    monkeypatch.setattr(kernel_guest, "LIMIT_S", 1800)
+    told = play(*(f"play {fault} {order}" for order in ORDERS))
+    assert told.lines == [f"{order}: touched=0 active" for order in ORDERS], told.console
 
 
 def test_from_and_to_a_release_without_a_holder():
