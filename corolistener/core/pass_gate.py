@@ -93,7 +93,7 @@ def changes_nothing(s: State, event: Event) -> bool:
         case Delivered(sender=sender, message=Heartbeat()):
             return not _awaits_store(s, sender)
         case Delivered(message=Definition() | Definitions()):
-            return not (s.instances.waiting or s.definitions.to_multicast or s.definitions.requested)
+            return not (s.instances.waiting or s.definitions.to_multicast or s.definitions.awaited or s.definitions.requested)
         case Delivered(message=Inventory() | InventoryChange()):
             return not _reads_every_change(s)
         case Delivered(message=Append(rows=rows)):

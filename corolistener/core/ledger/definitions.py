@@ -72,7 +72,9 @@ class DefinitionStore:
     awaited: tuple[Key, ...] = ()
     """The definitions in the last request, if more were missing than fit into it."""
     requested: tuple[VmName, ...] = ()
-    """The VMs whose definitions this node has asked for. Its inventory names them, so that `plan` knows."""
+    """The VMs whose definitions this node has lost, or has asked for in vain. Its inventory names them, for `plan`."""
+    asking: bool = False
+    """True from the first request, or the loss of a file, until no definition is missing."""
     local: dict[VmName, Definition] = field(default_factory=dict)
     """The newest text of each VM in the local hypervisor. It replaces a file that all nodes have lost."""
     recent: set[Key] = field(default_factory=set)
@@ -203,6 +205,7 @@ class DefinitionStore:
         else:
             self.to_multicast.discard(key)
             self.missing.add(key)
+            self.asking = True
 
     def _not_written(self, texts: tuple[Definition, ...], outcome: Outcome, again: Instant, out: Out) -> None:
         """Handle a failed write. A batch is retried immediately, one definition at a time, to isolate a faulty definition."""
@@ -249,17 +252,20 @@ class DefinitionStore:
         `wanted`: the missing definitions that ledger rows still refer to, each with its VM's node.
         """
         self.missing = set(wanted)
-        names = {name for name, _ in wanted}
-        if len(names) <= ASK_MOST or not names.issubset(self.requested):  # a long list is not sent again after each batch
-            self.requested = tuple(sorted(names))
         others = [node for node in present if node != me]
         if not wanted or not others or now < self.ask_at:
             return
+        self.asking = True
         missing, self.ask_at = sorted(wanted), Instant(now + ASK_AGAIN_MS)
         turn, self.asked = self.asked, self.asked + 1
         whom = wanted[missing[0]] if turn % 2 == 0 and wanted[missing[0]] in others else others[turn // 2 % len(others)]
         self.awaited = tuple(missing[:ASK_MOST]) if len(missing) > ASK_MOST else ()
         out.do(Multicast(DefinitionRequest(whom, tuple(missing[:ASK_MOST]))))
+
+    def report(self, names: set[VmName]) -> None:
+        """Set the VMs whose definitions are reported as missing. A long list is not sent again after each batch of answers."""
+        if len(names) <= ASK_MOST or not names.issubset(self.requested):
+            self.requested = tuple(sorted(names))
 
     def lost(self) -> None:
         """Queue all definitions in flight for resending, because their messages were lost."""

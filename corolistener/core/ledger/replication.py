@@ -306,12 +306,22 @@ def _exchange_definitions(s: LedgerScope, now: Instant) -> None:
         named = [rows[name].vm for name in s.replica.unshelved if name in rows]
         definitions.named((vm.name, vm.definition) for vm in named if vm.definition)
         s.replica.unshelved.clear()
+    _request_definitions(s, now)
+
+
+def _request_definitions(s: LedgerScope, now: Instant) -> None:
+    definitions = s.definitions
+    rows = s.replica.ledger.placements
     if definitions.missing and now >= definitions.ask_at:
         missing = [(rows[name], key) for name, key in definitions.missing if name in rows]
         wanted = {(row.vm.name, key): row.node for row, key in missing if row.vm.definition == key}
+        # A node that only catches up has its answer in milliseconds. The rows of a closed ledger are not new to this node.
+        if definitions.asking or not s.replica.open:
+            definitions.report({name for name, _ in wanted})
         definitions.ask(wanted, s.group.present, s.me, now, s.out)
     if not definitions.missing:
         definitions.requested = ()
+        definitions.asking = False
 
 
 def _open(s: LedgerScope, now: Instant) -> None:
