@@ -266,8 +266,16 @@ async def busy_bmc() -> None:
         step("retimed", partial(device.retime, timeout_ms))
     step("shortened", partial(device.shorten, 13_000))
     step("adopted", lambda: DeviceFile().take(taken.descriptor, 120_000).timeout_ms)
+    step("retimed", partial(device.retime, 17_000))
+    step("stopped", device.stop)
+    device.feed()
+    step("fed", device.feed)
     step("stopped", device.stop)
     step("adopted", lambda: DeviceFile().take(taken.descriptor, 120_000).timeout_ms)
+    device.stop()
+    device.release()
+    for timeout_ms in (13_000, 17_000):
+        step("armed", partial(DeviceFile().take, None, timeout_ms))
 
 
 def provide_modprobe() -> None:

@@ -21,16 +21,17 @@ FIXED = {
 
 
 class Bmc:
-    """It never arms a timeout of `never_s`."""
+    """It never arms a timeout of `never_s`, and answers no question while a timeout of `mute_s` is tried."""
 
-    def __init__(self, never_s):
+    def __init__(self, never_s, mute_s):
         self.never = (10 * never_s).to_bytes(2, "little")
+        self.mute = (10 * mute_s).to_bytes(2, "little")
         self.timer = bytes(6)
         self.tried = b""
 
     def answer(self, command, data):
         if command == GET_TIMER:
-            return DONE + self.timer + self.timer[4:]
+            return BUSY if self.tried[4:] == self.mute else DONE + self.timer + self.timer[4:]
         if command != SET_TIMER:
             return FIXED.get(command, UNKNOWN)
         is_new = data != self.tried
@@ -58,10 +59,10 @@ class Bmc:
 
 
 @contextlib.contextmanager
-def busy_bmc(never_s):
+def busy_bmc(never_s, mute_s):
     """Yield QEMU's options for such a BMC."""
     with tempfile.TemporaryDirectory() as place, socket.create_server(f"{place}/bmc", family=socket.AF_UNIX) as listener:
-        threading.Thread(target=Bmc(never_s).serve, args=[listener], daemon=True).start()
+        threading.Thread(target=Bmc(never_s, mute_s).serve, args=[listener], daemon=True).start()
         yield (
             *("-chardev", f"socket,id=link,path={place}/bmc,reconnect=1"),
             *("-device", "ipmi-bmc-extern,id=bmc,chardev=link", "-device", "isa-ipmi-kcs,bmc=bmc"),

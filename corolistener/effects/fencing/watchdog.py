@@ -85,7 +85,7 @@ class Device(Protocol):
         """Set a shorter timeout, which also feeds the device. Return the timeout that was read back."""
 
     def retime(self, timeout_ms: int) -> int:
-        """Feed the device, and set the longest timeout up to this one that it has. Return the timeout that was read back."""
+        """Set the longest timeout up to this one that the device has, which feeds it. Return what was read back."""
 
     def stop(self) -> None:
         """Stop the device. Raises EffectError if it cannot be stopped."""

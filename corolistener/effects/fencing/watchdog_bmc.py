@@ -18,8 +18,10 @@ from corolistener.effects.fencing import watchdog_sysfs as sysfs
 PARAMETERS = Path("/sys/module/ipmi_watchdog/parameters")
 ANSWER_S = 1.0
 PAUSE_S = 0.05
-INSIST_S = 0.3
-"""How long a refused change is repeated. Each change feeds the watchdog, so this time must fit into `margin_ms`."""
+HASTY_S = 0.3
+"""How long a refused timeout is repeated. Setting it feeds the watchdog, so this time must fit into `margin_ms`."""
+PATIENT_S = 2.0
+"""The same for arming and stopping, when no proof relies on the watchdog."""
 
 ADDRESS = struct.pack("ihBx", 0x0C, 0x0F, 0)  # struct ipmi_system_interface_addr: the system interface, the BMC's channel, LUN
 REQUEST = struct.Struct("PIlBBHP")  # struct ipmi_req: address, its length, id, network function, command, length, data
@@ -40,9 +42,9 @@ class Timer(NamedTuple):
     timeout_ms: int
 
 
-def insist(repeat: Callable[[], None], is_done: Callable[[Timer], bool]) -> Timer | None:
+def insist(repeat: Callable[[], None], is_done: Callable[[Timer], bool], limit_s: float) -> Timer | None:
     """Repeat a change while the BMC shows that it lacks the change. Return the last answer, as `ask` does."""
-    end = time.monotonic() + INSIST_S
+    end = time.monotonic() + limit_s
     while True:
         timer = ask()
         if (timer is not None and is_done(timer)) or time.monotonic() >= end:
@@ -55,15 +57,24 @@ def insist(repeat: Callable[[], None], is_done: Callable[[Timer], bool]) -> Time
 
 def ask() -> Timer | None:
     """Return the BMC's timer, or None if the BMC cannot be asked, is busy, or does not answer."""
-    interface = max(0, int(sysfs.text(PARAMETERS / "ifnum_to_use") or 0))  # -1 means the first one
     try:
-        with open(f"/dev/ipmi{interface}", "rb", buffering=0) as device:
+        with open(_device(), "rb", buffering=0) as device:
             completion, actions, tenths = TIMER.unpack_from(_exchange(device.fileno()))
     except (OSError, struct.error):
         return None
     if completion:
         return None
     return Timer(bool(actions & TIMEOUT_ACTION), 100 * tenths)
+
+
+def can_be_asked() -> bool:
+    """Return False if the module ipmi_devintf is not loaded."""
+    return _device().exists()
+
+
+def _device() -> Path:
+    interface = max(0, int(sysfs.text(PARAMETERS / "ifnum_to_use") or 0))  # -1 means the first one
+    return Path(f"/dev/ipmi{interface}")
 
 
 def _exchange(device: int) -> bytes:

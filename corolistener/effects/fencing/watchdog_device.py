@@ -78,6 +78,8 @@ class DeviceFile:
         self._ipmi = False
         self._bmc_ms = 0
         """With IPMI, the longest timeout that the BMC may have."""
+        self._bmc_differs = False
+        """True until the BMC has confirmed what the driver was told."""
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
         """Open the device, or take over `kept`. Raises EffectError if the device is missing, busy or unsuitable."""
@@ -107,24 +109,28 @@ class DeviceFile:
             if self._adopted:  # an older version may have left the pretimeout on; changing it feeds, so `_adopt` must not
                 self._adopted = False
                 self._drop_pretimeout()
+            if self._bmc_differs:
+                self._correct_bmc()
         except OSError as error:
             raise self._refusal("feed", error) from error
 
     def shorten(self, timeout_ms: int) -> int:
         """Set a shorter timeout, and return the timeout that was read back. Raises EffectError."""
+        seconds = -(-timeout_ms // 1000)
         try:
-            self._set_timeout(-(-timeout_ms // 1000))
-            self._confirm_timeout()
+            if self._ipmi:
+                return self._retime_bmc(seconds)
+            self._set_timeout(seconds)
             return self._reset_ms()
         except OSError as error:
             raise self._refusal("shorten", error) from error
 
     def retime(self, timeout_ms: int) -> int:
-        """Feed the device, and set the longest timeout up to this one that it has. Return the timeout. Raises EffectError.
+        """Set the longest timeout up to this one that the device has. Return the timeout. Raises EffectError.
 
-        A driver refuses what is out of its range, or rounds it. A device with a fixed timeout keeps that.
+        A driver refuses what is out of its range, or rounds it. A device with a fixed timeout keeps that. Only a timeout
+        that is accepted feeds the device, so attempts that fail cannot put a reset off.
         """
-        self.feed()
         try:
             if self._ipmi:
                 return self._retime_bmc(timeout_ms // 1000)
@@ -148,12 +154,8 @@ class DeviceFile:
             if error.errno not in UNKNOWN:
                 # Ignore only the error for an unsupported ioctl. `release` stops such a device with the magic close.
                 raise self._refusal("stop", error) from error
-        if self._ipmi:
-            timer = bmc.insist(partial(self._set, WDIOS_DISABLECARD), lambda timer: not timer.resets)
-            if timer is not None and timer.resets:
-                with contextlib.suppress(OSError):
-                    self._set(WDIOS_ENABLECARD)  # otherwise the driver would drop the next feeds
-                raise EffectError("stop", "the BMC refuses to stop its watchdog")
+        if self._ipmi and bmc.can_be_asked():
+            self._stop_bmc()
 
     def release(self) -> None:
         """Write the magic character, which allows the driver to stop the watchdog, and then close the device."""
@@ -179,7 +181,7 @@ class DeviceFile:
             with contextlib.suppress(OSError):  # a driver without WDIOC_SETOPTIONS fails here, but its device is still armed
                 self._set(WDIOS_ENABLECARD)
         else:
-            self._require_bmc_armed(usual_ms)
+            self._adopt_bmc(usual_ms)
         return Taken(identity, self._reset_ms(), True, not _nowayout(kept), kept, rounds=self._rounds)
 
     def _arm(self, timeout_ms: int) -> Taken:
@@ -196,32 +198,57 @@ class DeviceFile:
             self._set_timeout(-(-timeout_ms // 1000))
         os.write(descriptor, FOOD)
         if self._ipmi:
-            self._require_bmc_armed(timeout_ms)
-            self._confirm_timeout()
+            self._arm_bmc()
         return Taken(identity, self._reset_ms(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds)
 
-    def _require_bmc_armed(self, assumed_ms: int) -> None:
-        """Arm the BMC if it is stopped, and learn its timeout. `assumed_ms` counts if the BMC cannot be asked."""
-        timer = bmc.insist(partial(self._set, WDIOS_ENABLECARD), lambda timer: timer.resets)
-        if timer is not None and not timer.resets:
-            raise EffectError("take", "the BMC refuses to arm its watchdog: see `ipmitool mc watchdog get`")
-        self._bmc_ms = assumed_ms if timer is None else timer.timeout_ms
-
-    def _confirm_timeout(self) -> None:
-        """With IPMI, see that the BMC has the driver's timeout. Without its answer, the longer of old and new counts."""
-        if not self._ipmi:
+    def _arm_bmc(self) -> None:
+        """See that the BMC is armed with the driver's timeout. Raises EffectError."""
+        wanted = bmc.Timer(True, self._ms(WDIOC_GETTIMEOUT))
+        if not bmc.can_be_asked():
+            self._learn(wanted)
             return
-        asked_ms = self._ms(WDIOC_GETTIMEOUT)
-        timer = bmc.insist(partial(self._set_timeout, asked_ms // 1000), lambda timer: timer.timeout_ms == asked_ms)
-        self._bmc_ms = max(self._bmc_ms, asked_ms) if timer is None else timer.timeout_ms
+        timer = bmc.insist(partial(self._set, WDIOS_ENABLECARD), lambda timer: timer == wanted, bmc.PATIENT_S)
+        if timer is None or not timer.resets:
+            raise EffectError("take", "the BMC does not confirm that its watchdog is armed: see `ipmitool mc watchdog get`")
+        self._learn(timer)
+
+    def _adopt_bmc(self, assumed_ms: int) -> None:
+        """Learn the BMC's timeout without a feed, or arm a BMC that is stopped. `assumed_ms` counts without an answer."""
+        self._bmc_ms = assumed_ms
+        timer = bmc.ask()
+        self._learn(timer)
+        if timer is not None and not timer.resets:
+            self._arm_bmc()
+
+    def _stop_bmc(self) -> None:
+        """Raise EffectError unless the BMC is stopped. The next feed then arms the driver again."""
+        timer = bmc.insist(partial(self._set, WDIOS_DISABLECARD), lambda timer: not timer.resets, bmc.PATIENT_S)
+        if timer is None or timer.resets:
+            self._bmc_differs = True
+            raise EffectError("stop", "the BMC does not confirm that its watchdog is stopped")
 
     def _retime_bmc(self, seconds: int) -> int:
-        """Take back a timeout that the BMC has not confirmed, or the reset could come much earlier than the core expects."""
-        self._set_timeout(seconds)
-        self._confirm_timeout()
-        if self._bmc_ms != seconds * 1000:
-            self._set_timeout(-(-self._bmc_ms // 1000))
+        change = partial(self._set_timeout, seconds)
+        with contextlib.suppress(OSError):  # the BMC's answer shows the result
+            change()
+        self._learn(bmc.insist(change, lambda timer: timer.timeout_ms == seconds * 1000, bmc.HASTY_S))
+        if not self._bmc_differs:
+            with contextlib.suppress(OSError):  # in case this BMC restarts its countdown only at a feed
+                os.write(self._open(), FOOD)
         return self._reset_ms()
+
+    def _correct_bmc(self) -> None:
+        """Arm the BMC with the announced timeout. With a shorter one, the reset would come before an isolation begins."""
+        self._set_timeout(-(-self._reset_ms() // 1000))
+        self._set(WDIOS_ENABLECARD)
+        self._learn(bmc.ask())
+        self._bmc_differs = self._bmc_differs and bmc.can_be_asked()
+
+    def _learn(self, timer: bmc.Timer | None) -> None:
+        """Take the BMC's answer. Without an answer, the longer of the old and the new timeout counts."""
+        asked_ms = self._ms(WDIOC_GETTIMEOUT)
+        self._bmc_ms = max(self._bmc_ms, asked_ms) if timer is None else timer.timeout_ms
+        self._bmc_differs = timer != bmc.Timer(True, asked_ms)
 
     def _set_timeout(self, seconds: int) -> None:
         fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))

@@ -102,7 +102,7 @@ def test_the_watchdog_of_ipmi() -> None:
 
 
 def test_a_bmc_that_refuses_each_change_once_and_one_timeout_always(monkeypatch) -> None:
-    with busy_bmc(never_s=13) as options:
+    with busy_bmc(never_s=13, mute_s=17) as options:
         monkeypatch.setattr(guest, "BMC", options)
         told = guest.play("busy_bmc", bmc="action=reset", drivers="ipmi_devintf")
     assert told.lines == [
@@ -112,8 +112,13 @@ def test_a_bmc_that_refuses_each_change_once_and_one_timeout_always(monkeypatch)
         "retimed=60000 bmc=60000",
         "shortened=60000 bmc=60000",
         "adopted=60000 bmc=60000",
+        "retimed=60000 bmc=None",
+        "stopped=refused bmc=None",
+        "fed=None bmc=60000",
         "stopped=None bmc=stopped",
-        "adopted=refused bmc=stopped",
+        "adopted=60000 bmc=60000",
+        "armed=refused bmc=stopped",
+        "armed=refused bmc=None",
     ], told.console
 
 
