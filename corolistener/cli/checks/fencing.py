@@ -11,7 +11,7 @@ from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
-from corolistener.effects.fencing import agent_facts, trial
+from corolistener.effects.fencing import agent_facts, holder_program, trial
 from corolistener.effects.fencing import agents as fence
 from corolistener.effects.fencing.watchdog_device import objection
 from corolistener.host.local_node import node_here
@@ -157,11 +157,20 @@ def watchdog(found: Found) -> Iterator[Finding]:
         yield Finding(ERROR if required else WARNING, "vms", text, device)
     else:
         yield Finding(OK, "vms", "the watchdog device exists", device)
+        yield from _holder(found)
         if weak := weakness(identity(device)):
             level, so = WARNING, "so other nodes do not accept it as proof: use fence agents, or set fencing.weak_watchdogs"
             if fencing.weak_watchdogs:
                 level, so = NOTE, "but it is accepted as proof because of fencing.weak_watchdogs"
             yield Finding(level, "vms", f"{weak}, {so}", device)
+
+
+def _holder(found: Found) -> Iterator[Finding]:
+    """The daemon removes the holder's socket when it disarms. So a socket that is left shows a holder that has died."""
+    path = os.path.join(found.settings.paths.run, holder_program.NAME)
+    if not holder_program.listens(path) and os.path.exists(path):
+        text = f"{holder_program.NAME} has ended, so stopping a daemon that does not work could let a VM run twice"
+        yield Finding(WARNING, "vms", f"{text}: run `systemctl restart corolistener`")
 
 
 def _unused(found: Found) -> str:

@@ -9,13 +9,16 @@ import os
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
-from corolistener.daemon.process import holder_program
-from corolistener.daemon.process.holder_program import ANSWER_S, END, GIVE, NAME
-from corolistener.effects.fencing import watchdog_sysfs
+from corolistener.effects.fencing import holder_program, watchdog_sysfs
+from corolistener.effects.fencing.holder_program import ANSWER_S, END, GIVE, NAME
+from corolistener.host import kernel
 
 START_S = 0.5
 """How long to wait for a sign that a new holder works. The watchdog is not fed meanwhile."""
+PROGRAM = Path(holder_program.__file__).read_bytes()
+"""Read at once, because a bad update must not keep a running daemon from arming the watchdog."""
 
 
 class Holder:
@@ -26,7 +29,7 @@ class Holder:
 
     def keep(self, descriptor: int) -> None:
         """Start a holder for the descriptor, unless a holder runs. Raises OSError."""
-        with contextlib.suppress(FileNotFoundError, ConnectionRefusedError), self._asked(b""):
+        if holder_program.listens(self._path):
             return
         self.forget()
         os.makedirs(self._run, 0o755, exist_ok=True)
@@ -69,7 +72,8 @@ class Holder:
 def _start(listening: int, descriptor: int) -> subprocess.Popen[bytes]:
     """Start Python under the holder's name. At the end of a shutdown, systemd spares a process whose name begins with `@`."""
     state = watchdog_sysfs.directory(os.fstat(descriptor).st_rdev) / "state"
-    with open(holder_program.__file__, "rb") as program:
+    with open(kernel.memory_file(NAME), "rb") as program:
+        os.pwrite(program.fileno(), PROGRAM, 0)
         return subprocess.Popen(
             [f"@{NAME}", "-S", "-P", "-B", "-", str(listening), str(descriptor), state],
             executable=sys.executable,

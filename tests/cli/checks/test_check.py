@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 import time
 from dataclasses import replace
 from pathlib import Path
@@ -389,3 +390,15 @@ def test_agents_that_prove_nothing(agent: Agent, told: list[str]) -> None:
 def test_a_watchdog_that_the_daemon_has_refused(mode: str, level: str) -> None:
     [finding] = check_fencing.watchdog(fencing(found(vms("test:///default", watchdog=mode)), [], [], []))
     assert (finding.level, finding.text.partition(":")[0]) == (level, "the watchdog is not used")
+
+
+def test_a_holder_that_has_died(tmp_path: Path) -> None:
+    there = found(replace(vms("test:///default"), paths=Paths(run=str(tmp_path))))
+
+    def is_missed() -> bool:
+        return any("watchdog-holder has ended" in each.text for each in check_fencing.watchdog(there))
+
+    assert not is_missed()
+    with socket.create_server(str(tmp_path / "watchdog-holder"), family=socket.AF_UNIX):
+        assert not is_missed()
+    assert is_missed()

@@ -5,6 +5,7 @@ for corolistener or Python does not match, and needs no file after its start. Th
 """
 
 import contextlib
+import errno
 import os
 import signal
 import socket
@@ -18,6 +19,13 @@ LOOK_S = 0.5
 """The time between two looks at the device's state. A daemon tries for a second to open a device that is busy."""
 ROOT_CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")
 """The hierarchies in which systemd tracks processes, with cgroup v2, with both versions, and with v1."""
+
+
+def listens(path: str) -> bool:
+    """For other processes: return False if it is certain that no holder has this socket."""
+    with socket.socket(socket.AF_UNIX) as line:
+        line.setblocking(False)
+        return line.connect_ex(path) not in (errno.ENOENT, errno.ECONNREFUSED)
 
 
 def main(listening: socket.socket, descriptor: int, state: str) -> None:
