@@ -9,7 +9,7 @@ from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConf
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.effects.vm.storages import POOL, lasting, unlocked
-from corolistener.host.nfs.mounts import suits
+from corolistener.host.nfs.mounts import on_one_server, suits
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted, seconds
 
@@ -92,7 +92,8 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False, able: b
         heartbeat=settings.disk.device is not None,
     )
     lock_ms = max((ms for _, ms in lasting(kind_of(settings.vms.uri), storages, {})), default=0)
-    return endurance.of([means], lock_ms, settings.vms.release_locks, fast)
+    reports = fast and on_one_server([settings.disk.device or "", *storages])
+    return endurance.of([means], lock_ms, settings.vms.release_locks, reports)
 
 
 def sentences(figures: Endurance, settings: Settings) -> list[str]:

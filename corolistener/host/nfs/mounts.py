@@ -3,6 +3,7 @@
 import contextlib
 import ipaddress
 import socket
+from collections.abc import Iterable
 from pathlib import Path
 from typing import NamedTuple
 
@@ -51,6 +52,14 @@ def suits(path: str) -> bool:
     except OSError:
         return False
     return True
+
+
+def on_one_server(paths: Iterable[str]) -> bool:
+    """Return whether all paths suit an isolation, and have the same server."""
+    try:
+        return len({share_of(path).server for path in paths}) == 1
+    except OSError:
+        return False
 
 
 def _passes_the_block(server: Server, point: str) -> str:

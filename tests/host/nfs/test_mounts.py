@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.host import storage_probe
-from corolistener.host.nfs.mounts import share_of
+from corolistener.host.nfs.mounts import on_one_server, share_of
 
 OPTIONS = "rw,vers=4.2,rsize=131072,hard,proto=tcp,timeo=600,sec=sys,local_lock=none,addr=198.51.100.10"
 
@@ -49,3 +49,11 @@ def test_pnfs_is_refused(mount, tmp_path, monkeypatch):
     monkeypatch.setattr("corolistener.host.nfs.mounts.MOUNT_STATS", str(stats))
     with pytest.raises(OSError, match="pNFS"):
         share_of("/srv/vms")
+
+
+def test_a_heartbeat_disk_may_be_elsewhere(mount):
+    other = OPTIONS.replace("100.10", "100.11")
+    mount(f"{OPTIONS}\n41 1 0:41 / /srv/other rw - nfs4 other:/tank {other}")
+    assert on_one_server(["/srv/vms/beats", "/srv/vms"])
+    assert not on_one_server(["/srv/other/beats", "/srv/vms"])
+    assert not on_one_server(["/dev/sdb", "/srv/vms"])
