@@ -115,14 +115,15 @@ def cancel_needless(s: FencingScope, now: Instant) -> None:
 def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant) -> str:
     """Return what has ended the reason for an agent, or ''.
 
-    A timeout does not end it: the node may hang, or keep the images of its suspended VMs locked.
+    A timeout does not end it: the node may hang, or keep the images of its suspended VMs locked. Nor does a
+    confirmation: the operator may be wrong.
     """
     if presence.here(s, node):
         return "returned"  # otherwise a node that boots faster than its agent would be switched off after every boot
     if attempt.ordered:
         return ""
     proof = s.replica.ledger.proven(node)
-    if proof is not None and not kinds.KINDS[proof.kind].needs_clock:
+    if proof is not None and proof.kind is not ProofKind.OPERATOR and not kinds.KINDS[proof.kind].needs_clock:
         return "proven"
     if s.replica.ledger.panic is not None:
         return "panic"

@@ -242,12 +242,15 @@ class FenceAgents:
                 asked += [await self._status(agent, node, facts) for agent in level]
         return asked
 
-    async def restore(self, level: Level, node: NodeId) -> None:
-        """Switch on those supplies of a level that are off, whatever `then` says. Raises EffectError."""
+    async def restore(self, level: Level, node: NodeId) -> list[Agent]:
+        """Switch on the supplies of a level that are off, whatever `then` says, and return their agents. Raises EffectError."""
+        switched = []
         facts = await self._vetted(level)
         for agent in level:
             if await self._switch(agent, node, "status", facts) == OFF:
                 await self._switch(agent, node, "on", facts)
+                switched.append(agent)
+        return switched
 
     async def validate(self, agent: Agent, node: NodeId, facts: Facts) -> None:
         """Let an agent check its options for this node, if it has that action. Raises EffectError."""
@@ -372,7 +375,8 @@ class FenceAgents:
         await asyncio.sleep(LATE_OFF_S)
         try:
             if agents := [agent for agent in level if agent.then == "on"]:
-                await self.restore(agents, node)
+                for agent in await self.restore(agents, node):
+                    self._tell("powered-on", {"node": str(node), "agent": agent.program})
         except EffectError as error:
             self._tell("power-on-failed", {"node": str(node), "why": error.why})
 
