@@ -40,7 +40,7 @@ NAMES: dict[type, str] = {
     layout.Layout: "hosts takers vms frozen absent leaving",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
-        "belongings? unprotected? unresumed? requested?"
+        "belongings? unprotected? unresumed? requested? tpm_kept?"
     ),
     reports.InventoryChange: "base inventory gone",
     reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged?",

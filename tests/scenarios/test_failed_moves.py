@@ -13,6 +13,11 @@ HALF_WAY = "advance 5s; order n1 move a n1; advance 700ms"
 TIED_HALF_WAY = f"{HALF_WAY}; advance 10s"
 """A move waits 10 s for a copy."""
 ARRIVED = "advance 5s; hang n1 vm-resume; order n1 move a n1; advance 13s"
+DELETES = f"{CLOSED}; hang n2 vm-migrate-deletes-tpm"
+UNWATCHED = f"{TIED_HALF_WAY}; fault daemon-paused n1; advance 1500ms"
+"""The VM has arrived, and the target has not tried to resume it."""
+RESUMED = f"{ARRIVED}; daemon-kill n1; works n1 vm-resume; advance 300ms"
+"""The VM runs on the target, and the master does not know it."""
 
 
 @pytest.fixture(autouse=True)
@@ -55,6 +60,37 @@ def test_a_vm_that_crashes_half_way_boots_on_its_source(no_snapshots, before, st
 
 def test_a_tied_vm_boots_on_its_source_if_the_target_dies_at_the_arrival(no_snapshots):
     assert "runs on n2 generation=2" in played(f"{ARRIVED}; kill n1; advance 60s", PAIR, CLOSED)
+
+
+@pytest.mark.parametrize(("before", "node"), [(CLOSED, "n2"), (DELETES, "n1")])
+def test_a_tied_vm_that_crashes_before_the_resume_boots_with_its_tpm(no_snapshots, before, node):
+    assert f"runs on {node} generation=2" in played(f"{UNWATCHED}; vm crash a on n1; sigcont n1; advance 30s", PAIR, before)
+
+
+def test_a_tied_vm_waits_for_a_dead_target_that_has_its_only_tpm(no_snapshots):
+    told = played(f"{ARRIVED}; kill n1; advance 60s; show vms; works n1 vm-resume; power n1; advance 60s", PAIR, DELETES)
+    assert "a: placed on n1 generation=2; no instance" in told
+    assert "runs on n1" in told
+
+
+def test_a_tied_vm_that_is_stopped_at_its_arrival_stays_with_its_tpm(no_snapshots):
+    stopped = f"{ARRIVED}; daemon-kill n2; works n1 vm-resume; advance 300ms; vm stop a"
+    steps = f"{stopped}; daemon-start n2; advance 30s; order n1 start a; advance 30s"
+    assert "runs on n1" in played(steps, PAIR, DELETES)
+
+
+def test_a_definition_that_stays_on_the_source_does_not_bring_older_state_back(no_snapshots):
+    steps = f"{RESUMED}; show vms; vm crash a on n1; daemon-start n1; advance 30s"
+    told = played(steps, PAIR, f"{CLOSED}; hang n2 vm-migrate-stays-defined")
+    assert "runs on n1 generation=1" in told
+    assert "runs on n1 generation=2" in told
+
+
+def test_the_log_names_the_way_out_if_the_target_keeps_an_abandoned_instance(no_snapshots):
+    steps = f"{TIED_HALF_WAY}; hang n1 vm-stop-fails; kill n2; power n2; advance 60s; vm destroy a on n1; advance 30s"
+    told = played(steps, PAIR, CLOSED)
+    assert told.count("`virsh destroy a`") == 1
+    assert "runs on n2 generation=2" in told
 
 
 def test_a_vm_that_is_tied_during_a_cold_move_stays():

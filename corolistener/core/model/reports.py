@@ -108,6 +108,7 @@ class Inventory:
     - `blocked`: VMs whose name is taken on the node by another VM (defined or running), each with the other VM's UUID.
     - `saved`: VMs that belong on the node and whose newest memory image is saved there.
     - `migrated`: VMs whose current move has ended here with a successful live migration.
+    - `tpm_kept`: the `migrated` VMs whose TPM state is still on the node.
     - `unresumed`: VMs that are moving to the node, and have certainly not run there in this move.
     - `edited`: VMs that belong on the node and whose definition there is newer than their row (core/vms/written).
 
@@ -133,6 +134,7 @@ class Inventory:
     unprotected: int = 0
     unresumed: tuple[VmName, ...] = ()
     requested: tuple[VmName, ...] = ()
+    tpm_kept: tuple[VmName, ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

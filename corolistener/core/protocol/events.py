@@ -130,6 +130,10 @@ class Result(Enum):
     SUPERSEDED = "superseded"
 
 
+TPM_KEPT = ("tpm", "kept")
+"""The fact of a completed migration whose source still has the VM's TPM state."""
+
+
 @dataclass(frozen=True, slots=True)
 class Outcome:
     """The outcome of an action. `why` is the error message if it failed; `facts` are details for the log entry."""

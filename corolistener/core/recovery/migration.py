@@ -145,12 +145,22 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
             return None
         if restarts.is_choosy(row) and (again := asked(s, row, lost, now)) is not row:
             return again  # the target then reports whether the VM has run there
-    return _restarted_on_target(s, row) or moves.abandon(row)
+    return _restarted_on_target(s, row) or _abandoned(s, row)
+
+
+def _abandoned(s: RecoveryScope, row: Placed) -> Placed:
+    """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
+    target = presence.called(s, row.to)
+    why = f"{target} must destroy its suspended instance; with 0.4.0 or earlier, run `virsh destroy {row.vm.name}` there"
+    s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
+    return moves.abandon(row)
 
 
 def _vanished(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Placed:
     """Return the new row of a moving VM of which neither node has an instance."""
     off = _shut_down(s, row)
+    if off and needs.own(row.vm) and row.to not in lost and restarts.may_boot_on_target(s, row):
+        return replace(_on(row, row.to), on=False)
     if off or row.node in lost:
         return replace(_on(row, row.node), on=not off)
     if row.to in lost:
@@ -191,8 +201,9 @@ def _shut_down(s: RecoveryScope, row: Placed) -> bool:
     daemon could wrongly attribute the shutdown to the user.
     """
     name = row.vm.name
+    nodes = (row.node,) if moves.is_abandoned(row) else row.holders  # the log asks the user to destroy an abandoned instance
     return row.live and any(
-        name in s.group.peers[node].inventory.ended for node in row.holders if member_reports.knows(s, name, node)
+        name in s.group.peers[node].inventory.ended for node in nodes if member_reports.knows(s, name, node)
     )
 
 

@@ -6,7 +6,6 @@ earlier, and perhaps for a live migration, which would have carried that data.
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model import needs
-from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.rows import Placed
 from corolistener.core.recovery.scope import RecoveryScope
 
@@ -26,15 +25,20 @@ def may_boot_on_target(s: RecoveryScope, row: Placed) -> bool:
 
 
 def source_has_deleted(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether only the target has the TPM state, because an earlier release has completed the migration."""
+    """Return whether only the target is known to have the TPM state.
+
+    A completed migration deletes it on a source with release 0.4.0 or a libvirt before 8.9, and for a transient VM.
+    """
     if not needs.own(row.vm, needs.TPM_STATE) or not _is_handed_over(s, row):
         return False
-    return s.group.peers[row.node].protocol < COPIES_SINCE
+    return row.vm.name not in s.group.peers[row.node].inventory.tpm_kept
 
 
 def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether the migration was complete. Only then does the source undefine the VM."""
-    return row.live and row.node in s.group.present and row.node not in member_reports.defining(s, row)
+    """Return whether the migration was complete. Only then does the source undefine the VM, which outlasts its daemon."""
+    if not row.live or row.node not in s.group.present:
+        return False
+    return row.vm.name in s.group.peers[row.node].inventory.migrated or row.node not in member_reports.defining(s, row)
 
 
 def _has_not_run_on_target(s: RecoveryScope, row: Placed) -> bool:

@@ -8,7 +8,7 @@ from corolistener.core.model.config import Timing
 from corolistener.core.model.migration.transfer import Transfer
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
 from corolistener.ids import Instant, NodeId, Ticket
 
 
@@ -90,6 +90,7 @@ class Instance:
     - `stopping`: True if an operator wants the VM to stay down.
     - `tried`: the generation and the destination of the last attempted move.
     - `migrated`: True if the migration of that move has succeeded.
+    - `tpm_kept`: True if that migration has left the TPM state on this node.
     - `expected`: True if this node has watched the instance arrive for the current move, without losing its lease.
     - `stuck`: why the current move failed. `unmoved` keeps that reason during a maintenance, until the next move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
@@ -129,6 +130,7 @@ class Instance:
     stopping: bool = False
     tried: tuple[int, NodeId] | None = None
     migrated: bool = False
+    tpm_kept: bool = False
     expected: bool = False
     stuck: str = ""
     unmoved: str = ""
@@ -262,6 +264,7 @@ class Instance:
             case Result.DONE:
                 self.failures, self.locked, self.retry_at, self.doubt = 0, 0, now, False
                 self._done()
+                self.tpm_kept = TPM_KEPT in outcome.facts
                 if self.operation is Operation.MARK:
                     self.marks += 1  # the counter is reset when the hypervisor reports the label
                     self.retry_at = Instant(now + timing.pause_ms(self.marks + 1))

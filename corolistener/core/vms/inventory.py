@@ -173,6 +173,7 @@ def inventory(
         blocked=tuple(sorted([*blocked, *namesakes])),
         saved=tuple(sorted(name for name in instances.saved if name in rows and written.saved(instances, rows[name], me))),
         migrated=_migrated(instances, ledger),
+        tpm_kept=_tpm_kept(instances, ledger),
         unresumed=_unresumed(instances, ledger, me),
         edited=tuple(written.edited(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
@@ -203,6 +204,10 @@ def _unresumed(instances: Instances, ledger: Ledger, me: NodeId) -> tuple[VmName
 
 def _migrated(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
     return tuple(sorted(name for name in ledger.moving if name in instances.vms and instances.vms[name].migrated))
+
+
+def _tpm_kept(instances: Instances, ledger: Ledger) -> tuple[VmName, ...]:
+    return tuple(name for name in _migrated(instances, ledger) if instances.vms[name].tpm_kept)
 
 
 def _included(instances: Instances, rows: Mapping[VmName, Placed], all_named: bool) -> tuple[list[Instance], bool]:

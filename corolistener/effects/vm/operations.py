@@ -26,7 +26,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
@@ -428,10 +428,19 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
             if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
                 raise
             raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
-        if keeps_tpm:
-            with contextlib.suppress(libvirt.libvirtError):  # the VM has moved, and its definition is only a leftover
-                domain.undefineFlags(KEEP | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA)
-    return Outcome(Result.DONE, facts=(("adapted", "; ".join(_said(moved))),)) if moved else DONE
+        facts = _undefine_keeping_tpm(domain) if keeps_tpm else []
+    if moved:
+        facts.append(("adapted", "; ".join(_said(moved))))
+    return Outcome(Result.DONE, facts=tuple(facts))
+
+
+def _undefine_keeping_tpm(domain: Domain) -> list[tuple[str, str]]:
+    """Undefine a VM that has migrated, and return the facts for the outcome. A failure does not undo the migration."""
+    try:
+        domain.undefineFlags(KEEP | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA)
+    except libvirt.libvirtError as error:
+        return [TPM_KEPT, ("defined", words(error))]
+    return [TPM_KEPT]
 
 
 def _can_keep_tpm(domain: Domain, xml: str) -> bool:

@@ -4,7 +4,7 @@ from collections import defaultdict
 from dataclasses import dataclass, replace
 
 from corolistener.core.protocol.actions import ClearLeftovers, RestoreFiles, RestoreRecords, SaveCopy, StoreReceipt
-from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,3 +75,9 @@ class LocalBelongings:
         """Carry the TPM state with a live migration."""
         if uuid in self.files:
             target.files[uuid] = replace(target.files[uuid], tpm=self.files[uuid].tpm)
+
+    def migrated(self, uuid: str, deletes: bool) -> Outcome:
+        """Return the outcome of a completed migration. `deletes` plays release 0.4.0, or a libvirt before 8.9."""
+        if deletes:
+            self.files.pop(uuid, None)
+        return Outcome(Result.DONE, facts=(TPM_KEPT,) if uuid in self.files else ())

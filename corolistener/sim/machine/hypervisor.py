@@ -322,9 +322,10 @@ class Hypervisor(StorageClient):
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]
         other.define(name, instance.vm.uuid)
-        self.define(name, "")
+        if "vm-migrate-stays-defined" not in self.faults:
+            self.define(name, "")
         self.changed(name)
-        return Outcome(Result.DONE)
+        return self.belongings.migrated(action.uuid, deletes="vm-migrate-deletes-tpm" in self.faults)
 
     def _end_migration(self, job: Job, why: str) -> None:
         assert isinstance(job.action, MigrateVm)

@@ -34,7 +34,7 @@ HANGS = " ".join(
     (
         "service-start service-stop relocate relocate-lies placed placed-fails address reload reload-answer store",
         "ping ping-fails ping-lost dns volumes volumes-open activate-fails status-fails copies tpm-loop isolation",
-        "vm-transfer vm-steer vm-mark-lost vm-migrate-both vm-migrate-halves",
+        "vm-transfer vm-steer vm-mark-lost vm-migrate-both vm-migrate-halves vm-migrate-deletes-tpm vm-migrate-stays-defined",
         *(
             f"vm-{each} vm-{each}-fails"
             for each in ("start", "resume", "suspend", "stop", "mark", "migrate", "shutdown", "edit")
