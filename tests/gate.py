@@ -136,7 +136,8 @@ def _named(stories: dict[str, list[str]]) -> set[tuple[str, str]]:
 IN_GATE = _named(STORIES)
 IN_FIRST = _named(FIRST_STORIES)
 GUESTS = {
-    f"test_{each}.py" for each in ("network_guest", "shutdown_systemd", "watchdog_guest", "watchdog_systemd", "xen_hosts")
+    f"test_{each}.py"
+    for each in ("network_guest", "shutdown_systemd", "watchdog_guest", "watchdog_orders", "watchdog_systemd", "xen_hosts")
 }
 
 
