@@ -1,6 +1,7 @@
 """`init` and `check` promise only what the NFS server allows."""
 
 import os
+from dataclasses import replace
 
 import pytest
 from host.nfs.nas import Nas
@@ -44,6 +45,11 @@ def test_the_lease_limits_an_outage_of_the_storage(nas):
     assert not nas.named
 
 
+def test_no_end_of_locks_is_promised_if_the_heartbeat_disk_is_elsewhere(nas):
+    settings = replace(SETTINGS, disk=Disk("/dev/sdb"))
+    assert "after 60 s at the earliest" in outages.sentences(outages.expected(settings, Timing()), settings)[-1]
+
+
 def test_a_first_node_that_cannot_isolate_promises_no_end_of_locks(nas):
     assert "a survivor then ends its locks" in told("ready")
     assert "a survivor" not in told("slow")
@@ -58,6 +64,8 @@ def test_init_tries_the_server(typed, root, nas, monkeypatch, manner, isolates, 
     prepare(root, monkeypatch)
     nas.manner = manner
     (root / "disk").write_bytes(bytes(4 << 20))
+    with open(storage_probe.MOUNTS, "r+") as table:
+        table.write(table.readlines()[-1].replace("/srv/vms", str(root / "disk")))
     words = ("--vms", "qemu:///system", "--shared-storage", "/srv/vms", "--disk", str(root / "disk"), "--force")
     plan = typed("init", "--address", own_address(), *words, "--dry-run").out
     assert ("isolation_watchdog_ms" in plan) == isolates
