@@ -112,7 +112,7 @@ def _answers(found: Found) -> Iterator[Finding]:
     for node, name in names.items():
         programs = [agent.program for level in fence.levels(agents, node, name) for agent in level]
         if script := next(filter(agent_facts.ignores_action, programs), ""):
-            why = f"{script} names neither `action` nor `status`, so a question might switch the node off"
+            why = f"{script} does not name `action`, so a question might switch the node off"
             yield Finding(NOTE, TOPIC, f"the power of {found.called(node)} is not read: {why}")
         elif programs:
             nodes.append(node)

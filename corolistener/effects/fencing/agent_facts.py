@@ -23,7 +23,7 @@ VALIDATE = "validate-all"
 """The action with which an agent checks its options, and contacts no device."""
 DESCRIBED = re.compile(rb"metadata|from fencing import")
 SCRIPT = re.compile(rb"\A#!")
-HEEDS_ACTION = re.compile(rb"(?i)action|status|from fencing import")
+HEEDS_ACTION = re.compile(rb"(?i)action|from fencing import")
 SOURCE_MOST = 1 << 20
 
 

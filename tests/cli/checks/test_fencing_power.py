@@ -10,7 +10,7 @@ from corolistener.settings.schema import Agent, Settings
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root asks the agents")
-@pytest.mark.parametrize(("guard", "level"), [("", "note"), ("grep -q action=off || exit 0", "ok")])
+@pytest.mark.parametrize(("guard", "level"), [("", "note"), ("status=0", "note"), ("grep -q action=off || exit 0", "ok")])
 def test_the_question_for_the_power_switches_nothing_off(tmp_path, guard, level):
     script = tmp_path / "plug"
     script.write_text(f'#!/bin/sh\n{guard}\ntouch "$0.off"\n')
