@@ -89,11 +89,12 @@ def test_a_killed_program_is_followed_by_one_that_adopts_and_a_starved_machine_i
     assert dog.told == []
 
 
-def test_the_last_close_feeds_it(machine: Machine, dog: Dog) -> None:
+def test_the_last_close_feeds_it(machine: Machine, dog: Dog, monkeypatch) -> None:
     start(machine, 60_000)
     machine.stop("program", signal.SIGKILL)
     assert dog.told == ["armed 60000"]
-    Holder(str(machine.path("/run/corolistener"))).forget()
+    monkeypatch.chdir(machine.path("/run/corolistener"))  # the whole path may be too long for a socket
+    Holder(".").forget()
     wait_for(lambda: dog.told == ["armed 60000", "fed by a close"], "the close feeds it")
 
 
