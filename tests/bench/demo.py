@@ -55,8 +55,6 @@ def begin(cluster: Cluster) -> Node:
     addresses = ", ".join(f"{node.name} {node.address}" for node in cluster.nodes)
     print(f"  nodes: {addresses}; cloud IP {CLOUD_IP}")
     with step("libvirtd answers on every node"):
-        for node in cluster.nodes:
-            node.cli("hooks", "install")
         cluster.start_hypervisors()
     with step("corosync forms a ring and is quorate"):
         cluster.start_corosync()

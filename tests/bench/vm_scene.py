@@ -56,7 +56,8 @@ class VmWorld(Vms):
 
     def __init__(self, fencing: dict[str, Any] | None = None, disk: dict[str, Any] | None = None, **timers: Any) -> None:
         vms, more = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False}, {"disk": disk} if disk else {}
-        super().__init__(timers=timers, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
+        # Without libvirt's hook, which would also add to libvirt's own times and to Pacemaker's.
+        super().__init__(timers=timers, hook=False, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
         self._serial = itertools.count(1)
 
     def __enter__(self) -> Self:

@@ -61,6 +61,7 @@ class Cluster:
     `conf` is the text of corosync.conf, or a function (nodes, **timers) that returns it, timers in ms as in `plain_conf`.
     `settings` overrides sections of corolistener.toml. With `directory` the cluster is kept: it outlives this process.
     `hypervisor` prepares every node for its own libvirtd and gives the cluster a shared `storage`.
+    Such a node has libvirt's hook, as after `init` or `join`, unless `hook` is False.
     If `settings` has a table `disk`, the cluster gets a formatted heartbeat `disk`; without `disk_faults` it cannot fail.
     """
 
@@ -74,6 +75,7 @@ class Cluster:
         name: str | None = None,
         directory: Path | None = None,
         hypervisor: bool = False,
+        hook: bool = True,
         disk_faults: bool = True,
         old_kernel: bool = False,
         **timers: Any,
@@ -84,6 +86,7 @@ class Cluster:
         self.directory = directory or Path(tempfile.gettempdir()) / f"corolab-{os.getpid()}-{self.name}"
         self.conf, self.timers, self.settings = conf, timers, dict(settings or {})
         self.hypervisor, self.storage = hypervisor, vms.Storage(self.directory / "shared")
+        self.hook = hook
         self.vm_witnesses: list[VmWitness] = []
         self.disk: SharedDisk | None = None
         self.disk_faults = disk_faults
@@ -113,7 +116,7 @@ class Cluster:
                 self.disk = SharedDisk(self.directory, self.disk_faults)
             for node in self.nodes:
                 self.install(node, text)
-            self.power_on(self.nodes)
+            self._first_boot(self.nodes)
             if self.disk is not None:
                 self.nodes[0].cli("disk", "format", DEVICE, "--yes")
         except BaseException:
@@ -161,12 +164,19 @@ class Cluster:
         if self.disk is not None:
             node.path(DEVICE).symlink_to(self.disk.device(node))
 
+    def _first_boot(self, nodes: Sequence[Node]) -> None:
+        """Power on new nodes. Install libvirt's hook now, because libvirtd looks for hooks only when it starts."""
+        self.power_on(nodes)
+        if self.hypervisor and self.hook:
+            for node in nodes:
+                node.cli("hooks", "install")
+
     def add_node(self, nodeid: int, prio: int | None = None, conf: str = "") -> Node:
         """Add a node with this corosync.conf and power it on. Nothing is started; the others' nodelist lacks it."""
         node = Node(self, nodeid, FIRST_ADDRESS + len(self.nodes), prio)
         self.nodes.append(node)
         self.install(node, conf)
-        self.power_on([node])
+        self._first_boot([node])
         return node
 
     def add_station(self) -> Machine:

@@ -72,13 +72,14 @@ class Vms:
         timers: dict[str, Any] | None = None,
         conf: Conf = plain_conf,
         release: Path | None = None,
+        hook: bool = True,
         disk_faults: bool = True,
         before: Callable[[Cluster], object] = lambda cluster: None,
         **sections: Any,
     ) -> None:
         """`before` is called when the nodes are on, and nothing is started yet."""
         made = settings(range(1, nodes + 1), QUICK, **sections)
-        self.cluster = Cluster(nodes, conf, hypervisor=True, settings=made, **(TIMERS if timers is None else timers))
+        self.cluster = Cluster(nodes, conf, hypervisor=True, hook=hook, settings=made, **(TIMERS if timers is None else timers))
         self.cluster.disk_faults, self._before = disk_faults, before
         self.dogs, self.virtual, self.release = dogs, frozenset(virtual), release
         self._stack = contextlib.ExitStack()
@@ -131,10 +132,7 @@ class Vms:
         self.cared_for(name)
 
     def install_hooks(self) -> None:
-        """Install libvirt's hook on every node. Restart libvirtd, because it looks for hooks only when it starts.
-
-        Without the hook, the source of a migration gives the image to root, and the target may not have resumed the VM by then.
-        """
+        """Install libvirt's hook after `hook=False`. Restart libvirtd, because it looks for hooks only when it starts."""
         for node in self.on:
             node.cli("hooks", "install")
             node.hypervisor.restart()

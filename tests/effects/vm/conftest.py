@@ -11,10 +11,10 @@ from .stages import Pretended, Qemu, Simulated, Stage, clean, two_of
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[Cluster]:
-    """Two nodes with libvirtd. A test that breaks a node must repair it."""
+    """Two nodes with libvirtd, but without its hook: no daemon would answer. A test that breaks a node must repair it."""
     if reason := cannot() or cannot_carry():
         pytest.skip(f"no lab here: {reason}")
-    with Cluster(nodes=2, hypervisor=True) as cluster:
+    with Cluster(nodes=2, hypervisor=True, hook=False) as cluster:
         cluster.start_hypervisors()
         yield cluster
 
@@ -31,7 +31,7 @@ def privileged(monkeypatch):
     if reason := cannot() or cannot_carry():
         pytest.skip(f"no lab here: {reason}")
     monkeypatch.setenv("LAB_QEMU_USER", "root")
-    with Cluster(nodes=1, hypervisor=True) as cluster:
+    with Cluster(nodes=1, hypervisor=True, hook=False) as cluster:
         cluster.start_hypervisors()
         yield from clean(Qemu(cluster.nodes[0].hypervisor))
 

@@ -15,7 +15,6 @@ MIGRATION_PORT = "htons(49152)"
 def test_a_failing_check_never_stands_beside_all_is_well():
     with vms(conf=encrypted_conf) as made:
         n1, n2, _ = made.cluster.nodes
-        made.install_hooks()
         address = serve_page(n1)
 
         def page():

@@ -35,7 +35,6 @@ def outcomes(done):
 
 def test_a_node_passes_and_its_vm_does_not_notice():
     with vms(dogs=True) as made, ThreadPoolExecutor() as pool:
-        made.install_hooks()
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         assert "ANOTHER MACHINE" in drill(n2, "n3", "--dry-run").stdout

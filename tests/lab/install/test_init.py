@@ -38,7 +38,7 @@ nodelist {
 
 def fresh(make_cluster: MakeCluster, nodes: int, hypervisor: bool = False) -> list[Node]:
     """Return machines after the installation of the packages, with the distribution's corosync.conf and no other file."""
-    found = make_cluster(corosync=False, nodes=nodes, hypervisor=hypervisor).nodes
+    found = make_cluster(corosync=False, nodes=nodes, hypervisor=hypervisor, hook=False).nodes
     for node in found:
         node.corosync_conf = DISTRIBUTIONS
         for path in (KEY, SETTINGS):

@@ -23,7 +23,7 @@ def can(machine_can: None) -> None:
 
 
 def test_the_end_of_an_instance_takes_the_image_until_the_hook_is_installed():
-    with vms(nodes=2, verdict=False, timers={"token": 3000, "coefficient": 0}) as made:
+    with vms(nodes=2, verdict=False, timers={"token": 3000, "coefficient": 0}, hook=False) as made:
         n1, n2 = made.cluster.nodes
         image = made.cluster.storage.image("web")
         made.start("web", n1)
@@ -56,7 +56,6 @@ def test_the_end_of_an_instance_takes_the_image_until_the_hook_is_installed():
 def test_a_protection_that_libvirtd_has_left_behind_ends_at_the_next_start():
     with vms(nodes=1, verdict=False) as made:
         n1 = made.node(1)
-        made.install_hooks()
         made.start("web", n1)
         xml = n1.hypervisor.virsh("dumpxml", "web")
         n1.cli("vm", "stop", "web")
@@ -70,7 +69,6 @@ def test_the_hook_takes_the_first_of_two_values_as_libvirt_does():
     def with_two_values(cluster):
         with cluster.node(1).path(QEMU_CONF).open("ab") as file:
             file.write(b"dynamic_ownership = 1\n" + LINES)
-        cluster.node(1).cli("hooks", "install")
 
     with vms(nodes=1, verdict=False, before=with_two_values) as made:
         n1 = made.node(1)
@@ -91,8 +89,6 @@ def test_a_host_of_an_earlier_init_works_beside_hosts_with_the_default():
     def as_earlier(cluster):
         with cluster.node(3).path(QEMU_CONF).open("ab") as file:
             file.write(LINES)
-        for node in cluster.nodes:
-            node.cli("hooks", "install")
 
     with vms(before=as_earlier, timers={"token": 3000, "coefficient": 0}) as made:
         n1, n2, old = made.cluster.nodes
@@ -125,7 +121,10 @@ def about_disks(node: Node) -> str:
 
 @pytest.mark.skipif(bool(disk.cannot()), reason=disk.cannot())
 def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: Path) -> None:
-    with disk.SharedDisk(tmp_path, faults=False) as lun, vms(nodes=1, verdict=False, vms={"manage": "tagged"}) as made:
+    with (
+        disk.SharedDisk(tmp_path, faults=False) as lun,
+        vms(nodes=1, verdict=False, vms={"manage": "tagged"}, hook=False) as made,
+    ):
         n1 = made.node(1)
         n1.run(["sh", "-c", "echo dynamic_ownership = 0 >>/etc/libvirt/qemu.conf"])
         n1.hypervisor.restart()

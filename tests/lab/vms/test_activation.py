@@ -64,7 +64,6 @@ def test_a_volume_follows_its_vm(machine_can: None) -> None:
 
             wait_for(lambda: found() == list(nodes), f"the volume is active on {[node.name for node in nodes]}")
 
-        lab.install_hooks()
         lab.cluster.storage.create_image("web")
         for node in (one, three):
             node.run([HOOK, "activate", WEB])

@@ -19,13 +19,12 @@ COPIES = "/var/lib/corolistener/belongings"
 
 
 def furnish(cluster):
-    """Give the nodes libvirt's hook, pools and secrets, and a place for the certificates of TPMs."""
+    """Give the nodes libvirt's pools and secrets, and a place for the certificates of TPMs."""
     for node in cluster.nodes:
         for name in ("storage", "secret"):
             for driver in Path("/usr/lib").glob(f"*/libvirt/connection-driver/libvirt_driver_{name}.so"):
                 (node.path(DRIVERS) / driver.name).symlink_to(driver)
         allow_tpms(node)
-        node.cli("hooks", "install")
 
 
 @pytest.fixture

@@ -98,7 +98,6 @@ def test_all_hosts_are_shut_down_together() -> None:
     A node that gets the signal a moment earlier may still move its VM. Then the guest shuts down on the new node.
     """
     with vms(dogs=True, fencing={"agent": None}) as made:
-        made.install_hooks()  # or the source gives the image to root before a leaving target has resumed the VM
         names = ("web", "db", "mail")
         for name, node in zip(names, made.cluster.nodes, strict=True):
             made.start(name, node)

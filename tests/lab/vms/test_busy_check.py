@@ -15,7 +15,6 @@ RUNS, BUSY_PER_CORE = 20, 8
 
 def test_a_busy_host_has_the_findings_of_an_idle_one() -> None:
     with vms(conf=encrypted_conf) as made, contextlib.ExitStack() as stack:
-        made.install_hooks()
         node = made.cluster.nodes[0]
         made.cluster.add_vm("web", made.cluster.nodes[2])
         made.cared_for("web")

@@ -90,7 +90,6 @@ def test_a_vm_that_is_let_go_is_started_by_nobody_and_can_be_given_back() -> Non
 def test_the_name_of_a_vm_that_was_undefined_is_free() -> None:
     with vms(fencing={"agent": None}) as made:
         n1, _, n3 = made.cluster.nodes
-        made.install_hooks()
         made.start("web", n3)
         n1.cli("vm", "stop", "web", timeout=300)
         made.witness.await_still("web")
@@ -117,7 +116,7 @@ def test_an_operator_has_a_vm_forgotten_and_its_name_is_free() -> None:
 
 def test_two_vms_of_one_name_are_told_and_neither_is_touched() -> None:
     """The witness identifies VMs by name, so its findings do not count here."""
-    with vms(verdict=False, fencing={"agent": None}) as made:
+    with vms(verdict=False, fencing={"agent": None}, hook=False) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("test", n3)
         twin = uuid_of("the twin")
@@ -146,7 +145,7 @@ def test_two_vms_of_one_name_are_told_and_neither_is_touched() -> None:
 
 def test_a_frozen_vm_of_a_lost_node_is_in_the_log_until_an_operator_starts_it() -> None:
     """Rule 12. The witness identifies VMs by name, so its findings do not count here."""
-    with vms(verdict=False) as made:
+    with vms(verdict=False, hook=False) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("test", n3)
         made.cluster.storage.create_image("twin")
@@ -181,7 +180,6 @@ def test_vms_that_are_destroyed_and_undefined_together_do_not_come_back() -> Non
 def test_the_hook_knows_a_vm_by_its_uuid_and_its_disk() -> None:
     with vms(fencing={"agent": None}) as made:
         n1, _, n3 = made.cluster.nodes
-        made.install_hooks()
         made.start("web", n3)
         managed = n1.path("/var/lib/corolistener/managed")
         wait_for(lambda: "web.img" in managed.read_text(), "n1 has read the VM's disks from its definition")
@@ -206,7 +204,6 @@ def test_the_hook_knows_a_vm_by_its_uuid_and_its_disk() -> None:
 def test_a_hook_that_libvirt_does_not_call_is_noticed() -> None:
     with vms(fencing={"agent": None}) as made:
         n1, n2, n3 = made.cluster.nodes
-        made.install_hooks()
         made.start("web", n3)
         n1.cli("vm", "relocate", "web", "--to", "n1", timeout=300)
         made.runs_on("web", n1)

@@ -18,7 +18,7 @@ def can(machine_can: None) -> None:
 
 def test_a_migration_arrives_on_a_node_that_was_fenced_and_has_booted() -> None:
     """The image has no lock, as on a block device, and libvirt's hook is not installed."""
-    with vms() as made:
+    with vms(hook=False) as made:
         n1, n2, n3 = made.cluster.nodes
         made.cluster.storage.create_image("web")
         n2.hypervisor.define("web", domain_xml("web", unlocked=("file.locking=off", "")))

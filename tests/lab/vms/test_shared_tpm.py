@@ -44,7 +44,6 @@ def win_on_n3(share, newer_swtpm=False):
         (cluster.storage.directory / "tpm").mkdir()
         for node in cluster.nodes:
             allow_tpms(node)
-            node.cli("hooks", "install")
             shell(node)(share)
             if newer_swtpm:
                 node.path("/tmp/swtpm").write_text(NEWER_SWTPM)

@@ -33,7 +33,6 @@ def managed(*hooks: str, **fencing: object) -> Iterator[Vms]:
     """Provide a cluster with these shipped hooks. `db` and `web` run on the master n1, and each node's manager knows that."""
     service = {name: str(CHECKOUT / "vmmgr_hooks" / name) for name in hooks}
     with vms(service=service, vmmgr={"mgrctl": MGRCTL}, fencing=fencing) as made:
-        made.install_hooks()
         n1 = made.node(1)
         for name in ("db", "web"):
             made.start(name, n1)

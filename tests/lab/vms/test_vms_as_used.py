@@ -38,7 +38,6 @@ def define(node: Node, word: str, name: str) -> None:
 def test_odd_names_are_guarded_migrated_and_relocated() -> None:
     with vms(timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
-        made.install_hooks()
         names = set(NAMES.values())
         with pytest.raises(LabError, match="cannot contain '/'"):
             define(n3, "slash", "a/b")

@@ -200,7 +200,6 @@ def test_saved_memory_is_neither_dropped_in_silence_nor_used_late() -> None:
 
 def test_a_transient_vm_migrates_and_fails_over() -> None:
     with vms(timers=CALM) as made:
-        made.install_hooks()
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db"):
             made.cluster.storage.create_image(name)

@@ -35,7 +35,6 @@ def executes(made: Vms, name: str) -> bool:
 
 def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
     with vms(timers=CALM) as made:
-        made.install_hooks()
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db", "mail"):
             made.start(name, n3)
@@ -216,7 +215,6 @@ def test_libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node() 
         n1, n3 = made.node(1), made.node(3)
         for name in ("web", "db"):
             made.start(name, n3)
-        made.install_hooks()
         n1.hypervisor.define("web", domain_xml("web", unlocked=UNLOCKED))
         with pytest.raises(LabError, match="on n3"):
             n1.hypervisor.virsh("start", "web")
@@ -229,7 +227,7 @@ def test_libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node() 
 
 def test_without_the_hook_it_is_seen_suspended_and_frozen_until_it_is_put_right() -> None:
     """Only in this test a VM runs twice for a moment: it was started by hand, with its lock switched off."""
-    with vms(verdict=False, timers=CALM) as made:
+    with vms(verdict=False, timers=CALM, hook=False) as made:
         n1, n3 = made.node(1), made.node(3)
         made.cluster.storage.create_image("web")
         n3.hypervisor.define("web", domain_xml("web", unlocked=UNLOCKED))

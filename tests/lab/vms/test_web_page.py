@@ -22,7 +22,6 @@ def test_an_open_page_follows_a_takeover(tmp_path: Path) -> None:
 
     with vms(conf=encrypted_conf) as world, Browser() as browser:
         n1, n2, n3 = world.cluster.nodes
-        world.install_hooks()
         for name, node in HOMES.items():
             world.start(name, world.node(node))
         address = serve_page(n2)
