@@ -124,10 +124,10 @@ def _tell(s: MastershipScope, standing: tuple[Candidate, ...]) -> None:
     view = s.view()
     differences.say(s)
     s.tell("view", NoteCode.VIEW, ring=view.ring, members=",".join(str(node) for node in view.members))
-    if s.elected.master is None:
-        s.tell("master", NoteCode.NO_MASTER, ring=view.ring)
-    else:
+    if s.elected.master is not None:
         s.tell("master", NoteCode.MASTER, node=s.elected.master)
+    elif view.members:  # after the last member's farewell, no master is needed
+        s.tell("master", NoteCode.NO_MASTER, ring=view.ring)
     replicated = election.has_replica(standing, s.in_force.file, with_database(s), returning(s))
     for candidate in standing:
         whys = [why.value for why in election.obstacles(candidate, s.in_force.file, replicated)]

@@ -103,6 +103,7 @@ class Shutdown:
         """Stop corosync after the graceful leave. Return the reason if corosync keeps running, else ''."""
         if not await self._left():
             return self._cancel(f"the daemon was restarted: {STAYS}")
+        self._node.membership.end_expected = True
         try:
             await self.tracker.stop_corosync(forced)
         except CsError as error:

@@ -187,6 +187,8 @@ class Membership:
         self._nodes: set[int] = set()
         self._quorate = self._device = False
         self._retired = False
+        self.end_expected = False
+        """This node has left the cluster and stops corosync, so the end of the connection is no fault."""
         self._connections = 0
         self._voter: Voter | None = None
         self._synchronisation = Synchronisation()
@@ -286,7 +288,8 @@ class Membership:
 
     def _lost(self, error: Exception) -> None:
         if not self._gone.is_set():
-            self._log.say("corosync-disconnected", why=error)
+            if not self.end_expected:
+                self._log.say("corosync-disconnected", why=error)
             self._unwatch()
             self._gone.set()
 
