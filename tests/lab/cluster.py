@@ -34,7 +34,7 @@ from lab.witness import Witness
 __all__ = [
     "CHECKOUT", "CLOUD_IP", "CLOUD_IP6", "NETWORK", "NETWORK6", "SEED", "TUNED",
     "Cluster", "LabError", "Machine", "Membership", "Node", "VmWitness", "Witness",
-    "cannot", "daemon_argv", "live", "plain_conf", "seed_conf", "stays", "sweep", "tails", "wait_for",
+    "before_down", "cannot", "daemon_argv", "live", "plain_conf", "seed_conf", "stays", "sweep", "tails", "wait_for",
 ]  # fmt: skip
 
 Conf = str | Callable[..., str]
@@ -53,6 +53,8 @@ ip link set br0 up
 FORMED = re.compile(r"A new membership \(\S+\) was formed\. Members(.*)$")
 
 _serial = itertools.count(1)
+before_down: list[Callable[["Cluster"], None]] = []
+"""Each is called with a cluster that is about to end, while its logs still exist."""
 
 
 class Cluster:
@@ -126,6 +128,13 @@ class Cluster:
 
     def down(self) -> None:
         """End everything. No process, namespace, mount or file of the cluster is left."""
+        try:
+            for call in before_down:
+                call(self)
+        finally:
+            self._end()
+
+    def _end(self) -> None:
         for witness in self.vm_witnesses:
             witness.stop()
         if self.disk is not None:

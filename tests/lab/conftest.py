@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from lab import audit, host, texts
+from lab import audit, host, quiet, texts
 from lab.cluster import Cluster, cannot, live, tails
 from lab.waiting import unrest
 
@@ -147,9 +147,13 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 
 @pytest.hookimpl(wrapper=True)
-def pytest_runtest_call() -> Generator[None, None, None]:
-    """Ask `why` after each story that has passed."""
-    yield
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
+    """After each story that has passed, check the logs if it has the mark `quiet`, and ask `why`."""
+    if mark := item.get_closest_marker("quiet"):
+        with quiet.expecting(*mark.args):
+            yield
+    else:
+        yield
     for cluster in live:
         audit.why_answers(cluster)
 

@@ -292,6 +292,7 @@ class Machine:
         for path in PRIVATE:
             self.path(path).mkdir(parents=True, exist_ok=True)
         self.path("/tmp").chmod(0o1777)
+        self.path("/var/lib/corolistener").chmod(0o700)  # as the unit's StateDirectoryMode
         self.path("/etc/hostname").write_text(self.name + "\n")
         self.path("/etc/mtab").symlink_to("../proc/self/mounts")
 

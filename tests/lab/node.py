@@ -113,6 +113,8 @@ class Node(Machine):
         self.start_corosync(restart="always", pull=pull)
         for start in self.at_boot:
             start(self)
+        if self.cluster.hypervisor:  # as with After=libvirtd.socket
+            wait_for(self.path("/run/libvirt/libvirt-sock").exists, f"libvirtd on {self.name} has its socket")
         self.start_daemon(supervised=True)
 
     def cut(self, carrier: bool = False) -> None:

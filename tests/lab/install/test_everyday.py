@@ -18,6 +18,8 @@ from lab.stories import CONF
 
 INIT = f"init --yes --name lab --vms qemu:///system --shared-storage {SHARED}"
 LOCAL = "/var/lib/libvirt/images"
+LATE_LABEL = "vm-failed operation=mark"
+"""A known fault: the daemon logs this needless error if a user destroys a VM right after its start, before it has its label."""
 
 
 def shell(machine):
@@ -25,6 +27,7 @@ def shell(machine):
     return lambda lines: machine.run(["env", path, "sh", "-ec", lines], timeout=BUILD_LIMIT_S).stdout
 
 
+@pytest.mark.quiet(LATE_LABEL, "disarmed")  # `leave --forget` under a running VM
 def test_a_short_day(make_cluster):
     if not shutil.which("virt-install"):
         pytest.skip("no VMs from virt-install here: scripts/setup everyday")
@@ -81,6 +84,7 @@ def test_the_whole_day(host):
     assert everyday.failures(sh, "purged", SHARED) == {}
 
 
+@pytest.mark.quiet(LATE_LABEL, "hypervisor-away")  # libvirtd is restarted
 def test_a_host_of_an_earlier_release_is_restored_by_one_command(host, rack):
     sh = shell(host)
     sh(f"corolistener {INIT}")
@@ -95,6 +99,7 @@ def test_a_host_of_an_earlier_release_is_restored_by_one_command(host, rack):
     assert ("web" in running(host), rack.storage.counts("web").starts) == (True, 1)
 
 
+@pytest.mark.quiet("vm-not-moved")  # the only node reboots
 @pytest.mark.parametrize(
     ("on_shutdown", "logged"), [("shutdown", "Shutdown of guest local complete"), ("suspend", "Suspending local: done")]
 )
@@ -116,6 +121,7 @@ def test_libvirt_guests_cares_for_the_unmanaged_vms_only(host, rack, on_shutdown
     assert sh("virsh list --name --state-running").split() == ["web"]
 
 
+@pytest.mark.quiet("disarmed")  # `leave --forget` under a running VM
 def test_init_is_undone_and_repeated_with_another_address(host, rack):
     sh = shell(host)
     rack.storage.create_image("web")

@@ -10,10 +10,13 @@ from corolistener.effects.vm.hypervisor import LOOK_S
 from lab.install.test_everyday import shell
 from lab.machine import poll
 from lab.stories import noted
+from lab.texts import encrypted_conf
 from lab.vm_stories import vms
 from lab.vms.test_belongings import furnish, start, xml_of
 from lab.vms.test_pauses import reason, shown
 from lab.waiting import wait_for
+
+pytestmark = pytest.mark.quiet
 
 ENOUGH = "/tmp/enough"
 ALARMS = ("vm-paused", "vm-failed", "vm-given-up", "vm-moves", "hypervisor-away")
@@ -21,7 +24,7 @@ ALARMS = ("vm-paused", "vm-failed", "vm-given-up", "vm-moves", "hypervisor-away"
 
 @pytest.fixture
 def made(machine_can):
-    with vms(2, verdict=False, before=furnish, timers={"token": 3000, "coefficient": 0}) as cluster:
+    with vms(2, verdict=False, conf=encrypted_conf, before=furnish, timers={"token": 3000, "coefficient": 0}) as cluster:
         cluster.witness.stop()  # it reads only raw images
         start(cluster, cluster.node(1), "db", xml_of("db"))
         yield cluster

@@ -10,6 +10,7 @@ from lab.machine import SHARED, LabError, tell
 from lab.membership.test_watched import cut_link_0, two_links
 from lab.pairs import two_node_conf
 from lab.stories import noted, refused, status
+from lab.texts import encrypted_conf
 from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
@@ -33,8 +34,9 @@ def executes(made: Vms, name: str) -> bool:
 # -- on request
 
 
+@pytest.mark.quiet
 def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
-    with vms(timers=CALM) as made:
+    with vms(conf=encrypted_conf, timers=CALM) as made:
         n1, n2, n3 = made.cluster.nodes
         for name in ("web", "db", "mail"):
             made.start(name, n3)
@@ -84,8 +86,9 @@ def test_a_host_that_is_shut_down_without_room_elsewhere_stops_its_vms() -> None
         made.runs_on("web", n3)
 
 
+@pytest.mark.quiet("overcommitted")
 def test_a_vm_is_relocated_stopped_and_started() -> None:
-    with vms(timers=CALM, vms={"tolerate": 1}) as made:
+    with vms(conf=encrypted_conf, timers=CALM, vms={"tolerate": 1}) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
         n1.cli("vm", "relocate", "web", "--to", "n2", timeout=300)
