@@ -2,11 +2,9 @@
 
 import asyncio
 import socket
-import statistics
 import subprocess
 import sys
 import time
-from ipaddress import ip_address
 
 import pytest
 
@@ -224,31 +222,3 @@ def test_without_rights_the_remedy_is_named(segment):
     if "Permission denied" in done.stderr and "CAP_NET" not in done.stderr:
         pytest.skip("this checkout cannot be read by another user")
     assert "CAP_NET_ADMIN" in done.stderr
-
-
-@BOTH
-def test_figures(segment, cloud, capsys):
-    """Prints how long the lane `address` takes. The times are not checked."""
-
-    async def story():
-        figures: dict[str, list[float]] = {"hold": [], "drop": [], "netlink alone": []}
-        async with opened(cloud) as (effect, _):
-            for _ in range(200):
-                for name, action in (("hold", hold(cloud)), ("drop", drop(cloud))):
-                    begin = time.perf_counter()
-                    await effect.perform(action)
-                    figures[name].append(time.perf_counter() - begin)
-            link = effect._links.find("vmbr0")
-            for _ in range(200):
-                begin = time.perf_counter()
-                effect._links.add(link, ip_address(cloud.ip), cloud.prefix)
-                figures["netlink alone"].append(time.perf_counter() - begin)
-                effect._links.remove(link, ip_address(cloud.ip), cloud.prefix)
-        return figures
-
-    figures = segment.node.run(story())
-    with capsys.disabled():
-        for name, values in figures.items():
-            values.sort()
-            median, worst = statistics.median(values) * 1e3, values[-1] * 1e3
-            print(f"\n  address: {name:14} {cloud.ip:9} median {median:6.3f} ms, most {worst:6.3f} ms", end="")

@@ -6,11 +6,9 @@ import json
 import os
 import socket
 import stat
-import statistics
 import subprocess
 import sys
 import threading
-import time
 from contextlib import asynccontextmanager
 
 import pytest
@@ -355,22 +353,3 @@ def test_what_hangs_does_not_overtake(tmp_path, monkeypatch):
 
     asyncio.run(story())
     assert not os.path.lexists(tmp_path / NAME)
-
-
-def test_figures(tmp_path, capsys):
-    """Prints how long the lane `lock` takes. The times are not checked."""
-
-    async def story():
-        figures = {"take": [], "release": []}
-        async with opened(tmp_path) as effect:
-            for _ in range(200):
-                for name, action in (("take", TAKE), ("release", RELEASE)):
-                    begin = time.perf_counter()
-                    await effect.perform(action)
-                    figures[name].append(time.perf_counter() - begin)
-        return figures
-
-    with capsys.disabled():
-        for name, values in asyncio.run(story()).items():
-            median, worst = statistics.median(values) * 1e3, max(values) * 1e3
-            print(f"\n  lock: {name:8} median {median:.3f} ms, most {worst:.3f} ms", end="")

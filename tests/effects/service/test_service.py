@@ -326,23 +326,6 @@ def test_a_status_that_says_nothing(hook, script, why, monkeypatch):
         asyncio.run(hook(script).running())
 
 
-def test_figures(hook, capsys):
-    """Prints the overhead of the effect for a hook that does nothing. The times are not checked."""
-    effect = hook("exit 0")
-
-    async def story():
-        values = []
-        for _ in range(20):
-            begin = time.perf_counter()
-            await effect.perform(START)
-            values.append(time.perf_counter() - begin)
-        return sorted(values)
-
-    values = asyncio.run(story())
-    with capsys.disabled():
-        print(f"\n  service: empty hook median {values[10] * 1e3:.1f} ms, most {values[-1] * 1e3:.1f} ms", end="")
-
-
 def test_every_run_is_logged_with_the_end_of_its_output(hook, tmp_path):
     entries = []
     hook("[ $1 = stop ] || { seq 5000 >&2; exit 75; }; echo hangs >&2; touch $HERE/hangs; exec sleep 1000")
