@@ -1,8 +1,8 @@
 """Fixtures that give tests real clusters, and reports that show the nodes' logs when a test fails."""
 
 import fcntl
+import os
 import re
-import shutil
 import subprocess
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
@@ -10,20 +10,12 @@ from typing import Any
 
 import pytest
 
-from lab import audit, host, quiet, texts
+from lab import audit, host, packages, quiet, texts
 from lab.cluster import Cluster, cannot, live, tails
 from lab.waiting import unrest
 
 MakeCluster = Callable[..., Cluster]
 TOKEN_MS = 2000
-BUILD_LIMIT_S = 900  # building the package usually takes a minute
-BUILD = """
-cd /root
-git init -q
-git add -f . :!wheels
-git -c user.name=lab -c user.email=lab@localhost commit -q -m checkout
-DPKG_DEB_COMPRESSOR_LEVEL=1 scripts/package
-"""
 NEWER = "99.0"
 LONGEST = (
     "xen_hosts", "manual", "install_vms", "scripts", "vms", "config", "cli", "database", "watchdog_systemd", "vms_requests",
@@ -89,20 +81,17 @@ def rack(machine_can: None) -> Iterator[Cluster]:
 
 @pytest.fixture(scope="session")
 def package(machine_can: None, tmp_path_factory: pytest.TempPathFactory, worker_id: str) -> Path:
-    """Build the package on a host, so on the hosts' release of Debian, and return its path. pytest's workers share it."""
+    """Return the path of the package. pytest's workers share it, and so do runs that name one directory in LAB_PACKAGES."""
     if reason := host.cannot():
         pytest.skip(f"no hosts here: {reason}")
     own = tmp_path_factory.getbasetemp()
-    directory = (own if worker_id == "master" else own.parent) / "package"
+    shared = own if worker_id == "master" else own.parent
+    directory = Path(os.environ.get("LAB_PACKAGES", shared), "package" + os.environ.get("LAB_RELEASE", ""))
     directory.mkdir(exist_ok=True)
     with (directory / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not list(directory.glob("*.deb")):
-            with Cluster(nodes=0, conf="") as cluster:
-                (builder,) = cluster.add_hosts(1, "build")
-                builder.check_out()
-                built = builder.run(["sh", "-ec", BUILD], env=host.INDEX, timeout=BUILD_LIMIT_S).stdout.strip()
-                shutil.copy(builder.path(built), directory)
+            packages.build(directory)
     return next(directory.glob("*.deb"))
 
 

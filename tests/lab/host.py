@@ -174,9 +174,10 @@ class Host(Machine):
         """Copy a file into a directory of the host."""
         shutil.copy(file, self.path(directory))
 
-    def check_out(self) -> None:
-        """Put the project's files into /root, and the wheels for INDEX."""
-        copy = 'git ls-files -z | tar --null -T - -c | tar -x --no-same-owner -C "$0"'
+    def check_out(self, commit: str = "") -> None:
+        """Put the project's files into /root, as they are or as this commit has them, and the wheels for INDEX."""
+        archive = f"git archive {commit}" if commit else "git ls-files -z | tar --null -T - -c"
+        copy = f'{archive} | tar -x --no-same-owner -C "$0"'
         subprocess.run(["sh", "-c", copy, self.path("/root")], cwd=CHECKOUT, check=True)
         shutil.copytree(CHECKOUT / ".host/wheels", self.path("/root/wheels"))
 

@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -11,6 +12,12 @@ HERE = Path(__file__).resolve().parent
 CHECKOUT = HERE.parents[1]
 RELEASES = sorted(each.parent.name for each in HERE.glob("*/ring.json"))
 """The commits that count as released. Each has a directory of what it wrote."""
+
+
+def last_release() -> str:
+    """Return the commit of the newest release."""
+    page = (CHECKOUT / "docs/compatibility.md").read_text(encoding="utf-8")
+    return re.findall(r"(?m)^\| [\d.]+, commit `(\w+)`", page)[-1]
 
 
 def tree(commit: str) -> Path | None:

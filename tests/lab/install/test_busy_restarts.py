@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 
 from lab.cluster import Cluster, Host, wait_for
-from lab.conftest import BUILD_LIMIT_S, NEWER
+from lab.conftest import NEWER
 from lab.install.test_install import commands, install, invitation, status
 from lab.install.test_install_vms import start_vm
 from lab.machine import LIMIT_S
+from lab.packages import BUILD_LIMIT_S
 
 TIMES = int(os.environ.get("LAB_RESTARTS", "50"))
 BUSY = 8

@@ -8,12 +8,12 @@ import pytest
 from corolistener.cli.common.libvirt_defaults import LINES, QEMU_CONF
 from lab import everyday, guest
 from lab.cluster import CHECKOUT, wait_for
-from lab.conftest import BUILD_LIMIT_S
 from lab.hypervisor import DRIVERS, domain_xml
 from lab.install.test_init import DISTRIBUTIONS, ended, fresh, typed
 from lab.install.test_install_vms import running, start_vm
 from lab.install.test_package import HOOK, install
 from lab.machine import SHARED
+from lab.packages import BUILD_LIMIT_S
 from lab.stories import CONF
 
 INIT = f"init --yes --name lab --vms qemu:///system --shared-storage {SHARED}"

@@ -9,8 +9,9 @@ from typing import Any
 
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
-from lab.conftest import BUILD_LIMIT_S, NEWER
+from lab.conftest import NEWER
 from lab.machine import LIMIT_S
+from lab.packages import BUILD_LIMIT_S
 from lab.stories import PATIENT
 
 CLOUD_IP = "192.0.2.10"  # as in install.md

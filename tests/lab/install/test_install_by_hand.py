@@ -5,11 +5,11 @@ from pathlib import Path
 
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
-from lab.conftest import BUILD_LIMIT_S
 from lab.host import INDEX
 from lab.install.test_install import CLOUD_IP, CONF, EXAMPLES, SERVICE, UNSAFE, checked, install, members, with_values
 from lab.install.test_install_vms import AUTHKEY, admits, migrate, start_vm
 from lab.machine import SHARED
+from lab.packages import BUILD_LIMIT_S
 
 
 def steps() -> list[list[str]]:

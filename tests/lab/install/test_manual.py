@@ -7,9 +7,10 @@ from pathlib import Path
 
 from lab import manual
 from lab.cluster import NETWORK, Cluster, Host, wait_for
-from lab.conftest import BUILD_LIMIT_S, NEWER
+from lab.conftest import NEWER
 from lab.install.test_install import CLOUD_IP, CONF, checked, found_cluster, install, members, status
 from lab.install.test_install_vms import migrate, running, start_vm
+from lab.packages import BUILD_LIMIT_S
 from lab.vm_witness import VmWitness
 
 NEW_NUMBER = 213

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from lab import manual, texts
+from lab import manual, packages, texts
 from lab.cluster import CHECKOUT, CLOUD_IP, Cluster, Host, wait_for
-from lab.conftest import BUILD_LIMIT_S
 from lab.host import ROOT, corosync_conf
+from lab.packages import BUILD_LIMIT_S
 
 UNIT, WEB = "corolistener.service", "corolistener-web.service"
 LOCKS = ("/tmp/.lock.vmmgr.service", "/tmp/.lock.vmmgr.relocated")
@@ -103,6 +103,16 @@ def test_lintian_finds_nothing_that_is_not_explained(package: Path) -> None:
     words = ["lintian", "--no-cfg", "--allow-root", "--fail-on", "error,warning", package]
     done = subprocess.run(words, capture_output=True, text=True, timeout=BUILD_LIMIT_S, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+def test_plain_dpkg_buildpackage_works_in_a_fresh_clone(rack):
+    with packages.builder() as host:
+        host.run(["git", "clone", "/root", "/srv/clone"])
+        host.run(["sh", "-c", "cd /srv/clone && dpkg-buildpackage"], env=packages.ENV, timeout=BUILD_LIMIT_S)
+        assert host.run(["git", "-C", "/srv/clone", "status", "--porcelain"]).stdout == ""
+        version = host.run(["/srv/clone/scripts/version"]).stdout.strip()
+        host.run(["sh", "-c", f"dpkg --install /srv/corolistener_{version.replace('.dev', '~dev')}_*.deb"])
+        assert host.run(["corolistener", "--version"]).stdout == f"corolistener {version}\n"
 
 
 def test_the_links_of_the_manual_work_in_the_package(package: Path, tmp_path: Path) -> None:

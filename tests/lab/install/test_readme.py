@@ -9,10 +9,10 @@ from pathlib import Path
 
 from lab import guest, manual
 from lab.cluster import Cluster, Host, wait_for
-from lab.conftest import BUILD_LIMIT_S
 from lab.install.test_install import invitation, members
 from lab.install.test_install_vms import running
 from lab.machine import SHARED
+from lab.packages import BUILD_LIMIT_S
 
 
 def test_two_fresh_hosts_fail_a_vm_over(rack: Cluster, package: Path) -> None:

@@ -18,8 +18,8 @@ from lab import node as lab_node
 from lab import old_kernel
 from lab import pool as lab_pool
 from lab.cluster import CHECKOUT, wait_for
-from lab.conftest import BUILD_LIMIT_S
 from lab.node import Node
+from lab.packages import BUILD_LIMIT_S
 from lab.stories import status
 
 PYTHON, STACK = "/usr/lib/corolistener/bin/python3", "/usr/libexec/xapi/cluster-stack/corolistener"

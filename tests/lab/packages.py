@@ -1,0 +1,36 @@
+"""Builds Debian packages on a host, and so on the hosts' release of Debian."""
+
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+from lab import host
+from lab.cluster import CHECKOUT, Cluster, Host
+
+BUILD_LIMIT_S = 900  # building the package usually takes a minute
+ENV = {**host.INDEX, "DPKG_DEB_COMPRESSOR_LEVEL": "1"}
+COMMIT = """
+cd /root
+git init -q
+git add -f . :!wheels
+git -c user.name=lab -c user.email=lab@localhost commit -q -m checkout
+"""
+
+
+@contextmanager
+def builder(release: str = "") -> Iterator[Host]:
+    """Yield a host with a repository in /root: of the checkout's files, or of those of this commit."""
+    with Cluster(nodes=0, conf="") as cluster:
+        (made,) = cluster.add_hosts(1, "build")
+        made.check_out(release)
+        made.put(CHECKOUT / "constraints.txt", "/root")  # the host has only today's wheels
+        made.run(["sh", "-ec", COMMIT])
+        yield made
+
+
+def build(directory: Path, release: str = "") -> Path:
+    """Put the package of the checkout, or of this commit, into the directory, and return its path."""
+    with builder(release) as made:
+        built = made.run(["/root/scripts/package"], env=ENV, timeout=BUILD_LIMIT_S).stdout.strip()
+        return Path(shutil.copy(made.path(built), directory))
