@@ -28,14 +28,18 @@ for _ in range(600):
 """Lets the device take twice the time that the daemon has read from it, as Intel's does."""
 
 
+def prepare(rack):
+    rack.shrink_vm()
+    (rack.lab.directory / "firmware_s").write_text("25")  # else a host is back before its proof
+
+
 @pytest.fixture(scope="module")
 def founded():
     if reason := cannot():
         pytest.skip(f"no rack here: {reason}")
     with Recipe() as rack:
         rack.found()
-        rack.shrink_vm()
-        (rack.lab.directory / "firmware_s").write_text("25")  # else a host is back before its proof
+        prepare(rack)
         yield rack
         rack.witness.assert_no_step_back()
 
