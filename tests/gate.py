@@ -119,6 +119,7 @@ COSTLY = (
     "monitor",
     "released/test_control.py",
     "sim/runs",
+    "soak",
     "test_release.py",
 )
 """The other tests that it leaves to `scripts/test rest`. Each entry takes over 5 s of processor."""
