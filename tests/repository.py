@@ -10,11 +10,21 @@ from pathlib import Path
 TOP = Path(__file__).resolve().parent.parent
 SOURCE = "corolistener/__init__.py"
 GROUPS = "tests/soak/groups.txt"
-FILES = ("scripts/release", "scripts/test", "scripts/version", ".gitignore", "debian/changelog", "docs/compatibility.md")
+FILES = (
+    "scripts/release",
+    "scripts/setup",
+    "scripts/test",
+    "scripts/version",
+    ".gitignore",
+    "debian/changelog",
+    "docs/compatibility.md",
+)
 PARTS = f"""
-part_unit() {{ PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 {sys.executable} -m pytest -v -ra --rootdir=. tests/unit "$@"; }}
+export PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
+micromamba() {{ :; }}
+part_unit() {{ setup && {sys.executable} -m pytest -v -ra --rootdir=. tests/unit "$@"; }}
 part_gate() {{ part_unit; }}
-part_package() {{ :; }}
+part_package() {{ set -e; ${{PACKAGE:-}}; echo built; }}
 part_recipe() {{ :; }}
 part_sequences() {{ eval "${{SEQUENCES:-}}"; }}
 """
@@ -40,7 +50,7 @@ class Repository:
             (path / name).parent.mkdir(exist_ok=True)
             shutil.copy2(TOP / name, path / name)
         shutil.copytree(TOP / "tests/soak", path / "tests/soak")
-        shutil.copy("/bin/true", path / "scripts/setup")
+        self.write("scripts/setup", '#!/bin/sh\nexit "${SETUP:-0}"\n')
         self.write(SOURCE, '__version__ = "0.1.1.dev0"\n')
         self.write("CHANGELOG.md", "## Unreleased\n\n- New.\n\n## 0.1.0\n\n- Old.\n")
         script = self.read("scripts/test").replace("\nmode=parts", PARTS + "mode=parts")

@@ -96,7 +96,9 @@ def test_changes_that_are_not_committed_are_refused(repository):
     assert refused(repository) == "scripts/release: commit or remove these changes first:\n?? new.txt\n"
 
 
-@pytest.mark.parametrize("variables", [{"b": "assert False"}, {"SEQUENCES": "false"}, {"SEQUENCES": "kill -KILL $$"}], ids=str)
+@pytest.mark.parametrize(
+    "variables", [{"b": "assert False"}, {"PACKAGE": "false"}, {"SEQUENCES": "false"}, {"SEQUENCES": "kill -KILL $$"}], ids=str
+)
 def test_a_check_that_fails_releases_nothing(repository, variables):
     assert "the release check has not passed" in refused(repository, **variables)
 

@@ -28,8 +28,8 @@ def clean_commit() -> str:
     return git("rev-parse", "--short=8", "HEAD")
 
 
-def play(group: Group) -> None:
-    """Run a group, and put the result into it. A run with tests that this machine must skip has no result."""
+def play(group: Group) -> int:
+    """Run a group, put the result into it, and return the exit status. An INCOMPLETE run has no result."""
     commit = clean_commit()
     print(f"\n== soak: {group.name}", flush=True)
     status = subprocess.call([TOP / "scripts/test", "all", group.part, f"--group={group.name}"])
@@ -43,6 +43,7 @@ def play(group: Group) -> None:
         group.failed = commit
     elif status != INCOMPLETE:
         sys.exit(f"soak: scripts/test has ended with status {status}, so {group.name} has no result")
+    return status
 
 
 def report(known: list[Group]) -> None:
@@ -60,13 +61,19 @@ def report(known: list[Group]) -> None:
 def main(minutes: float) -> int:
     deadline = time.monotonic() + 60 * minutes
     known = groups.read()
+    incomplete = []
     for group in groups.by_urgency(known):
         if time.monotonic() >= deadline:
             break
-        play(group)
+        if play(group) == INCOMPLETE:
+            incomplete.append(group.name)
         groups.write(known)
     report(known)
-    return FAILED if any(group.failed != NONE for group in known) else PASSED
+    for name in incomplete:
+        print(f"soak: this machine could not run all tests of `{name}`; its summary above says why", file=sys.stderr)
+    if any(group.failed != NONE for group in known):
+        return FAILED
+    return INCOMPLETE if incomplete else PASSED
 
 
 signal.signal(signal.SIGINT, signal.SIG_DFL)

@@ -43,7 +43,7 @@ def test_a_failure_runs_first_and_stays_until_it_passes(repository):
     assert soak(repository, 1, c="os._exit(9)") == "ab"
     assert soak(repository, 1, c="pytest.skip('no rack here: needs root')") == "cab"
     assert results(repository)[2] == ("-", commit)
-    assert soak(repository) == "cab"
+    assert soak(repository, PYTEST_ADDOPTS="-k test_a") == "cab"
     assert results(repository)[2] == (commit, "-")
 
 
@@ -51,6 +51,11 @@ def test_no_group_begins_after_the_time_and_the_next_run_goes_on(repository):
     one_second = ["env", "--chdir=tests", sys.executable, "-m", "soak", str(1 / 60)]
     assert played(repository.run(*one_second, a="import time; time.sleep(1)").stdout) == "a"
     assert soak(repository) == "bca"
+
+
+def test_tools_that_cannot_be_installed_are_no_failure_of_the_commit(repository):
+    assert soak(repository, 3, SETUP="1") == ""
+    assert results(repository) == [("-", "-")] * 3
 
 
 def test_a_file_that_cannot_be_imported_is_not_forgotten(repository):
