@@ -25,7 +25,7 @@ NO_TIMEOUTS = {"proofs": ["farewell", "agent", "operator"]}
 @pytest.fixture(autouse=True)
 def can(machine_can: None) -> None:
     if why := disk.cannot():
-        pytest.skip(why)
+        pytest.skip(f"no shared disk here: {why}")
 
 
 @on("three", "three-agents", "two-agents", "two-device", "two-disk")

@@ -119,7 +119,7 @@ def about_disks(node: Node) -> str:
     return "\n".join(line for line in checked(node) if "QEMU's user " in line)
 
 
-@pytest.mark.skipif(bool(disk.cannot()), reason=disk.cannot())
+@pytest.mark.skipif(bool(disk.cannot()), reason=f"no shared disk here: {disk.cannot()}")
 def test_a_vm_starts_from_a_block_device_that_udev_has_made_for_root(tmp_path: Path) -> None:
     with (
         disk.SharedDisk(tmp_path, faults=False) as lun,

@@ -24,7 +24,7 @@ CARD = f"<interface type='bridge'><source bridge='{BRIDGE}'/><model type='e1000'
 @pytest.fixture(autouse=True)
 def can(machine_can: None) -> None:
     if why := disk.cannot():
-        pytest.skip(why)
+        pytest.skip(f"no shared disk here: {why}")
 
 
 def devices(node: Node) -> list[tuple[str, str, bool]]:

@@ -33,7 +33,7 @@ exec -a swtpm /dev/shm/swtpm "${words[@]}"
 @pytest.fixture(autouse=True)
 def can(machine_can):
     if why := disk.cannot():
-        pytest.skip(why)
+        pytest.skip(f"no shared disk here: {why}")
     if not shutil.which("swtpm_setup"):
         pytest.skip("no TPMs here: scripts/setup everyday")
 

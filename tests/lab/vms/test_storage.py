@@ -24,7 +24,7 @@ LIMIT = {"storage_timeout_s": 15}
 @pytest.fixture(autouse=True)
 def can(machine_can: None) -> None:
     if why := disk.cannot():
-        pytest.skip(why)
+        pytest.skip(f"no shared disk here: {why}")
 
 
 def mount(*nodes: Node) -> None:
