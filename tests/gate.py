@@ -46,6 +46,7 @@ STORIES = {
     ],
     "belongings of VMs": ["belongings variables_and_tpm_follow_the_vm records_and_rules_follow_the_vm"],
     "everyday libvirt": ["everyday a_short_day"],
+    "a quiet day": ["quiet a_warning_fails_unless_it_is_expected"],
     "a share that comes late": ["late_share a_share_of_fstab_is_mounted_when_its_server_is_back"],
     "an announced restart": ["update"],
     "owners of images": ["ownership"],
