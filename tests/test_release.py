@@ -103,6 +103,11 @@ def test_a_check_that_fails_releases_nothing(repository, variables):
     assert "the release check has not passed" in refused(repository, **variables)
 
 
+def test_a_failure_that_a_full_disk_cannot_record_releases_nothing(repository):
+    lose_the_verdict = 'ln -s /dev/null "$dir/sequences.verdict"; false'
+    assert "the release check has not passed" in refused(repository, SEQUENCES=lose_the_verdict)
+
+
 def test_a_run_without_real_nodes_or_micromamba_does_not_count(repository):
     (rpm,) = re.findall(r'skip\("(.*micromamba.*)"\)', (TOP / "tests/lab/install/test_rpm.py").read_text())
     for reason in ("no lab here: needs root", "this checkout lacks the release", rpm):
