@@ -62,12 +62,13 @@ def main(minutes: float) -> int:
     deadline = time.monotonic() + 60 * minutes
     known = groups.read()
     incomplete = []
-    for group in groups.by_urgency(known):
-        if time.monotonic() >= deadline:
-            break
+    due = groups.by_urgency(known) if minutes else []
+    for group in due:
         if play(group) == INCOMPLETE:
             incomplete.append(group.name)
         groups.write(known)
+        if time.monotonic() >= deadline:
+            break
     report(known)
     for name in incomplete:
         print(f"soak: this machine could not run all tests of `{name}`; its summary above says why", file=sys.stderr)

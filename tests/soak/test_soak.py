@@ -48,8 +48,8 @@ def test_a_failure_runs_first_and_stays_until_it_passes(repository):
 
 
 def test_no_group_begins_after_the_time_and_the_next_run_goes_on(repository):
-    one_second = ["env", "--chdir=tests", sys.executable, "-m", "soak", str(1 / 60)]
-    assert played(repository.run(*one_second, a="import time; time.sleep(1)").stdout) == "a"
+    no_time = ["env", "--chdir=tests", sys.executable, "-m", "soak", "1e-12"]
+    assert played(repository.run(*no_time).stdout) == "a"
     assert soak(repository) == "bca"
 
 
