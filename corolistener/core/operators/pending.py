@@ -10,9 +10,6 @@ from corolistener.core.protocol.requests import FollowedRequest
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked | RecoveryAsked
-REPORT_LAG_MS = 3000
-"""How long a report may still name an obstacle to a migration that the operator has just removed. libvirt sends no event for
-the end of some jobs, so a node checks for that once a second."""
 
 
 class Refusal(Exception):

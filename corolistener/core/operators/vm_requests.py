@@ -15,7 +15,7 @@ from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.operators import maintenance, move_requests, policies, results, start_requests
 from corolistener.core.operators.overcommit import Admission, Judge
-from corolistener.core.operators.pending import REPORT_LAG_MS, Followed, Refusal
+from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import inputs, storage
 from corolistener.core.protocol import commands
@@ -42,6 +42,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.core.recovery import migration, voluntary
+from corolistener.core.recovery.planning import REPORT_LAG_MS
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 QUEUE_MOST = 64

@@ -20,6 +20,7 @@ from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes, restarts
+from corolistener.core.recovery.planning import REPORT_LAG_MS
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
@@ -220,7 +221,10 @@ def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
 
 def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     """Return the rows of the next VMs to move away from a node that is being drained."""
-    for node, maintenance in sorted(s.replica.ledger.maintenance.items()):
+    ledger = s.replica.ledger
+    left = {name for node, each in ledger.maintenance.items() if each.drained for name in ledger.at.get(node, ())}
+    s.planning.hindered_since = {name: since for name, since in s.planning.hindered_since.items() if name in left}
+    for node, maintenance in sorted(ledger.maintenance.items()):
         if not maintenance.drained or node not in s.group.present or s.group.peers[node].disallowed or _back(s, maintenance):
             continue
         if found := _next_moves(s, node, now):
@@ -243,18 +247,20 @@ def _next_moves(s: RecoveryScope, node: NodeId, now: Instant) -> dict[VmName, Pl
 
 
 def _yields_to(s: RecoveryScope, node: NodeId, now: Instant) -> NodeId | None:
-    """Return a lost node whose VMs may need the room that the drain of `node` would take, or None.
+    """Return a lost node whose VMs may need the room that the drain of `node` would take, or None."""
+    if _cannot_wait(s, node):
+        return None
+    return next((lost for lost, until in _failovers(s).items() if now < until), None)
 
-    A node that shuts down or has itself fenced cannot wait: its VMs would lose their memory.
-    """
+
+def _cannot_wait(s: RecoveryScope, node: NodeId) -> bool:
+    """Return whether a drained node shuts down or has itself fenced. Its VMs would lose their memory."""
     peer = s.group.peers[node]
-    if (
+    return bool(
         s.replica.ledger.maintenance[node].incarnation
         or s.planning.leaving.get(node) == peer.incarnation
         or peer.health.fencing
-    ):
-        return None
-    return next((lost for lost, until in _failovers(s).items() if now < until), None)
+    )
 
 
 def _failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
@@ -288,8 +294,14 @@ def _ready(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     returning = storage.hangs(s, row) and outages.reached_since(s, row.vm, row.node) is not None
     waits = returning and not outages.overdue(s, row.vm, row.node, outages.NOTICE_MS, now)
     if why := "its storage hangs, and may return soon" if waits else busy(s, row):
-        s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
+        _hindered(s, row, why, now)
     return not why
+
+
+def _hindered(s: RecoveryScope, row: Placed, why: str, now: Instant) -> None:
+    """Log that the VM's state holds up a drain, once that has lasted. The state may have ended just before the request."""
+    if _cannot_wait(s, row.node) or now >= s.planning.hindered_since.setdefault(row.vm.name, now) + REPORT_LAG_MS:
+        s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
 
 
 def busy(s: RecoveryScope, row: Placed) -> str:
@@ -337,10 +349,15 @@ def _off(s: RecoveryScope, waiting: list[Placed], room: int, now: Instant) -> di
 
 def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: int, now: Instant) -> dict[VmName, Placed]:
     for each in planned.owed:
-        s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=inputs.shown(each.refusals))
+        row = rows[each.vm.name]
+        why = inputs.shown(each.refusals)
         # A VM that cannot be migrated gets no back-off, so that it moves as soon as its node reports that it can.
+        if inputs.immovable(s, row):
+            _hindered(s, row, why, now)
+            continue
+        s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
         # Neither does a VM that no node has refused: a node that takes VMs may be booting.
-        if each.refusals and not inputs.immovable(s, rows[each.vm.name]):
+        if each.refusals:
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
         each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)
@@ -357,7 +374,8 @@ def first_units(planned: Plan, room: int) -> list[Placement]:
 def due(s: RecoveryScope) -> list[Instant]:
     """Return when the master must recheck moves that have failed or are waiting for reports or for a failover."""
     in_transit = (Instant(since + IN_TRANSIT_MS) for since in s.planning.in_transit_since.values())
-    return [*s.planning.retry_at.values(), *in_transit, *_failovers(s).values()]
+    hindered = (Instant(since + REPORT_LAG_MS) for since in s.planning.hindered_since.values())
+    return [*s.planning.retry_at.values(), *in_transit, *hindered, *_failovers(s).values()]
 
 
 def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:

@@ -11,6 +11,9 @@ from corolistener.ids import Instant, NodeId, VmName
 DRAIN_ATTEMPTS = 2
 """How often a new drain tries to move a VM before the back-off applies. The second attempt prefers another target, because the
 first target may have been the cause of the failure."""
+REPORT_LAG_MS = 3000
+"""How long a report may still name an obstacle to a migration that the operator has just removed. libvirt sends no event for
+the end of some jobs, so a node checks for that once a second."""
 
 
 @dataclass(slots=True)
@@ -58,6 +61,8 @@ class Planning:
     """For each VM, the destinations of the moves that have failed since the VM last moved successfully."""
     in_transit_since: dict[VmName, Instant] = field(default_factory=dict)
     """For each moving VM, the time at which the master began to wait for late reports about where the VM is."""
+    hindered_since: dict[VmName, Instant] = field(default_factory=dict)
+    """For each VM, the time at which an operator's drain first met a report that forbids its migration."""
     leaving: dict[NodeId, str] = field(default_factory=dict)
     """The daemons that leave during an operator's maintenance, as incarnations by node. The ledger does not record that."""
     pacing: Pacing = field(default_factory=Pacing)

@@ -10,7 +10,6 @@ from corolistener.core.model.reports import Report
 from corolistener.core.model.rows import Maintenance, Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.core.operators import vm_requests
-from corolistener.core.operators.pending import REPORT_LAG_MS
 from corolistener.core.placement import inputs
 from corolistener.core.placement.obstacles import Obstacle, Refusal
 from corolistener.core.protocol.actions import Multicast, Note
@@ -19,6 +18,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.requests import MoveRequest, OperatorRequest, StartRequest
 from corolistener.core.recovery import migration
+from corolistener.core.recovery.planning import REPORT_LAG_MS
 from corolistener.core.state import State
 from corolistener.core.vms import failures as troubles
 from corolistener.core.vms.instance import Instance, Operation
@@ -51,7 +51,9 @@ def test_an_obstacle_to_a_migration_is_told_before_it_is_tried() -> None:
     assert (rows, answer.code) == (Rows(), "immovable")
     assert answer.why == f"a cannot be migrated: {SNAPSHOTS}; or `corolistener vm relocate a`, which restarts it"
     assert drained(s) is None
-    assert drained(s) is None
+    assert s.out.take() == [], "the report may be older than the drain"
+    assert migration.drained(s, NOW + REPORT_LAG_MS) == {}
+    assert migration.drained(s, NOW + REPORT_LAG_MS) == {}
     (note,) = [each for each in s.out.take() if isinstance(each, Note)]
     assert (note.code, dict(note.fields)["why"]) == (NoteCode.VM_NOT_MOVED, f"it cannot be migrated: {SNAPSHOTS}")
     (planned,) = inputs.what_if(s, [SOURCE], drained=True).owed
