@@ -31,11 +31,11 @@ def test_the_checked_commit_is_tagged_and_the_next_one_names_it(repository):
     assert len(re.findall(r"(?m)^unit .* has not run$", said)) == 3
     assert repository.git("describe", released) == "v0.2.0"
     assert re.match(r"## Unreleased\n\n## 0.2.0 - [\d-]{10}\n\n- New.", repository.git("show", "v0.2.0:CHANGELOG.md"))
-    assert repository.git("show", "v0.2.0:debian/changelog").startswith("corolistener (0.2.0) ")
+    assert repository.git("show", "v0.2.0:debian/changelog").startswith("corolistener (0.2.0) unstable;")
 
     assert repository.state()[2] == "## main"
     assert repository.read(SOURCE) == '__version__ = "0.2.1.dev0"\n'
-    assert repository.read("debian/changelog").startswith("corolistener (0.2.1~dev0) ")
+    assert repository.read("debian/changelog").startswith("corolistener (0.2.1~dev0) UNRELEASED;")
     assert re.search(rf"\| 0.2.0, commit `{released}` (.*)\n\| in development \1", repository.read("docs/compatibility.md"))
     assert "write what has changed under `## Unreleased` first" in refused(repository, "0.3.0")
 
