@@ -299,7 +299,7 @@ def _ready(s: RecoveryScope, row: Placed, now: Instant) -> bool:
 
 
 def _hindered(s: RecoveryScope, row: Placed, why: str, now: Instant) -> None:
-    """Log that the VM's state holds up a drain, once that has lasted. The state may have ended just before the request."""
+    """Log that the VM's state holds up a drain. The first such report may be older than the request, so that log line waits."""
     if _cannot_wait(s, row.node) or now >= s.planning.hindered_since.setdefault(row.vm.name, now) + REPORT_LAG_MS:
         s.tell(f"vm-{row.vm.name}", NoteCode.VM_NOT_MOVED, vm=row.vm.name, why=why)
 
