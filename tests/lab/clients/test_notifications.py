@@ -25,7 +25,11 @@ def listen(cluster):
 
 
 def got(cluster, server, text=""):
-    every = [each for node in cluster.nodes for each in receivers.received(node.path(INBOX), server)]
+    return got_by(cluster.nodes, server, text)
+
+
+def got_by(nodes, server, text):
+    every = [each for node in nodes for each in receivers.received(node.path(INBOX), server)]
     return [each for each in every if text in each["subject"]]
 
 
@@ -59,6 +63,15 @@ def test_a_dead_master_is_one_mail_and_a_hanging_webhook_delays_nothing(make_clu
     n1.power_off()
     master_is(cluster, n2)
     mail, first = await_one(cluster, "mail", "over after"), await_one(cluster, "http", "over after")
+
+    # The delivery hangs only until its timeout, so this comes before any command: those take seconds on a busy machine.
+    sender, last = (n2, n3) if receivers.received(n2.path(INBOX), "http") else (n3, n2)
+    for pid, words in senders(sender).items():
+        assert os.sched_getscheduler(pid) == os.SCHED_OTHER
+        assert TOKEN.encode() not in words
+    assert senders(sender)
+    last.path(f"{INBOX}/hang").unlink()
+
     shown = n3.cli("incident", "last").stdout.splitlines()
     assert mail["subject"].endswith(shown[0])
     assert "loss of n1" in shown[0]
@@ -68,15 +81,10 @@ def test_a_dead_master_is_one_mail_and_a_hanging_webhook_delays_nothing(make_clu
     n2.cli("settings", "set", "notify.delay_s=3")  # not earlier: an incident that outlasts the delay is two messages
 
     # The node whose webhook hangs dies. The last node sends again, although it has no quorum, and then reports that.
-    sender, last = (n2, n3) if receivers.received(n2.path(INBOX), "http") else (n3, n2)
-    for pid, words in senders(sender).items():
-        assert os.sched_getscheduler(pid) == os.SCHED_OTHER
-        assert TOKEN.encode() not in words
-    assert senders(sender)
     assert not noted(sender, "lease-ended")
-    last.path(f"{INBOX}/hang").unlink()
     sender.power_off()
-    wait_for(lambda: len(got(cluster, "http", "over after")) == 2, "the last node sends again", LIMIT_S)
+    wait_for(lambda: got_by([last], "http", "over after"), "the last node sends again", LIMIT_S)
+    assert len(got_by([last], "http", "over after")) == 1
     assert {each["id"] for each in got(cluster, "http", "over after")} == {first["id"]}
     assert await_one(cluster, "mail", "no quorum")["subject"].endswith(f"no quorum on {last.name}")
     assert len(got(cluster, "mail", "over after")) == 1
