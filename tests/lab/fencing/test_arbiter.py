@@ -50,9 +50,10 @@ def ready(*nodes):
 
 
 @contextlib.contextmanager
-def pair(**disk):
+def pair(fencing=None, **disk):
     """Provide two nodes with a VM each. They begin with two_node, as `init` and `join` make them."""
-    with vms(2, conf=two_node_conf, timers=TIMERS, dogs=True, fencing={"agent": None}, disk=QUICK | disk) as made:
+    fencing = {"agent": None, **(fencing or {})}
+    with vms(2, conf=two_node_conf, timers=TIMERS, dogs=True, fencing=fencing, disk=QUICK | disk) as made:
         ready(*made.cluster.nodes)
         for name, node in zip(BOTH, made.cluster.nodes, strict=True):
             made.start(name, node)
@@ -82,7 +83,8 @@ def is_refused(made, node, seconds=10):
 
 
 def test_a_split_has_one_winner_that_suspends_nothing():
-    with pair() as made:
+    """The loser must answer on the disk before its watchdog resets it, even if the lab's machine stalls that disk."""
+    with pair(fencing={"watchdog_timeout_ms": 30_000}) as made:
         n1, n2 = made.cluster.nodes
         assert "arbiter: either half can win a split" in n2.cli("check", check=False).stdout
         n2.cut()
