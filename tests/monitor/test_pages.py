@@ -1,6 +1,7 @@
 """The pages, read over HTTP while a virtual cluster changes."""
 
 import gc
+import time
 from pathlib import Path
 from urllib.parse import quote
 
@@ -8,6 +9,7 @@ import pytest
 from lab.page import NO_BROWSER, Browser
 
 from corolistener import client
+from corolistener.monitor.snapshot import RENEW_S
 from corolistener.monitor.timeline import LANES_MOST, Picture
 
 from .served import Recorded, site
@@ -87,6 +89,7 @@ def test_names_stay_text(tmp_path: Path) -> None:
 
 def test_wrong_addresses_are_answered_and_readers_cost_the_daemon_nothing(tmp_path: Path) -> None:
     cluster = Recorded(tmp_path, *BEGIN[:4], f"vm create {' '.join(f'v{n:03}' for n in range(105))} memory=0G on n1", "settle")
+    first_period = time.monotonic() // RENEW_S
     with cluster.daemon(), site(tmp_path) as web:
         assert "v100" not in web.shows("/vms", "1 to 100 of 105", "v099").text
         web.shows("/vms?page=99999999999999999999", "101 to 105 of 105", "v104")
@@ -99,7 +102,12 @@ def test_wrong_addresses_are_answered_and_readers_cost_the_daemon_nothing(tmp_pa
         before = cluster.asked.copy()
         for path in NAMED * 10:
             web.get(path)
-        assert not (cluster.asked - before).keys() & {"vms", "plan", "layout", "incidents"}
+        asked = cluster.asked - before
+        renewals = time.monotonic() // RENEW_S - first_period  # these happen without a reader too
+        assert asked["vms"] <= 2 * renewals  # the list and its summary
+        assert asked["plan"] <= renewals
+        assert asked["layout"] <= renewals
+        assert asked["incidents"] == 0
 
 
 @pytest.mark.parametrize(
