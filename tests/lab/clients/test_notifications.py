@@ -72,10 +72,14 @@ def test_a_dead_master_is_one_mail_and_a_hanging_webhook_delays_nothing(make_clu
     assert senders(sender)
     last.path(f"{INBOX}/hang").unlink()
 
-    shown = n3.cli("incident", "last").stdout.splitlines()
-    assert mail["subject"].endswith(shown[0])
-    assert "loss of n1" in shown[0]
-    assert mail["body"].splitlines()[:4] == shown[:4]
+    # The times can differ: the command aligns the nodes' clocks by more events than the mail had.
+    incident = n3.cli("incident", "last").stdout.partition("; over after")[0]
+    headline = mail["body"].splitlines()[0]
+    assert "loss of n1" in incident
+    assert headline.startswith(f"{incident}; over after")
+    assert mail["subject"].endswith(headline)
+    assert "what happened, after the last sign of life:" in mail["body"]
+    assert " s  n2 is master" in mail["body"]
     assert "what each node saw:" in first["body"]
     assert first["id"] in mail["headers"]["Message-ID"]
     n2.cli("settings", "set", "notify.delay_s=3")  # not earlier: an incident that outlasts the delay is two messages
