@@ -322,7 +322,7 @@ class Core(Questions):
             case Linked(nodes):
                 s.fencing.reached(nodes)
             case LinksSurveyed():
-                connectivity.surveyed(s, event)
+                connectivity.surveyed(s, event, now)
             case KeeperSeen() | KeeperActed():
                 keeper.heard(s, event, now)
             case DatabaseSeen() | DataReplaced():

@@ -20,6 +20,8 @@ from corolistener.ids import Instant, NodeId, Ticket
 
 PATIENCE_MS = 5000
 """How long (ms) a node may prevent a stable ring before the node stops its corosync. New links take seconds to connect."""
+CONNECT_MS = 3000
+"""How long (ms) a link may be missing before it is logged. Less than PATIENCE_MS, so that the nodes that stay log it too."""
 RETURN_MS, RETURN_MOST_MS = 10_000, 3_600_000
 """The back-off before a stopped corosync is started again (ms): initial value and upper limit. Each stop doubles the back-off.
 
@@ -34,10 +36,21 @@ def wanted(s: MembershipScope) -> bool:
     return s.mode is Mode.RUNNING and troubled and len(s.in_force.nodes) > 2
 
 
-def surveyed(s: MembershipScope, event: LinksSurveyed) -> None:
-    """Record a new survey of the links, and log the pairs of nodes whose link is missing."""
-    s.connectivity.links = dict(event.links)
-    for one, other, third in broken_pairs(s.connectivity.links)[:SHOWN_MOST]:
+def surveyed(s: MembershipScope, event: LinksSurveyed, now: Instant) -> None:
+    """Record a new survey of the links."""
+    mine = s.connectivity
+    mine.links = dict(event.links)
+    if not broken_pairs(mine.links):
+        mine.broken_at = None
+    elif mine.broken_at is None:
+        mine.broken_at = now
+
+
+def _log_missing_links(s: MembershipScope, now: Instant) -> None:
+    mine = s.connectivity
+    if mine.broken_at is None or now < mine.broken_at + CONNECT_MS:
+        return
+    for one, other, third in broken_pairs(mine.links)[:SHOWN_MOST]:
         s.tell(f"link {one} {other}", NoteCode.LINK_MISSING, node=one, other=other, by=third)
 
 
@@ -47,6 +60,7 @@ def reconcile(s: MembershipScope, now: Instant) -> None:
     if s.lease.ends is not None:
         _leased(s)
         return
+    _log_missing_links(s, now)
     if s.mode is not Mode.RUNNING or mine.stopping or mine.starting or now < mine.retry_at:
         return
     obstructs = _obstructs(s)
@@ -70,6 +84,7 @@ def _leased(s: MembershipScope) -> None:
     """
     if s.connectivity.since is None or not _obstructs(s):
         s.connectivity.links, s.connectivity.since = {}, None
+        s.connectivity.broken_at = None
 
 
 def _obstructs(s: MembershipScope) -> bool:
@@ -115,9 +130,11 @@ def _returns_at(mine: Connectivity) -> Instant:
 
 
 def deadline(s: MembershipScope) -> list[Instant]:
-    """Return the next times at which this node may need to stop or start its corosync."""
+    """Return the next times at which this node may need to log a missing link, or to stop or start its corosync."""
     mine = s.connectivity
     at = [Instant(mine.since + PATIENCE_MS)] if mine.since is not None else []
+    if mine.broken_at is not None:
+        at.append(Instant(mine.broken_at + CONNECT_MS))
     return [*at, mine.retry_at, *([_returns_at(mine)] if mine.out else [])]
 
 

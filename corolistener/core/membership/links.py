@@ -16,6 +16,7 @@ class Connectivity:
     """The state of core/membership/connectivity, which stops corosync while this node prevents a stable ring.
 
     - `links`: the result of the last link survey. It is kept while this node has no lease, or prevents a stable ring.
+    - `broken_at`: when the surveys began to show a missing link.
     - `since`: when the surveys began to show that this node prevents a stable ring.
     - `out`: True if this node has stopped its corosync for that reason.
     - `stopped_at`: when this node last stopped its corosync.
@@ -23,6 +24,7 @@ class Connectivity:
     """
 
     links: dict[NodeId, tuple[NodeId, ...]] = field(default_factory=dict)
+    broken_at: Instant | None = None
     since: Instant | None = None
     out: bool = False
     stopped_at: Instant | None = None

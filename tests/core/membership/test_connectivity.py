@@ -7,8 +7,9 @@ from corolistener.core.membership.links import broken_pairs, lasting_ring
 from corolistener.core.model.config import Cluster, Config, ConfigId, NodeEntry
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import Whole
-from corolistener.core.protocol.actions import StartCorosync, StopCorosync
+from corolistener.core.protocol.actions import Note, StartCorosync, StopCorosync
 from corolistener.core.protocol.events import LinksSurveyed, Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId
 
@@ -61,12 +62,15 @@ class Node:
         self.s = State.of(Config(NodeId(me), "boot", "run", Cluster(ConfigId(1), "x", nodes)))
         self.s.mode = Mode.RUNNING
         self.s.quorum.wholes = (Whole(tuple((each.id, 1) for each in nodes)),)
+        self.logged = []
 
     def actions(self, now: int, seen: dict[NodeId, tuple[NodeId, ...]] | None = None) -> list[StopCorosync | StartCorosync]:
         if seen is not None:
-            connectivity.surveyed(self.s, LinksSurveyed(tuple(seen.items())))
+            connectivity.surveyed(self.s, LinksSurveyed(tuple(seen.items())), Instant(now))
         connectivity.reconcile(self.s, Instant(now))
-        return [each for each in self.s.out.take() if isinstance(each, StopCorosync | StartCorosync)]
+        taken = self.s.out.take()
+        self.logged += [each.code for each in taken if isinstance(each, Note)]
+        return [each for each in taken if isinstance(each, StopCorosync | StartCorosync)]
 
     def stopped(self, now: int) -> None:
         """Make the node stop its corosync at time `now`."""
@@ -88,6 +92,28 @@ def test_a_node_stays_if_the_others_have_no_quorum_or_do_not_hear_it() -> None:
         node = Node(2)
         assert node.actions(1000, links(*pairs)) == []
         assert node.actions(1_000_000) == []
+
+
+def test_links_that_connect_one_after_the_other_are_no_error() -> None:
+    node = Node(2)
+    node.actions(1000, links("12", "23"))
+    node.actions(3000, links("12", "13", "23"))
+    node.actions(1_000_000)
+    assert NoteCode.LINK_MISSING not in node.logged
+
+
+@pytest.mark.parametrize("me", [1, 2, 3])
+def test_a_link_that_stays_missing_is_logged_once(me: int) -> None:
+    node = Node(me)
+    due = 1000 + connectivity.CONNECT_MS
+    node.actions(1000, links("13", "23"))
+    node.actions(due - 1, links("13", "23"))
+    assert due in connectivity.deadline(node.s)
+    assert node.logged == []
+    node.actions(due)
+    assert node.logged[0] is NoteCode.LINK_MISSING
+    node.actions(1_000_000)
+    assert node.logged.count(NoteCode.LINK_MISSING) == 1
 
 
 def test_a_node_with_a_lease_stays() -> None:
