@@ -116,6 +116,24 @@ def test_a_link_that_stays_missing_is_logged_once(me: int) -> None:
     assert node.logged.count(NoteCode.LINK_MISSING) == 1
 
 
+def test_a_link_waits_anew_after_it_has_worked() -> None:
+    node = Node(2)
+    node.actions(1000, links("12", "23"))
+    node.actions(2000, links("12", "13", "23"))
+    node.actions(100_000, links("12", "23"))
+    assert node.logged == []
+
+
+def test_a_link_waits_anew_after_a_lease() -> None:
+    node = Node(2)
+    node.actions(1000, links("12", "23"))
+    node.s.lease.ends = Instant(50_000)
+    node.actions(2000)
+    node.s.lease.ends = None
+    node.actions(100_000, links("12", "23"))
+    assert node.logged == []
+
+
 def test_a_node_with_a_lease_stays() -> None:
     node = Node(2)
     assert node.actions(1000, links("13", "23")) == []
