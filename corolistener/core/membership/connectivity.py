@@ -21,7 +21,7 @@ from corolistener.ids import Instant, NodeId, Ticket
 PATIENCE_MS = 5000
 """How long (ms) a node may prevent a stable ring before the node stops its corosync. New links take seconds to connect."""
 CONNECT_MS = 3000
-"""How long (ms) a link may be missing before it is logged. Less than PATIENCE_MS, so that the nodes that stay log it too."""
+"""How long (ms) a link may be missing before it is logged. Less than PATIENCE_MS, so that it is logged before a stop."""
 RETURN_MS, RETURN_MOST_MS = 10_000, 3_600_000
 """The back-off before a stopped corosync is started again (ms): initial value and upper limit. Each stop doubles the back-off.
 
