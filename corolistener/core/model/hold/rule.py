@@ -1,0 +1,194 @@
+"""The keeper's rule: the keepers prolong among themselves a lease that has not lapsed. tests/models/hold.pml is its model.
+
+The invariant: a hold ends at most `lease_ms` after a moment at which this node shared a ring with a node of every quorum that
+can act. Once hold and lease have both lapsed, only a daemon's new lease begins another hold.
+
+The keeper's process and the simulator drive `Hold` in turns. The order within a turn is part of the invariant:
+
+1. Fetch corosync's events.
+2. Read the permit, the daemons' group and the service's state, and then the clock. Pass them to `look`.
+3. Pass the events to `new_ring` and `heard`, in their order.
+4. Send what `beat` returns, publish `report`, and feed the watchdog if `feeds` allows it at that moment.
+"""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.model.hold.records import NEVER, NO_REPORT, Beat, HoldReport, Permit, Sighting, Voters, shortened
+from corolistener.ids import Instant, NodeId
+
+UNCONFIRMED_MOST = 4
+
+
+@dataclass(frozen=True, slots=True)
+class Surroundings:
+    """What the keeper finds on its host.
+
+    - `permit`: None if no daemon of this boot has written one, or if a daemon of a release without holds has run since.
+    - `mixed`: a daemon of such a release runs in this ring. It would not wait for a hold.
+    - `serving`: the service may run here: it has a deadline, and no kill has succeeded.
+    """
+
+    permit: Permit | None = None
+    mixed: bool = False
+    serving: bool = False
+
+
+@dataclass(slots=True)
+class Listening:
+    """The beats of one ring, whose sequence number is `ring`; 0 without corosync.
+
+    - `heard_upto`: when this node sent its last beat that has come back.
+    - `unconfirmed`: for each such beat that asks to hold, the keepers that were heard from then on, with their voters.
+    - `marks`: for each other keeper, `heard_upto` at its last beat. It makes its next beat only when that one is back.
+    """
+
+    ring: int = 0
+    heard_from: Instant = NEVER
+    heard_upto: Instant = NEVER
+    in_flight: Beat | None = None
+    next_at: Instant = NEVER
+    unconfirmed: dict[Instant, dict[NodeId, Voters]] = field(default_factory=dict)
+    marks: dict[NodeId, Instant] = field(default_factory=dict)
+    sightings: dict[NodeId, Sighting] = field(default_factory=dict)
+
+
+class Hold:
+    """The hold of the node `me`. `report` is the last report of an earlier keeper of this boot."""
+
+    def __init__(self, me: NodeId, report: HoldReport = NO_REPORT) -> None:
+        self.me = me
+        self.report = report
+        self._until = report.until
+        self._lease_ms = report.lease_ms
+        self._leased_until = report.leased_until
+        self._serves_until = report.serves_until
+        self._around = Surroundings()
+        self._beats = Listening()
+
+    def look(self, around: Surroundings) -> None:
+        """Take the facts of this turn."""
+        self._around = around
+        permit = around.permit
+        if permit is not None:
+            self._until = shortened(self._until, self._lease_ms, permit.lease_ms)
+            self._leased_until = permit.leased_until or shortened(self._leased_until, self._lease_ms, permit.lease_ms)
+            self._serves_until = permit.serves_until or self._serves_until
+            self._lease_ms = permit.lease_ms
+        if permit is None or not permit.granted:
+            self._end()
+
+    def new_ring(self, ring: int, now: Instant) -> None:
+        """Begin anew, because the beats of another ring confirm nothing. The keeper must have joined its group."""
+        self._beats = Listening(ring, heard_from=now)
+
+    def disconnected(self) -> None:
+        """End the hold, because corosync is gone. That is how a master ends it without a fence agent."""
+        self._beats = Listening()
+        self._end()
+
+    def next_at(self) -> Instant | None:
+        """Return when the next beat is due; None while it waits for a permit, a ring or the beat in flight."""
+        permit = self._around.permit
+        if permit is None or not permit.beat_ms or not self._beats.ring or self._beats.in_flight is not None:
+            return None
+        return self._beats.next_at
+
+    def beat(self, now: Instant) -> Beat | None:
+        """Return the beat to send now. If corosync refuses it, the caller must repeat it until the ring changes."""
+        permit = self._around.permit
+        due = self.next_at()
+        if permit is None or due is None or now < due:
+            return None
+        self._beats.next_at = Instant(now + permit.beat_ms)
+        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), permit.voters)
+        return self._beats.in_flight
+
+    def heard(self, node: NodeId, beat: Beat, now: Instant) -> None:
+        """Take a beat that corosync has delivered."""
+        beats = self._beats
+        if beat.ring != beats.ring:
+            return
+        if node != self.me:
+            self._sight(node, beat, now)
+        elif beat == beats.in_flight:
+            self._came_back(beat, now)
+        else:
+            return
+        for keepers in beats.unconfirmed.values():
+            keepers[node] = beat.voters
+        self._renew(now)
+
+    def feeds(self, now: Instant) -> bool:
+        """Return whether the keeper may feed the watchdog."""
+        return now < self._until and not self._service_overruns(now)
+
+    def _sight(self, node: NodeId, beat: Beat, now: Instant) -> None:
+        beats = self._beats
+        if node not in beats.marks:
+            beats.next_at = now  # a change of the ring has used most of that node's hold
+        if beat.holds:
+            beats.sightings[node] = Sighting(node, beats.marks.get(node, NEVER), now)
+        beats.marks[node] = beats.heard_upto
+
+    def _came_back(self, beat: Beat, now: Instant) -> None:
+        beats = self._beats
+        beats.in_flight = None
+        beats.heard_upto = beat.sent_at
+        if beat.holds and self._may_renew(now):
+            beats.unconfirmed[beat.sent_at] = {}
+        if len(beats.unconfirmed) > UNCONFIRMED_MOST:
+            del beats.unconfirmed[min(beats.unconfirmed)]
+        if list(beats.unconfirmed) != [beat.sent_at]:
+            self._publish()  # otherwise the renewal does, so that the daemon reads one report for each beat
+
+    def _renew(self, now: Instant) -> None:
+        unconfirmed = self._beats.unconfirmed
+        for sent_at, keepers in list(unconfirmed.items()):
+            if self.me in confirming(keepers):
+                del unconfirmed[sent_at]
+                if self._may_renew(now):
+                    self._until = Instant(max(self._until, sent_at + self._lease_ms))
+                self._publish()
+
+    def _may_renew(self, now: Instant) -> bool:
+        permit = self._around.permit
+        if permit is None or self._around.mixed or self._service_overruns(now):
+            return False
+        if permit.most_ms is not None and now >= self._leased_until + permit.most_ms:
+            return False
+        return now < max(self._until, self._leased_until)
+
+    def _service_overruns(self, now: Instant) -> bool:
+        permit = self._around.permit
+        has_service = permit is not None and permit.serves_until is not None
+        return has_service and self._around.serving and now >= self._serves_until
+
+    def _end(self) -> None:
+        self._until = NEVER
+        self._leased_until = NEVER
+        if self.report.until or self.report.leased_until:
+            self._publish()
+
+    def _publish(self) -> None:
+        self.report = HoldReport(
+            until=self._until,
+            lease_ms=self._lease_ms,
+            leased_until=self._leased_until,
+            serves_until=self._serves_until,
+            ring=self._beats.ring,
+            heard_from=self._beats.heard_from,
+            heard_upto=self._beats.heard_upto,
+            sightings=tuple(self._beats.sightings.values()),
+        )
+
+
+def confirming(keepers: dict[NodeId, Voters]) -> set[NodeId]:
+    """Return the largest set of these keepers that satisfies the permits of all its members.
+
+    If the votes have changed, every quorum of the former kind has a keeper with the newer permit.
+    """
+    satisfied = {voters for voters in set(keepers.values()) if voters.satisfied_by(keepers)}
+    rest = {node: voters for node, voters in keepers.items() if voters in satisfied}
+    if len(rest) == len(keepers):
+        return set(rest)
+    return confirming(rest)
