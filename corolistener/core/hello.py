@@ -8,14 +8,15 @@ from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.messages import Hello
 from corolistener.core.state import State
-from corolistener.core.vms import inventory, watchdog
+from corolistener.core.vms import inventory
+from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, NodeId
 
 
 def say(s: State, fact: HelloDue, now: Instant) -> None:
     """Send a Hello. It contains the VM inventory and the corosync.conf version, so mark both as already reported."""
     told = inventory.current(s)
-    told = NO_INVENTORY if watchdog.hides_instances(s) else told
+    told = NO_INVENTORY if device.hides_instances(s) else told
     s.instances.tell(told)
     s.local_file.announced()
     s.fencing.announced()

@@ -30,7 +30,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.messages import Append
 from corolistener.core.state import State
-from corolistener.core.vms import watchdog
+from corolistener.core.vms.watchdog import dangers
 from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant, NodeId
 
@@ -157,11 +157,11 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46
-            if watchdog.founding(s) or hastens:
+            if dangers.founding(s) or hastens:
                 continue
-            if watchdog.guards_vms(s) and not (leased or watchdog.harmless(s, now)):
+            if dangers.guards_vms(s) and not (leased or dangers.harmless(s, now)):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
-            if watchdog.service_overruns(s, now):
+            if dangers.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"
     return None
 

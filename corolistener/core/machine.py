@@ -81,9 +81,10 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.recovery import disarming
 from corolistener.core.state import State
-from corolistener.core.vms import abandonment, departure, outages, reconciler, watchdog
+from corolistener.core.vms import abandonment, departure, outages, reconciler
 from corolistener.core.vms.belongings import custody
 from corolistener.core.vms.isolation import stages
+from corolistener.core.vms.watchdog import dangers, device, feeding, waiving
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant
 
@@ -153,7 +154,7 @@ class Core(Questions):
         view_changes.beat(self.state, now)
         if self.state.keeper.deadline:
             keeper.renew(self.state, now)
-        watchdog.feed(self.state, now)
+        feeding.feed(self.state, now)
         beats.proceed(self.state, now)
 
     def _notice_stall(self, now: Instant) -> None:
@@ -247,7 +248,7 @@ class Core(Questions):
         view_changes.recalled(s)
         service_limits.recalled(s)
         disarming.recalled(s)
-        watchdog.recalled(s)
+        waiving.recalled(s)
 
     def _of_corosync(
         self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant
@@ -317,7 +318,7 @@ class Core(Questions):
                     0 if cluster_identity.foreign(s) else event.version
                 )  # another cluster's version means nothing
             case WatchdogArmed(timeout_ms, fresh, isolated):
-                watchdog.armed(s, timeout_ms, fresh)
+                device.armed(s, timeout_ms, fresh)
                 stages.inherit(s, isolated)
             case Linked(nodes):
                 s.fencing.reached(nodes)
@@ -360,7 +361,7 @@ class Core(Questions):
         """
         s = self.state
         least = abandonment.least_ms(s)
-        unfed = any((s.mode is Mode.LEFT, s.watchdog.disarming, s.guard.starves(leased=False), s.isolation.active))
+        unfed = any((s.mode is Mode.LEFT, s.watchdog.closed, s.guard.starves(leased=False), s.isolation.active))
         stopping_until = service_limits.stopping_until(s)
         s.mode = Mode.BROKEN
         s.role.surrender()
@@ -388,7 +389,7 @@ class Core(Questions):
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None else None,
             unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.locks(row.vm)},
-            guards_vms=watchdog.guards_vms(s),
+            guards_vms=dangers.guards_vms(s),
             placed={name: row.vm.uuid for name, row in s.replica.ledger.placements.items()},
             held={name: Held(instance.vm.uuid) for name, instance in s.instances.vms.items() if not instance.foreign},
             feeding=s.watchdog.feeding,

@@ -13,10 +13,11 @@ from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
-from corolistener.core.vms import activation, image_locks, reconciler, watchdog
+from corolistener.core.vms import activation, image_locks, reconciler
 from corolistener.core.vms.belongings import custody, fetching
 from corolistener.core.vms.isolation import nfs_locks, stages
 from corolistener.core.vms.transfers import watch
+from corolistener.core.vms.watchdog import feeding
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
 
@@ -49,7 +50,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.LOCKS: image_locks.finished,
     Owner.ISOLATION: stages.finished,
     Owner.NFS_LOCKS: nfs_locks.finished,
-    Owner.WATCHDOG: watchdog.fed,
+    Owner.WATCHDOG: feeding.fed,
     Owner.DUTIES: mastership.finished,
     Owner.STANDBY: standby.finished,
     Owner.DELEGATION: delegation.finished,

@@ -35,7 +35,8 @@ from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_t
 from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
 from corolistener.core.status.vm_changes import Sources, sources_of
 from corolistener.core.status.vms import Selection, vms_of
-from corolistener.core.vms import start_check, watchdog
+from corolistener.core.vms import start_check
+from corolistener.core.vms.watchdog import retiming
 from corolistener.core.xapi import room as xapi_room
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -80,7 +81,7 @@ class Questions:
     @property
     def retimes(self) -> bool:
         """Whether the watchdog is about to get another timeout."""
-        return self.state.lease.ends is not None and watchdog.retimes(self.state)
+        return self.state.lease.ends is not None and retiming.retimes(self.state)
 
     @property
     def surveys_links(self) -> bool:

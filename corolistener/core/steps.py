@@ -31,20 +31,11 @@ from corolistener.core.operators import ledger_requests, results, vm_requests
 from corolistener.core.recovery import disarming, migration, relocation, voluntary
 from corolistener.core.state import State
 from corolistener.core.status import reminders, tolerance
-from corolistener.core.vms import (
-    activation,
-    departure,
-    image_locks,
-    inventory,
-    outages,
-    poison,
-    reconciler,
-    self_fencing,
-    watchdog,
-)
+from corolistener.core.vms import activation, departure, image_locks, inventory, outages, poison, reconciler, self_fencing
 from corolistener.core.vms.belongings import custody, fetching, leftovers, receipts, standing
 from corolistener.core.vms.isolation import nfs_locks, stages, timeouts
 from corolistener.core.vms.transfers import watch
+from corolistener.core.vms.watchdog import device, feeding, waiving
 from corolistener.core.xapi import room as xapi
 from corolistener.core.xapi import rows as xapi_rows
 from corolistener.ids import Instant
@@ -82,7 +73,7 @@ def _xapi(s: State, now: Instant) -> Deadlines:
 def _arming(s: State, now: Instant) -> Deadlines:
     """Follow `disarm`, `arm` and the accepted proofs. Membership then announces whether a timeout is a proof."""
     disarming.proceed(s, now)
-    watchdog.waive(s)
+    waiving.waive(s)
     timeouts.proceed(s)
     return ()
 
@@ -110,7 +101,7 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     service_limits.believed(s)
     ability.proceed(s, now)
     mastership.act(s, now)
-    watchdog.switch(s)  # before any duty or VM is started, because both wait for the watchdog
+    device.switch(s)  # before any duty or VM is started, because both wait for the watchdog
     possible_holders.track(s, now)
     proofs.count_absence(s, now)
     keeper.renew(s, now)  # before any duty is taken
@@ -191,8 +182,8 @@ def _vms(s: State, now: Instant) -> Deadlines:
     looks = watch.proceed(s, now)
     activation.proceed(s, reconciler.waiting(s, now), now)
     poison.answer(s, now)
-    watchdog.feed(s, now)
-    if not watchdog.hides_instances(s):
+    feeding.feed(s, now)
+    if not device.hides_instances(s):
         inventory.say(s, now)
     isolating = stages.deadline(s), *nfs_locks.deadline(s)
     return *looks, *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s), *isolating

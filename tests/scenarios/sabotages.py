@@ -31,9 +31,10 @@ from corolistener.core.protocol.actions import StartVm
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.recovery import adoption, migration, relocation
 from corolistener.core.state import State
-from corolistener.core.vms import arrivals, rogues, targets, watchdog
+from corolistener.core.vms import arrivals, rogues, targets
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.instances import Instances
+from corolistener.core.vms.watchdog import dangers, feeding
 from corolistener.engine import pump
 from corolistener.engine.pump import escaped
 from corolistener.errors import ConfigError, InvariantViolation
@@ -76,7 +77,7 @@ _stable, _write, _deadline_ms, _aim, _toward = (
 )
 _reconcile, _reported, _owed = adoption.reconcile, adoption._reported, proofs.awaiting_recovery
 _choose, _gone = mastership.choose, Instances.gone
-_feed, _open = watchdog.feed, replication._open
+_feed, _open = feeding.feed, replication._open
 
 
 def _stored_at_once(s: State, now: Instant) -> None:
@@ -225,7 +226,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "delivered is stable": [(replication, "committed", lambda s: s.replica.version.index if s.replica.open else -1)],
     "acknowledged before it is stored": [(writing, "proceed", _stored_at_once)],
     "nothing is suspended": [(targets, "target_of", _never_suspended)],
-    "the watchdog is always fed": [(watchdog, "suspended", lambda s: True)],
+    "the watchdog is always fed": [(dangers, "suspended", lambda s: True)],
     "stale copies are kept": [(Instance, "_toward", _never_destroyed)],
     "no memory is needed": [(account, "_obstacle", lambda checks, memory_kib, room: None)],
     "nothing is owed": [(proofs, "awaiting_recovery", lambda s: ())],
@@ -249,7 +250,7 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (relocation, "decide", _without_panic(relocation.decide)),
         (agents, "proceed", _without_panic(agents.proceed)),
     ],
-    "the watchdog is fed by a timer": [(watchdog, "feed", _fed_by_a_timer)],
+    "the watchdog is fed by a timer": [(feeding, "feed", _fed_by_a_timer)],
     "two masters on equal priority": [(mastership, "choose", _master_among_equals)],
     "vms are created running": [(Hypervisor, "carry_out", _created_running)],
     "a migration counts as on one node": [

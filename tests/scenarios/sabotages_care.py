@@ -8,7 +8,8 @@ from corolistener.core.fencing import proofs
 from corolistener.core.ledger import adopted
 from corolistener.core.mastership import differences, mastership
 from corolistener.core.membership import formation
-from corolistener.core.vms import departure, unlisted, watchdog
+from corolistener.core.vms import departure, unlisted
+from corolistener.core.vms.watchdog import dangers
 
 SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
     "a second hello of a restarted daemon is taken for a return": [
@@ -27,6 +28,6 @@ SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
         (proofs, "_at_rest", lambda s, node, inventory: True),
         (departure, "told_at_rest", lambda s: True),
         (mastership, "_blind", lambda s: False),
-        (watchdog, "suspended", lambda s: s.instances.quiet or not s.config.vms.hypervisor),
+        (dangers, "suspended", lambda s: s.instances.quiet or not s.config.vms.hypervisor),
     ],
 }

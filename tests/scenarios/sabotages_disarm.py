@@ -7,10 +7,12 @@ from corolistener.core.fencing import agents, kinds
 from corolistener.core.ledger import replication
 from corolistener.core.model import arming
 from corolistener.core.recovery import disarming, relocation
-from corolistener.core.vms import reconciler, watchdog
+from corolistener.core.vms import reconciler
 from corolistener.core.vms.instance import Target
+from corolistener.core.vms.watchdog import device
+from corolistener.core.vms.watchdog_state import DeviceState
 
-_stand_down, _decide, _proceed, _switch = disarming._stand_down, relocation.decide, agents.proceed, watchdog.switch
+_stand_down, _decide, _proceed, _switch = disarming._stand_down, relocation.decide, agents.proceed, device.switch
 _with_notice, _left_alone = arming.with_notice, reconciler._left_alone
 
 
@@ -34,7 +36,7 @@ def _moves_anyway(s, *rest):
 
 def _never_stops(s):
     if s.arming.unwatched:
-        s.watchdog.resting = True
+        s.watchdog.device = DeviceState.STOPPED
     else:
         _switch(s)
 
@@ -61,7 +63,7 @@ DISARM: dict[str, list[tuple[Any, str, Any]]] = {
     "a node is armed before it has stored that": [(replication, "is_stored", lambda s, index: True)],
     "a restarted daemon forgets the order": [(disarming, "recalled", lambda s: None)],
     "a disarmed node suspends": [(reconciler, "_left_alone", _suspends_anyway)],
-    "a disarmed node keeps its watchdog": [(watchdog, "switch", _never_stops)],
+    "a disarmed node keeps its watchdog": [(device, "switch", _never_stops)],
     "a disarmed master fences": [(agents, "proceed", _ignoring_the_order(_proceed))],
     "a disarmed master moves VMs": [(relocation, "decide", _moves_anyway)],
 }

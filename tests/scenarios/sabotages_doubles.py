@@ -5,8 +5,9 @@ from typing import Any
 from corolistener.core.ledger import adopted
 from corolistener.core.membership import waiver
 from corolistener.core.model.config import ProofKind
-from corolistener.core.vms import abandonment, arrivals, reconciler, watchdog
+from corolistener.core.vms import abandonment, arrivals, reconciler
 from corolistener.core.vms.instances import Instances
+from corolistener.core.vms.watchdog import dangers
 
 _listed = Instances.listed
 
@@ -24,7 +25,7 @@ DOUBLES: dict[str, list[tuple[Any, str, Any]]] = {
         (reconciler, "abandoned", lambda s, now: s.lease.ever_held and abandonment.abandoned(s, now))
     ],
     "a node waives its watchdog without telling the others": [(waiver, "announced", lambda known, step: known)],
-    "a waiver needs no commit": [(watchdog, "guards_vms", lambda s: ProofKind.WATCHDOG in s.config.vms.proofs)],
+    "a waiver needs no commit": [(dangers, "guards_vms", lambda s: ProofKind.WATCHDOG in s.config.vms.proofs)],
     "a recovery resumes outdated memory": [(abandonment, "watch", lambda s, now: None)],
     "a new daemon believes that its instances stay suspended": [(Instances, "listed", _believes_the_list)],
     "a timeout proves a node off that has not stored an adoption": [(adopted, "unstored", lambda s, node: [])],

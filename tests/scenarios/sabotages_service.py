@@ -14,7 +14,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.protocol.messages import Hello
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.state import State
-from corolistener.core.vms import watchdog
+from corolistener.core.vms.watchdog import dangers
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.world.keeper import Keeper
 
@@ -61,7 +61,7 @@ SERVICE: dict[str, list[tuple[Any, str, Any]]] = {
     "the keeper gets no deadline": [(Keeper, "set", lambda self, at: None)],
     "a daemon without a lease prolongs the deadline": [(keeper, "_deadline", _renewed_by_any_daemon)],
     "the keeper waits until a slow stop should be over": [(keeper, "_deadline", _as_if_killable)],
-    "the watchdog is fed whatever the service does": [(watchdog, "service_overruns", lambda s, now: False)],
+    "the watchdog is fed whatever the service does": [(dangers, "service_overruns", lambda s, now: False)],
     "any proof shortens the time for a stop": [(possible_holders, "FINAL", tuple(ProofKind))],
     "a hook's status counts as memory": [(group, "form", _status_is_memory)],
     "a node without a keeper is master": [(keeper, "allows", lambda s: True)],

@@ -8,7 +8,7 @@ from corolistener.core.fencing import kinds, poison_requests
 from corolistener.core.mastership import mastership
 from corolistener.core.model.xapi import Checkpoint, HostStage
 from corolistener.core.protocol.events import XapiRecalled
-from corolistener.core.vms import watchdog
+from corolistener.core.vms.watchdog import device, needs
 from corolistener.core.xapi import calls, guard, health, room, rows
 
 _proof, _heard, _others, _leave = rows.proof, room.heard, guard._others, mastership._leave_when_ready
@@ -38,8 +38,8 @@ def _suspend_counts(s: Any, node: int, row: Any) -> str:
 
 UNCHECKED = (invariants, "CHECKS", {name: check for name, check in invariants.CHECKS.items() if name != "fed-lawfully"})
 XAPI: dict[str, list[tuple[Any, str, Any]]] = {
-    "xapi: a host without a lease feeds its watchdog": [(watchdog, "_starves", lambda *_: False), UNCHECKED],
-    "xapi: the watchdog of an online host rests": [(watchdog, "_relied_on", lambda s: s.xapi.own.stage is HostStage.STARTING)],
+    "xapi: a host without a lease feeds its watchdog": [(needs, "_on_host", lambda host: needs.Feed.LEASE), UNCHECKED],
+    "xapi: the watchdog of an online host rests": [(device, "_relied_on", lambda s: s.xapi.own.stage is HostStage.STARTING)],
     "xapi: the proof suspend counts": [
         (kinds, "for_xapi", lambda vms, known: kinds.accepted(vms, known.weak)),
         (rows, "proof", _suspend_counts),

@@ -7,7 +7,8 @@ import pytest
 from corolistener.core.fencing import agents, start_grace
 from corolistener.core.ledger import resignation
 from corolistener.core.membership import uplink
-from corolistener.core.vms import abandonment, watchdog
+from corolistener.core.vms import abandonment
+from corolistener.core.vms.watchdog import dangers
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.runs import script
 
@@ -58,7 +59,7 @@ CASES = {
     "a watchdog bites although no node relies on it": Case(
         "nodes 3; vms agents proofs=farewell,agent,operator",
         f"{ALL_HANG}; {ALL_CUT}; advance 20s",
-        (watchdog, "guards_vms", lambda s: True),
+        (dangers, "guards_vms", lambda s: True),
         "node 2 loses its power .the watchdog bites",
     ),
     "the last host of a shutdown loses its quorum": Case(

@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import DrillAsked, DrillPrepared
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.core.status.scope import StatusScope
-from corolistener.core.vms import watchdog
+from corolistener.core.vms.watchdog import device, retiming
 from corolistener.ids import Instant, NodeId
 
 STARVE_MS = 2000
@@ -110,7 +110,7 @@ def _hindrance(s: StatusScope, now: Instant) -> str:
     probation = s.changes.probation
     if s.changes.offer is not None or (probation is not None and now < probation.until):
         return "its loss would undo a recent change of corosync.conf"
-    if not watchdog.reliable(s) or watchdog.retimes(s):
+    if not device.reliable(s) or retiming.retimes(s):
         return "it arms its watchdog"
     return "it writes its caches out" if s.drill.locked is None else ""
 

@@ -32,7 +32,8 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Farewell, Released, Verdict
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import departure, image_locks, unlisted, watchdog
+from corolistener.core.vms import departure, image_locks, unlisted
+from corolistener.core.vms.watchdog import closing, dangers, device
 from corolistener.ids import Instant, NodeId, Ticket
 
 FAREWELL_MS = 2000
@@ -239,7 +240,7 @@ def fulfil(s: MastershipScope, now: Instant) -> None:
 
 def _take_up_due(s: MastershipScope, wanted: dict[DutyName, bool], clear: bool, now: Instant) -> None:
     """Start an action for each duty that must be acquired, released or verified. Kill the service if its stop is overdue."""
-    unwatched = watchdog.holds_back(s) and not s.guard.mute
+    unwatched = device.holds_back(s) and not s.guard.mute
     for duty in s.duties.controlled():
         if unwatched and wanted[duty.name] and duty.name in (DutyName.DATABASE, DutyName.SERVICE):
             continue  # the other nodes would take the watchdog's timeout as proof that this duty has ended
@@ -319,7 +320,7 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
         s.out.do(Leave())
     elif s.guard.engaged or s.guard.storing:
         return
-    elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), watchdog.disarm(s)])):
+    elif s.role.farewell_at is not None or (still and all([resignation.resign(s, now), closing.disarm(s)])):
         _leave(s, now)
 
 
@@ -327,7 +328,7 @@ def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
     """Return whether the instances allow a farewell. They may run if this node has stood down: its farewell is no proof."""
     if s.arming.spares:
         return s.group.level >= DISARM_SINCE
-    still = (watchdog.suspended(s) or watchdog.all_exempt(s, now)) and not image_locks.leaves_locks(s)
+    still = (dangers.suspended(s) or dangers.all_exempt(s, now)) and not image_locks.leaves_locks(s)
     return still and (departure.told_at_rest(s) or not unlisted.named(s)) and not departure.awaits_adoption(s, now)
 
 

@@ -12,7 +12,8 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Known
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery.scope import RecoveryScope
-from corolistener.core.vms import watchdog
+from corolistener.core.vms.watchdog import device
+from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.ids import Instant, NodeId
 
 
@@ -44,8 +45,10 @@ def _stand_down(s: RecoveryScope, token: str) -> None:
             return
         mine.stage = ArmingStage.DOWN
         s.out.note(NoteCode.NODE_DISARMED)
-    if not dog.timeout_ms or (dog.resting and dog.switching is None):
-        _announce(s, Notice(arming.FED if dog.timeout_ms and dog.stuck else arming.DOWN, token))
+    if not dog.timeout_ms or dog.device is DeviceState.STOPPED:
+        _announce(s, Notice(arming.DOWN, token))
+    elif dog.resting and dog.switching is None:
+        _announce(s, Notice(arming.FED, token))
 
 
 def _stand_up(s: RecoveryScope, now: Instant) -> None:
@@ -53,7 +56,7 @@ def _stand_up(s: RecoveryScope, now: Instant) -> None:
     upto, index = replication.committed(s), s.replica.version.index
     if upto >= index and replication.is_stored(s, index) and s.lease.valid(now) and admission.admitted(s, upto):
         s.arming.stage = ArmingStage.WAKING
-    if s.arming.stage is ArmingStage.WAKING and watchdog.reliable(s):
+    if s.arming.stage is ArmingStage.WAKING and device.reliable(s):
         s.arming.stage = ArmingStage.ARMED
         _announce(s, None)
         s.out.note(NoteCode.NODE_ARMED)

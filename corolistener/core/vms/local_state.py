@@ -1,11 +1,9 @@
-"""The state of this node's watchdog, of its storage, of its VMs' belongings and of its graceful leave."""
+"""The state of this node's isolation, of its storage, of its VMs' belongings and of its graceful leave."""
 
 from dataclasses import dataclass, field
 from enum import Enum
 
-from corolistener.core.membership.waiver import Waiver
 from corolistener.core.model.health import StorageFailure
-from corolistener.core.model.later import Later
 from corolistener.core.model.memo import LastSeen, Memo
 from corolistener.core.model.migration.belongings import Copies, Copy
 from corolistener.core.model.reports import VmState
@@ -25,51 +23,6 @@ from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.messages import VolumeReport
 from corolistener.core.vms.instance import Instance
 from corolistener.ids import Instant, NodeId, Ticket, VmName
-
-
-@dataclass(slots=True)
-class Watchdog:
-    """The state of the hardware watchdog.
-
-    - `timeout_ms`: the watchdog's timeout; 0 if the node has no watchdog.
-    - `feeding`: the ticket of the feed action in flight.
-    - `starving`: the time at which this node stopped feeding the watchdog, so that the watchdog resets the machine.
-    - `disarming`: True once this node has begun to disarm the watchdog.
-    """
-
-    timeout_ms: int = 0
-    feed_at: Instant = Instant(0)
-    fed_at: Instant = Instant(0)
-    feeding: Ticket | None = None
-    starving: Instant | None = None
-    declared_off: bool = False
-    """True if this node has announced that it will disarm its watchdog."""
-    disarming: bool = False
-    private: bool = False
-    """True if this process has started the watchdog, and has had no other node in its ring."""
-    waiver: Waiver = Waiver.NONE
-    resting: bool = False
-    """True if the watchdog may be stopped because this node was idle, although the other nodes rely on its timeout."""
-    switching: Ticket | None = None
-    waking: bool = False
-    """True if the action `switching` arms the watchdog, False if it stops the watchdog."""
-    stopped: bool = False
-    """True if the last action `switching` has stopped the watchdog."""
-    stuck: bool = False
-    """True if the device runs after the last action `switching`, for example because it cannot be stopped (nowayout)."""
-    coming_ms: int = 0
-    """While the timeout is being changed: the longest that the device may be given. Otherwise 0."""
-    asked_ms: int = 0
-    """The last timeout that this process has asked of the device, which may have accepted only a shorter one."""
-    wanted_ms: int = 0
-    """The timeout that the device should have (core/vms/isolation/timeouts); 0 if it keeps the one that it has."""
-    offer: Later = ()
-    """What this node announces about isolation, beside the timeout."""
-
-    @property
-    def longest_ms(self) -> int:
-        """The timeout that other nodes may rely on; 0 if the node has no watchdog."""
-        return self.timeout_ms and max(self.timeout_ms, self.coming_ms)
 
 
 class IsolationStage(Enum):

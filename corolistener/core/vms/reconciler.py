@@ -49,7 +49,6 @@ from corolistener.core.vms import (
     start_order,
     targets,
     unlisted,
-    watchdog,
 )
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.belongings import standing
@@ -58,6 +57,7 @@ from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Ope
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.transfers import begin
+from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, Ticket, VmName
 
 
@@ -142,7 +142,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         instances.held = True
     elif ready:
         instances.held, s.instances.taken_in = False, True
-    ready = ready and not watchdog.holds_back(s)
+    ready = ready and not device.holds_back(s)
     here = (
         s.group.epoch,
         s.group.settled,

@@ -4,7 +4,8 @@ from dataclasses import dataclass, field
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.vms.instances import Instances
-from corolistener.core.vms.local_state import Belongings, Isolation, Leaving, LostLocks, Storages, Volumes, Watchdog
+from corolistener.core.vms.local_state import Belongings, Isolation, Leaving, LostLocks, Storages, Volumes
+from corolistener.core.vms.watchdog_state import Watchdog
 
 
 @dataclass(slots=True, kw_only=True)

@@ -6,10 +6,11 @@ from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol import commands
-from corolistener.core.vms import activation, watchdog
+from corolistener.core.vms import activation
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
 
 
@@ -73,7 +74,7 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     if row.to:
         arriving = row.to == s.me and row.live
         return "" if arriving else f"{name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
-    if row.node == s.me and watchdog.holds_back(s):
+    if row.node == s.me and device.holds_back(s):
         return "the watchdog of this node is not armed yet"
     if row.node == s.me:
         return ""

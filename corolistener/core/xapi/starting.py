@@ -3,7 +3,7 @@
 from corolistener.core.configuration import tie_break
 from corolistener.core.disk import arbiter
 from corolistener.core.model.xapi import ENGAGED, JOINED, ExitCode, HostStage, Pool, PoolState
-from corolistener.core.vms import watchdog
+from corolistener.core.vms.watchdog import retiming
 from corolistener.core.xapi import guard, rows, state_file
 from corolistener.core.xapi.scope import XapiScope
 from corolistener.ids import Instant
@@ -68,7 +68,7 @@ def done(s: XapiScope, now: Instant) -> bool:
     ties = tie_break.wanted(s) and (not s.local_file.cluster.arbiter or bool(arbiter.unready(s)))
     if ties and s.group.present == tuple(sorted(stack.pool.nodes)) and now < stack.joined_at + ARBITER_MS:
         return False
-    armed = stack.own.bound and guard.settled(s) and not watchdog.retimes(s)
+    armed = stack.own.bound and guard.settled(s) and not retiming.retimes(s)
     return stack.file.written and armed and s.lease.valid(now) and shown(s, True)
 
 

@@ -14,10 +14,11 @@ from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import reconciler, watchdog
+from corolistener.core.vms import reconciler
 from corolistener.core.vms.isolation import timeouts
 from corolistener.core.vms.local_state import Isolation, IsolationStage
 from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog import feeding
 from corolistener.ids import Instant, Ticket
 
 AHEAD_MS = 8000
@@ -53,7 +54,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
 def _begin(s: VmsScope, config: IsolationConfig, now: Instant) -> None:
     mine = s.isolation
     mine.listed = mine.listed or s.instances.known
-    if not watchdog.starves_for_vms(s, now):
+    if not feeding.starves_for_vms(s, now):
         mine.needed_since = None
         return
     if mine.needed_since is None:

@@ -1,9 +1,10 @@
 """The part of `status` about this node's isolation, and about a reset that is coming."""
 
 from corolistener.answers.status import Isolation, Status
-from corolistener.core.vms import reconciler, watchdog
+from corolistener.core.vms import reconciler
 from corolistener.core.vms.isolation import timeouts
 from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog import feeding
 from corolistener.ids import Instant
 
 
@@ -14,7 +15,7 @@ def describe_isolation(s: VmsScope, status: Status, now: Instant) -> None:
     dog = s.watchdog
     if dog.starving is None or dog.stopped or reconciler.waiting(s, now):
         return
-    if s.isolation.resets or now >= dog.starving + watchdog.unannounced_ms(s):
+    if s.isolation.resets or now >= dog.starving + feeding.unannounced_ms(s):
         status["reset_ms"] = max(0, dog.starving + dog.timeout_ms - now)
 
 

@@ -1,0 +1,58 @@
+"""What may still run on this node, and whether other nodes rely on its watchdog to end that."""
+
+from corolistener.core.membership.waiver import Waiver
+from corolistener.core.vms import outages, unlisted
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant
+
+
+def founding(s: VmsScope) -> bool:
+    """Return True if no other node can rely on this watchdog, as during `init` (safety rule 13).
+
+    A node whose disk has lost the ledger looks new too. But a watchdog that other nodes rely on was running before.
+    """
+    return s.watchdog.private and s.replica.blank and not unlisted.responsible(s)
+
+
+def guards_vms(s: VmsScope) -> bool:
+    """Return True if another node may start this node's VMs after a timeout, so that they must stop or be reset.
+
+    With two_node, no timeout is a proof: this node would run its VMs for as long as its corosync runs.
+    """
+    return s.config.xapi is not None or (s.quorum.exclusive and s.watchdog.waiver is not Waiver.GRANTED)
+
+
+def service_overruns(s: VmsScope, now: Instant) -> bool:
+    """Return True if the service may run here without a lease.
+
+    A service that cannot be killed gets the time for its stop, because a reset would only interrupt that stop. The other nodes
+    wait for that time too.
+    """
+    stopping = not s.config.serving.killable and s.role.kill_at is not None and now < s.role.kill_at
+    return not s.lease.valid(now) and not s.duties.service_stopped and not stopping
+
+
+def harmless(s: VmsScope, now: Instant) -> bool:
+    """Return True if no VM that other nodes may start can execute or write here."""
+    if not s.isolation.active:
+        return suspended(s) or all_exempt(s, now)
+    isolated = s.isolation.uuids
+    newer = (each for each in s.instances.vms.values() if each.state is not None and each.vm.uuid not in isolated)
+    return s.isolation.confirmed and all(each.quiet for each in newer)
+
+
+def suspended(s: VmsScope) -> bool:
+    """Return True if it is certain that no VM runs on this node.
+
+    On a node without a hypervisor, that is certain only if the ledger places no VM on the node.
+    """
+    if not s.config.vms.hypervisor:
+        return not s.replica.ledger.at.get(s.me)
+    return s.instances.quiet and not any(outages.may_write(s, each) for each in s.instances.vms.values())
+
+
+def all_exempt(s: VmsScope, now: Instant) -> bool:
+    """Return True if every instance here is either suspended, or exempt from suspension because it was never in a ledger."""
+    instances = s.instances
+    others = [each for name, each in instances.vms.items() if not unlisted.is_exempt(s, name, now)]
+    return instances.known and all(each.quiet and not outages.may_write(s, each) for each in others)

@@ -1,0 +1,107 @@
+"""Stops the watchdog of an idle node, arms it again, and holds work back meanwhile."""
+
+from corolistener.core.ledger import replication
+from corolistener.core.membership import admission
+from corolistener.core.model.levels import PAUSED_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.actions import SwitchWatchdog
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog import retiming
+from corolistener.core.vms.watchdog_state import DeviceState
+
+
+def armed(s: VmsScope, timeout_ms: int, fresh: bool = False) -> None:
+    """Record the watchdog's timeout (0 if there is no watchdog). If the timeout has changed, announce it in a new Hello."""
+    dog = s.watchdog
+    if timeout_ms != dog.timeout_ms:
+        s.out.hello = True
+    if timeout_ms and dog.device is DeviceState.ABSENT:
+        dog.device = DeviceState.ARMED
+    dog.timeout_ms = timeout_ms
+    dog.private = fresh
+
+
+def switch(s: VmsScope) -> None:
+    """Stop the watchdog while this node is idle, and arm it again when the node has work. Both need no message.
+
+    The proof `watchdog` stays true, because the node begins no work until the device is `ARMED`. If the device cannot be
+    armed again, the work waits until the ledger has committed that this node has no watchdog.
+    """
+    dog = s.watchdog
+    if not dog.timeout_ms:
+        if dog.resting and admission.known(s, replication.committed(s)):
+            dog.device = DeviceState.ABSENT
+        return
+    if dog.switching is not None or dog.closed:
+        return
+    if dog.resting and _relied_on(s):
+        _begin(s, DeviceState.ARMING)
+    elif not dog.resting and _may_rest(s) and not _relied_on(s):
+        _begin(s, DeviceState.STOPPING)
+
+
+def _begin(s: VmsScope, state: DeviceState) -> None:
+    s.watchdog.device = state
+    s.watchdog.switching = s.out.ticket(Owner.WATCHDOG)
+    s.out.do(SwitchWatchdog(s.watchdog.switching, state is DeviceState.ARMING))
+
+
+def _may_rest(s: VmsScope) -> bool:
+    known = s.instances.known or not s.config.vms.hypervisor
+    return (s.mode is Mode.RUNNING and known) or s.config.xapi is not None or s.arming.unwatched
+
+
+def switched(s: VmsScope, outcome: Outcome) -> None:
+    """Record the outcome of a stop or an arming."""
+    dog = s.watchdog
+    dog.switching = None
+    match dog.device, outcome.result:
+        case DeviceState.STOPPING, Result.DONE if outcome.why:
+            dog.device = DeviceState.STUCK
+        case DeviceState.STOPPING, Result.DONE:
+            dog.device = DeviceState.STOPPED
+        case DeviceState.ARMING, Result.DONE:
+            dog.device = DeviceState.ARMED
+        case DeviceState.ARMING, Result.FAILED:
+            dog.device = DeviceState.LOST
+            armed(s, 0)
+        case _:
+            dog.device = DeviceState.UNKNOWN
+
+
+def _relied_on(s: VmsScope) -> bool:
+    """Return True if this node has, or may have, a VM or a duty that other nodes would take over after its loss."""
+    if s.config.xapi is not None:
+        return s.guard.armed  # otherwise the node announces no watchdog
+    if s.isolation.active or retiming.retimes(s):
+        return True  # only an armed device can be given a timeout
+    if s.drill.node == s.me and not s.arming.unwatched:
+        return True
+    duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
+    older = bool(s.group.peers) and s.group.level < PAUSED_SINCE  # an older member migrates a VM here without pausing it
+    return not s.arming.unwatched and (duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)
+
+
+def reliable(s: VmsScope) -> bool:
+    """Return True if this node may announce its watchdog: it runs, or the node is idle, or has no watchdog."""
+    dog = s.watchdog
+    return dog.switching is None and not (dog.timeout_ms and dog.resting and _relied_on(s))
+
+
+def holds_back(s: VmsScope) -> bool:
+    """Return True if this node must begin no work, because the other nodes rely on a watchdog that may be stopped.
+
+    An isolated node has a longer timeout than they know.
+    """
+    return _may_be_stopped(s) or s.isolation.active
+
+
+def _may_be_stopped(s: VmsScope) -> bool:
+    return s.watchdog.resting and not s.arming.unwatched
+
+
+def hides_instances(s: VmsScope) -> bool:
+    """Return True if this node must not report its instances yet. The master would adopt them, and rely on the watchdog."""
+    return _may_be_stopped(s) and s.instances.any

@@ -1,0 +1,116 @@
+"""Feeds or starves the watchdog, as the table in `needs` says. Rules: safety.md, "The argument", point 2."""
+
+from corolistener.core.fencing import offers
+from corolistener.core.membership import admission
+from corolistener.core.protocol.actions import FeedWatchdog, Until
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.vms import poison
+from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog import dangers, device, needs, retiming
+from corolistener.core.vms.watchdog.needs import Feed, HostFacts, Idle, Starve
+from corolistener.ids import Instant, Ticket
+
+
+def facts(s: VmsScope, now: Instant) -> HostFacts:
+    """Gather the facts for the table."""
+    leased = _leased_until(s, now) is not None
+    return HostFacts(
+        present=bool(s.watchdog.timeout_ms),
+        closed=s.watchdog.closed,
+        drilled=s.drill.starves,
+        isolation_resets=bool(s.isolation.resets),
+        disarmed=s.arming.unwatched,
+        xapi_fences=s.guard.starves(leased),
+        founding=dangers.founding(s),
+        service_overruns=dangers.service_overruns(s, now),
+        poison_overdue=poison.overdue(s, now),
+        leased=leased,
+        guards_vms=dangers.guards_vms(s),
+        harmless=dangers.harmless(s, now),
+    )
+
+
+def _leased_until(s: VmsScope, now: Instant) -> Until | None:
+    if s.lease.ends is None or not _is_leased(s, now):
+        return None
+    return Until(s.group.ring, s.lease.ends)
+
+
+def _is_leased(s: VmsScope, now: Instant) -> bool:
+    return admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held or dangers.all_exempt(s, now))
+
+
+def feed(s: VmsScope, now: Instant) -> None:
+    """Ask the table if a feed is due, and act on its answer."""
+    dog = s.watchdog
+    if len(s.group.ring_nodes) > 1:
+        dog.private = False
+    retiming.announce(s)
+    if not dog.timeout_ms or now < dog.feed_at or dog.feeding is not None:
+        return
+    need = needs.of(facts(s, now))
+    if isinstance(need, Idle) or need is Starve.DRILL:
+        return  # a drill announces its reset itself, and must measure the timeout as it is
+    dog.feed_at = Instant(now + s.config.timing.feed_ms(dog.timeout_ms))
+    until = _leased_until(s, now)
+    if isinstance(need, Feed):
+        _send_feed(s, until, retiming.new_ms(s, leased=until is not None))
+    elif short_ms := retiming.sooner_ms(s, now):
+        _send_feed(s, until, short_ms)
+    else:
+        _starve(s, now)
+
+
+def _send_feed(s: VmsScope, until: Until | None, timeout_ms: int) -> None:
+    s.watchdog.starving = None
+    s.out.told.pop("starving", None)
+    s.watchdog.feeding = s.out.ticket(Owner.WATCHDOG)
+    s.out.do(FeedWatchdog(s.watchdog.feeding, until, timeout_ms))
+
+
+def _starve(s: VmsScope, now: Instant) -> None:
+    dog = s.watchdog
+    if dog.starving is None:
+        dog.starving = now
+    if now >= dog.starving + unannounced_ms(s):
+        s.tell("starving", NoteCode.STARVING, timeout_ms=dog.timeout_ms)
+
+
+def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record that an action of the watchdog has finished. A failed feed is not retried, because the next feed follows soon."""
+    dog = s.watchdog
+    if outcome.result is Result.DONE:
+        dog.fed_at = now
+    if ticket == dog.switching:
+        device.switched(s, outcome)
+        return outcome.result is Result.DONE
+    dog.feeding = None
+    if told := dict(outcome.facts):
+        retiming.retimed(s, int(told["timeout_ms"]), int(told["asked_ms"]))
+    return True
+
+
+def starves_for_vms(s: VmsScope, now: Instant) -> bool:
+    """Return True if an armed watchdog will reset this node, unless its VMs become harmless."""
+    dog = s.watchdog
+    if not dog.timeout_ms or dog.stopped or dog.closed or s.arming.unwatched or dangers.founding(s):
+        return False
+    return dangers.guards_vms(s) and not (_is_leased(s, now) or dangers.harmless(s, now))
+
+
+def unannounced_ms(s: VmsScope) -> int:
+    """Return how long the watchdog starves before the log and `status` announce the reset."""
+    grace_ms = s.config.timing.grace_ms
+    if _expects_isolation(s):
+        return s.watchdog.timeout_ms - grace_ms
+    if not s.lease.ever_held:  # a new daemon starves it until the hypervisor or a quorum has answered
+        return max(grace_ms, s.watchdog.timeout_ms // 2)
+    return grace_ms
+
+
+def _expects_isolation(s: VmsScope) -> bool:
+    """Return True if an isolation will probably end the starving."""
+    awaited = s.isolation.needed_since is not None and offers.isolates(admission.limits(s))
+    return (awaited or s.isolation.active) and not s.isolation.resets
