@@ -11,6 +11,8 @@ DEADLINE = "deadline"
 """Written by the daemon: when the keeper must end the service; 0 if this node holds no duty."""
 REPORT = "keeper.report"
 """Written by the keeper after each attempt: the deadline if the attempt succeeded, else the negated time of the attempt."""
+HELD = "held.json"
+"""Copied from effects/service/held, which is slow to import."""
 SUPERVISED, SPAWNED = "keeper.supervised", "keeper.spawned"
 """The time of the last sign of life of systemd's keeper, and of a keeper that the daemon started. Locked by that keeper."""
 SILENT_MS = 5000

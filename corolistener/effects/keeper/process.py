@@ -18,8 +18,6 @@ from corolistener.host import kernel, realtime
 TOP = os.path.abspath(__file__).rpartition("/corolistener/")[0]
 PYTHON = (sys.executable, "-I", "-S")
 NAME = "corokeeper"
-HELD = "held.json"
-"""Copied from effects/service/held, which is slow to import."""
 LOOK_MS, IDLE_MS = 200, 1000
 """The longest time between two looks with a deadline, and without one. A new deadline ends the second wait at once."""
 RETRY_FIRST_MS, RETRY_MOST_MS = 250, 30_000
@@ -59,7 +57,7 @@ class Watch:
             self.deadline, self.retry_at, self.pause_ms = deadline or 0, 0, RETRY_FIRST_MS
         if not self.armed or self.child:
             return LOOK_MS
-        self.held = files.content(self.run, HELD) or self.held
+        self.held = files.content(self.run, files.HELD) or self.held
         if self.held.endswith(b"}") and b'"kills"' not in self.held:
             say("a daemon of an earlier release has taken over, and will not renew the deadline")
             self.met = self.deadline

@@ -196,4 +196,4 @@ def test_let_go_leaves_a_renewed_deadline_alone(here, keeper, given: bytes | Non
 
 
 def test_the_keeper_knows_the_name_of_the_daemons_file() -> None:
-    assert process.HELD == NAME
+    assert files.HELD == NAME

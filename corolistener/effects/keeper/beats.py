@@ -1,0 +1,92 @@
+"""The keepers' beats on the wire. They share packets with the daemons' heartbeats, so they are short (safety rule 5).
+
+A beat is MAGIC and then unsigned LEB128 numbers. A list begins with its length. A set of nodes is a bit mask over `nodes`.
+
+    ring, sent_at, flags
+    nodes:    a list of the differences between the ascending ids
+    wholes:   a list of (the device's votes, the set of nodes, the set of those without exactly one vote, their votes)
+    without:  a list of sets
+
+A later release may append bytes and set further flags, which are ignored here. Another MAGIC needs a protocol level, because
+a keeper that ignores a beat reports that the sender does not hold.
+"""
+
+from collections.abc import Collection, Iterator
+from itertools import accumulate, pairwise
+
+from corolistener.core.model.hold.records import Beat, Voters
+from corolistener.core.model.quorum import Whole
+from corolistener.ids import Instant, NodeId
+
+MAGIC = b"K\x01"
+"""The second byte is the version."""
+HOLDS = 1
+BYTES_MOST = 4096
+"""Only this much of a message is read."""
+
+
+def encode(beat: Beat) -> bytes:
+    voters = beat.voters
+    nodes = sorted(set[NodeId]().union(*(whole.nodes for whole in voters.wholes), *voters.without))
+    numbers = [beat.ring, beat.sent_at, HOLDS if beat.holds else 0, len(nodes)]
+    numbers += [node - former for former, node in pairwise([0, *nodes])]
+    numbers.append(len(voters.wholes))
+    for whole in voters.wholes:
+        unusual = {node: votes for node, votes in sorted(whole.votes) if votes != 1}
+        numbers += [whole.device, _mask(nodes, whole.nodes), _mask(nodes, unusual), *unusual.values()]
+    numbers.append(len(voters.without))
+    numbers += [_mask(nodes, each) for each in voters.without]
+    return MAGIC + b"".join(map(_bytes, numbers))
+
+
+def decode(message: bytes) -> Beat | None:
+    """Return None if the message is no beat of this version."""
+    if not message.startswith(MAGIC):
+        return None
+    numbers = _numbers(message[len(MAGIC) : BYTES_MOST])
+    try:
+        ring = next(numbers)
+        sent_at = Instant(next(numbers))
+        holds = bool(next(numbers) & HOLDS)
+        differences = [next(numbers) for _ in range(next(numbers))]
+        nodes = [NodeId(node) for node in accumulate(differences)]
+        wholes = [_whole(nodes, numbers) for _ in range(next(numbers))]
+        without = [frozenset(_chosen(nodes, next(numbers))) for _ in range(next(numbers))]
+    except StopIteration:
+        return None
+    return Beat(ring, sent_at, holds, Voters(tuple(wholes), tuple(without)))
+
+
+def _whole(nodes: list[NodeId], numbers: Iterator[int]) -> Whole:
+    device = next(numbers)
+    votes = dict.fromkeys(_chosen(nodes, next(numbers)), 1)
+    for node in _chosen(nodes, next(numbers)):
+        votes[node] = next(numbers)
+    return Whole.of_votes(votes, device)
+
+
+def _mask(nodes: list[NodeId], chosen: Collection[NodeId]) -> int:
+    return sum(1 << place for place, node in enumerate(nodes) if node in chosen)
+
+
+def _chosen(nodes: list[NodeId], mask: int) -> list[NodeId]:
+    return [node for place, node in enumerate(nodes) if mask >> place & 1]
+
+
+def _bytes(number: int) -> bytes:
+    found = bytearray()
+    while number > 0x7F:
+        found.append(number & 0x7F | 0x80)
+        number >>= 7
+    found.append(number)
+    return bytes(found)
+
+
+def _numbers(data: bytes) -> Iterator[int]:
+    number = shift = 0
+    for byte in data:
+        number |= (byte & 0x7F) << shift
+        shift += 7
+        if byte < 0x80:
+            yield number
+            number = shift = 0

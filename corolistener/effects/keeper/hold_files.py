@@ -1,0 +1,185 @@
+"""The files of the hold in the run directory: the daemon's permit, and the keeper's report (design.md#keeper).
+
+A file has two slots with the same line: a checksum, the boot's id, and JSON. The writer overwrites the first slot and then the
+second, which needs no free space. If the first slot is torn, that write has not returned, so the second is still in force.
+
+A keeper outlives an update. So a key never changes its name or meaning, and a reader ignores the keys that it does not know.
+"""
+
+import binascii
+import contextlib
+import json
+import os
+from functools import lru_cache
+from typing import Any
+
+from corolistener.core.model.hold.records import NO_REPORT, HoldReport, Permit, Sighting, Voters
+from corolistener.core.model.quorum import Whole
+from corolistener.effects.keeper import files
+from corolistener.ids import Instant, NodeId
+
+FOLDER = "hold"
+"""A folder of its own, because every write in the run directory itself wakes the keeper's main thread."""
+PERMIT = f"{FOLDER}/permit"
+REPORT = f"{FOLDER}/report"
+BEATING = f"{FOLDER}/beating"
+"""Locked by the one keeper that beats for this node."""
+FED = f"{FOLDER}/fed"
+"""The time at which a keeper last fed the watchdog, for `files.read`."""
+SLOT_BYTES = 16384
+READS_MOST = 5
+"""Both slots look torn only if the reader overlaps both writes. After this number of reads, the file counts as damaged."""
+UNREADABLE = (ValueError, KeyError, TypeError, OverflowError)
+
+
+def write_permit(run: str, permit: Permit) -> None:
+    """Raises OSError."""
+    fields = {
+        "wholes": [{"votes": whole.votes, "device": whole.device} for whole in permit.voters.wholes],
+        "without": [sorted(nodes) for nodes in permit.voters.without],
+        "lease_ms": permit.lease_ms,
+        "beat_ms": permit.beat_ms,
+        "granted": permit.granted,
+        "leased_until": permit.leased_until,
+        "most_ms": permit.most_ms,
+        "serves_until": permit.serves_until,
+        "watchdog_ms": permit.watchdog_ms,
+    }
+    _write(run, PERMIT, fields)
+
+
+def read_permit(run: str) -> Permit | None:
+    """Return the permit; None if there is none of this boot, or if a daemon without holds has taken this node over."""
+    permit = _permit(_read(run, PERMIT))
+    return None if permit is None or taken_over(run) else permit
+
+
+def remove_permit(run: str) -> None:
+    """Raises OSError if a permit stays."""
+    if _read(run, PERMIT):
+        with contextlib.suppress(FileNotFoundError):
+            os.unlink(f"{run}/{PERMIT}")
+
+
+def taken_over(run: str) -> bool:
+    """Return whether held.json is from a daemon without holds. Such a daemon changes the votes, and leaves the permit alone."""
+    held = files.content(run, files.HELD)
+    if b'"permits":' in held or not held.endswith(b"}"):
+        return False
+    return held == files.content(run, files.HELD)  # otherwise the read was torn
+
+
+def remove_doubtful_permit(run: str) -> None:
+    """For a process that starts: remove the permit if a daemon without holds may have run after it. Raises OSError.
+
+    A daemon that has left has removed held.json. Only a hold that still lasts shows that a keeper was watching meanwhile.
+    """
+    unwatched = not files.content(run, files.HELD) and files.now() >= read_report(run).until
+    if unwatched or taken_over(run):
+        remove_permit(run)
+
+
+def write_report(run: str, report: HoldReport) -> None:
+    """Raises OSError."""
+    fields = {
+        "until": report.until,
+        "lease_ms": report.lease_ms,
+        "leased_until": report.leased_until,
+        "serves_until": report.serves_until,
+        "ring": report.ring,
+        "heard_from": report.heard_from,
+        "heard_upto": report.heard_upto,
+        "sightings": [{"node": each.node, "after": each.after, "before": each.before} for each in report.sightings],
+    }
+    _write(run, REPORT, fields)
+
+
+def read_report(run: str) -> HoldReport:
+    """Return the last report of a keeper of this boot, or NO_REPORT."""
+    return _report(_read(run, REPORT))
+
+
+def make_folder(run: str) -> None:
+    """Raises OSError, also if the run directory is gone."""
+    with contextlib.suppress(FileExistsError):
+        os.mkdir(f"{run}/{FOLDER}", 0o700)
+
+
+@lru_cache(maxsize=1)
+def _permit(text: bytes) -> Permit | None:
+    try:
+        fields = json.loads(text)
+        without = tuple(frozenset(NodeId(int(node)) for node in nodes) for nodes in fields["without"])
+        return Permit(
+            voters=Voters(tuple(map(_whole, fields["wholes"])), without),
+            lease_ms=int(fields["lease_ms"]),
+            beat_ms=int(fields["beat_ms"]),
+            granted=fields["granted"] is True,
+            leased_until=_time(fields["leased_until"]),
+            most_ms=None if fields["most_ms"] is None else int(fields["most_ms"]),
+            serves_until=None if fields["serves_until"] is None else _time(fields["serves_until"]),
+            watchdog_ms=int(fields["watchdog_ms"]),
+        )
+    except UNREADABLE:
+        return None
+
+
+def _whole(fields: dict[str, Any]) -> Whole:
+    return Whole.of_votes({NodeId(int(node)): int(votes) for node, votes in fields["votes"]}, int(fields["device"]))
+
+
+@lru_cache(maxsize=1)
+def _report(text: bytes) -> HoldReport:
+    try:
+        fields = json.loads(text)
+        return HoldReport(
+            until=_time(fields["until"]),
+            lease_ms=int(fields["lease_ms"]),
+            leased_until=_time(fields["leased_until"]),
+            serves_until=_time(fields["serves_until"]),
+            ring=int(fields["ring"]),
+            heard_from=_time(fields["heard_from"]),
+            heard_upto=_time(fields["heard_upto"]),
+            sightings=tuple(map(_sighting, fields["sightings"])),
+        )
+    except UNREADABLE:
+        return NO_REPORT
+
+
+def _sighting(fields: dict[str, Any]) -> Sighting:
+    return Sighting(NodeId(int(fields["node"])), _time(fields["after"]), _time(fields["before"]))
+
+
+def _time(value: Any) -> Instant:
+    return Instant(int(value))
+
+
+def _write(run: str, name: str, fields: object) -> None:
+    text = json.dumps(fields, separators=(",", ":")).encode()
+    line = b"%08x %s %s\n" % (binascii.crc32(text), files.BOOT, text)
+    if len(line) > SLOT_BYTES:
+        raise OSError(0, f"{len(line)} bytes are too many")
+    make_folder(run)
+    descriptor = os.open(f"{run}/{name}", os.O_RDWR | os.O_CREAT | files.FLAGS, 0o600)
+    try:
+        if os.fstat(descriptor).st_size < 2 * SLOT_BYTES:
+            os.posix_fallocate(descriptor, 0, 2 * SLOT_BYTES)
+        for offset in (0, SLOT_BYTES):
+            if os.pwrite(descriptor, line, offset) < len(line):
+                raise OSError(0, "the write was cut short")
+    finally:
+        os.close(descriptor)
+
+
+def _read(run: str, name: str) -> bytes:
+    """Return the JSON of the first slot that is whole; b'' if the file is missing, damaged or from an earlier boot."""
+    for _ in range(READS_MOST):
+        content = files.content(run, name)
+        if not content:
+            break
+        for offset in (0, SLOT_BYTES):
+            checksum, _space, rest = content[offset : content.find(b"\n", offset)].partition(b" ")
+            boot, _space, text = rest.partition(b" ")
+            if checksum == b"%08x" % binascii.crc32(text):
+                return text if boot == files.BOOT else b""
+    return b""
