@@ -10,7 +10,7 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.drill import orders as drill_orders
-from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, start_grace, vm_witness
+from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, schedule, start_grace, vm_witness
 from corolistener.core.ledger import abstention, recovered, replication, resignation, sweep, sync
 from corolistener.core.mastership import (
     ability,
@@ -202,7 +202,13 @@ def _fencing(s: State, now: Instant) -> Deadlines:
     poison_requests.proceed(s, now)
     agents.proceed(s, now)
     alone.proceed(s, now)
-    return *agents.deadline(s), *proofs.deadline(s, now), *alone.deadline(s), *vm_witness.deadline(s)
+    return (
+        *schedule.deadline(s, now),
+        *agents.deadline(s),
+        *proofs.deadline(s, now),
+        *alone.deadline(s),
+        *vm_witness.deadline(s),
+    )
 
 
 def _recovery(s: State, now: Instant) -> Deadlines:

@@ -173,8 +173,8 @@ def _never_voided(ledger: Ledger, rows: Rows) -> None:
     _take(ledger, replace(rows, voided=()))
 
 
-def _both_sides(node: NodeId, known: Known, seen: Fencing, accepted: Any, exclusive: bool, timing: Timing, now: Instant) -> Any:
-    return _proof(node, known, seen, accepted, True, timing, now)
+def _both_sides(loss: evidence.Loss, timing: Timing, now: Instant) -> Any:
+    return _proof(replace(loss, exclusive=True), timing, now)
 
 
 def _half_is_enough(s: State, nodes: Collection[NodeId]) -> bool:
@@ -221,7 +221,7 @@ def _unsaid(core: Core, config: Config, reloaded: bool) -> None:
 
 
 SABOTAGES: dict[str, list[tuple[Any, str, Any]]] = {
-    "no proof is needed": [(evidence, "proof", lambda node, known, *_: Proven(node, known.boot, ProofKind.WATCHDOG))],
+    "no proof is needed": [(evidence, "proof", lambda loss, *_: Proven(loss.known.node, loss.known.boot, ProofKind.WATCHDOG))],
     "deadlines are short": [(evidence, "deadline_ms", _short)],
     "delivered is stable": [(replication, "committed", lambda s: s.replica.version.index if s.replica.open else -1)],
     "acknowledged before it is stored": [(writing, "proceed", _stored_at_once)],

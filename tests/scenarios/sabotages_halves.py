@@ -4,7 +4,7 @@ from dataclasses import replace
 from typing import Any
 
 from corolistener.core.disk import arbiter
-from corolistener.core.fencing import alone, side, start_grace
+from corolistener.core.fencing import alone, schedule, start_grace
 from corolistener.core.ledger import replication, resignation, sync, witnesses
 from corolistener.core.membership import uplink, view_changes
 
@@ -35,7 +35,7 @@ HALVES: dict[str, list[tuple[Any, str, Any]]] = {
     "a node that has booted goes on alone": [(sync, "current", lambda s: True)],
     "a late vote lets a node go on alone": [(sync, "watch", _never_lapses)],
     "a new daemon trusts the vote that it finds": [(sync, "watch", _begins_unproven)],
-    "a half does not wait for the watchdog": [(side, "given_up_at", lambda s, node: 1)],
+    "a half does not wait for the watchdog": [(schedule, "given_up_at", lambda s, node, now: 1)],
     "a farewell keeps the right to go on": [
         (resignation, "resign", lambda s, now: True),
         (sync, "resigned", lambda s, node: True),

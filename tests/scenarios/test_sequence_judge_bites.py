@@ -7,7 +7,7 @@ from sequences import events, play, sides
 from sequences.judge import Judge
 from sequences.room import TICK_MS, Room, Timers
 
-from corolistener.core.fencing import alone, kinds, proofs
+from corolistener.core.fencing import alone, kinds, schedule
 from corolistener.core.vms import departure, targets
 from corolistener.core.vms.instance import Target
 from corolistener.core.vms.isolation import stages
@@ -25,7 +25,7 @@ def _never_suspends(instance, *rest):
 SABOTAGES = {
     "a half never goes on": ([(alone, "proceed", lambda s, now: None)], "pair: n1 dies", "v1 is down"),
     "a needless fence": (
-        [(proofs, "needless", lambda s, node: False)],
+        [(schedule, "needless", lambda s, node: False)],
         "pair-agents: n1 drained, n2 cable-brief",
         "v2 has lost its memory on n2 for nothing",
     ),

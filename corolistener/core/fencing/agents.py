@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, drill_results, kinds, proofs, side, start_grace, vm_witness
+from corolistener.core.fencing import alone, drill_results, kinds, proofs, schedule, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -37,13 +37,11 @@ def _too_few(s: FencingScope) -> bool:
 
 
 def deadline(s: FencingScope) -> list[Instant]:
-    """Return the fencing deadlines: when a fence agent may run or be retried, and when a fenced node must have
-    left the ring."""
+    """Return when a fence agent may be retried, and when a fenced node must have left the ring."""
     attempts = s.fencing.attempts.values()
     at = [each.retry_at for each in attempts if each.ticket is None and each.done_at is None]
     at += [Instant(each.done_at + s.config.timing.agent_ms) for each in attempts if each.done_at is not None]
-    at += s.fencing.restarts_until.values()
-    return [*at, *s.fencing.grace_until.values(), *s.fencing.spared_until.values(), *start_grace.deadline(s)]
+    return at
 
 
 def fence_lost(s: FencingScope, now: Instant) -> None:
@@ -54,22 +52,11 @@ def fence_lost(s: FencingScope, now: Instant) -> None:
     wanted = _to_fence(s)
     for node in [node for node, each in fencing.attempts.items() if node not in wanted and each.ticket is None]:
         del fencing.attempts[node]
-    ready = [node for node in wanted if node in s.fencing.requested or _waited(s, node, now)]
-    for node in [node for node in ready if now >= fencing.grace_until.get(node, now)]:
+    for node in wanted:
+        if node not in fencing.requested:
+            start_grace.log_wait(s, node, now)
+    for node in [node for node in wanted if now >= schedule.agent_at(s, node, now)]:
         _attempt(s, node, now)
-
-
-def _waited(s: FencingScope, node: NodeId, now: Instant) -> bool:
-    """Return whether the delays are over: after a cluster startup, after a manual reload of corosync, of a slave, of xapi."""
-    at = max(side.fences_at(s, node), _patient_until(s, node, now))
-    return start_grace.over(s, node, now) and now >= at and not s.fencing.spares(node, now)
-
-
-def _patient_until(s: FencingScope, node: NodeId, now: Instant) -> Instant:
-    """Return when xapi's timeout ends for a lost host. A slave's delay follows it. xapi mode makes a pass every second."""
-    if not s.guard.patience_ms or node not in s.guard.live:
-        return now
-    return Instant(max(s.fencing.gone.get(node, now), side.fences_at(s, node)) + s.guard.patience_ms)
 
 
 def _to_fence(s: FencingScope) -> list[NodeId]:
@@ -89,18 +76,13 @@ def _attempt(s: FencingScope, node: NodeId, now: Instant) -> None:
     attempt = fencing.attempts.setdefault(node, Attempt(ledger.known[node].boot))
     if attempt.done_at is not None:
         _judge(s, node, attempt, now)
-    elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None and not _proves(s, node):
-        if proofs.needless(s, node) or vm_witness.holds(s, node, now):
+    elif attempt.ticket is None and now >= attempt.retry_at and s.lease.ends is not None:
+        if not schedule.wants_agent(s, node) or vm_witness.holds(s, node, now):
             return
         attempt.boot, attempt.ticket, attempt.cancelled = ledger.known[node].boot, s.out.ticket(Owner.AGENTS), False
         attempt.ordered = node in fencing.requested or node in s.drill.struck
         s.out.note(NoteCode.FENCING, node=node, tries=attempt.failures + 1)
         s.out.do(Fence(attempt.ticket, node, attempt.boot, Until(s.group.ring, s.lease.ends)))
-
-
-def _proves(s: FencingScope, node: NodeId) -> bool:
-    """Return whether this node already has accepted evidence that `node` runs nothing, so that fencing is unnecessary."""
-    return bool(s.fencing.about(node, s.replica.ledger.known[node].boot, proofs.accepted(s, node)))
 
 
 def cancel_needless(s: FencingScope, now: Instant) -> None:

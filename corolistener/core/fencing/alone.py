@@ -4,7 +4,7 @@ The half has a quorum by two_node or a quorum device, but cannot commit. Its mas
 nodes, and opens a term that holds them. It does so only if it knows that the other half has not done the same.
 """
 
-from corolistener.core.fencing import kinds, proofs, side, side_text, start_grace
+from corolistener.core.fencing import kinds, proofs, schedule, side, side_text, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence, verdict
@@ -71,12 +71,14 @@ def _go_on(s: FencingScope, now: Instant) -> None:
 
 def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
     """Return the proof about a missing node, or None. No timeout counts while the node may still believe that it is current."""
-    found = s.replica.ledger.proven(node) or proofs.valid(s, node, now)
-    early = found is not None and kinds.KINDS[found.kind].needs_clock and now < (side.given_up_at(s, node) or now + 1)
-    return None if early else found
+    recorded = s.replica.ledger.proven(node)
+    if recorded is None:
+        return schedule.valid(s, node, now, half=True)
+    if kinds.KINDS[recorded.kind].needs_clock and now < schedule.given_up_at(s, node, now):
+        return None
+    return recorded
 
 
-def deadline(s: FencingScope) -> list[Instant | None]:
-    """Return when a missing node may be fenced, when a timeout about it counts, and when to log the lack of a quorum."""
-    found = [at for node in s.fencing.gone if sync.halves(s) for at in (side.fences_at(s, node), side.given_up_at(s, node))]
-    return [*found, _met_at(s)] if s.quorum.without else found
+def deadline(s: FencingScope) -> list[Instant]:
+    """Return when to log the lack of a quorum."""
+    return [_met_at(s)] if s.quorum.without else []

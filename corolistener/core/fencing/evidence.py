@@ -3,7 +3,7 @@
 Rules: safety.md, "The argument", 5.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from corolistener.core.fencing.kinds import KINDS
@@ -116,10 +116,6 @@ class Fencing:
         """Delay the fencing of these nodes, in case they are lost before `until`."""
         self.spared_until.update(dict.fromkeys(sorted(nodes), until))
 
-    def spares(self, node: NodeId, now: Instant) -> bool:
-        """Return whether only an operator may fence this node now."""
-        return now < self.spared_until.get(node, now) or now < self.restarts_until.get(node, now)
-
     def stop_waiting(self) -> None:
         """Drop the pending fencing retries, because this node is not master. Running fence agents are not stopped."""
         self.attempts = {node: each for node, each in self.attempts.items() if each.ticket is not None}
@@ -152,41 +148,55 @@ class Fencing:
         self.awaited.clear()
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Loss:
+    """The facts from which the proofs about one lost node follow. core/fencing/schedule gathers them.
+
+    - `since`: the time from which timeouts and delays count.
+    - `alive`: the node's daemon was running when the node was lost.
+    - `seen`: the accepted evidence about the node's latest known boot.
+    - `exclusive`: the lost node cannot have a quorum too.
+    - `no_timeout_before`: a timeout that expires earlier becomes a proof at this time.
+    """
+
+    known: Known
+    since: Instant
+    alive: bool
+    seen: Sequence[Proven]
+    accepted: tuple[ProofKind, ...]
+    exclusive: bool
+    no_timeout_before: Instant = Instant(0)
+
+
 def deadline_ms(kind: ProofKind, known: Known, timing: Timing) -> int | None:
     """Return the timeout (ms) after which a lost node has suspended its VMs or was reset; None if `kind` has no timeout."""
     return KINDS[kind].deadline_ms(known, timing)
 
 
-def believed_at(seen: Proven, known: Known, fencing: Fencing) -> Instant:
+def believed_at(seen: Proven, loss: Loss) -> Instant:
     """Return the time from which the observation `seen` proves that the lost node runs nothing."""
-    return Instant(fencing.gone[seen.node] + KINDS[seen.kind].delay_ms(known))
+    return Instant(loss.since + KINDS[seen.kind].delay_ms(loss.known))
 
 
-def _expected(
-    node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
-) -> Iterator[tuple[Instant, Proven]]:
+def _expected(loss: Loss, timing: Timing) -> Iterator[tuple[Instant, Proven]]:
     """Yield the accepted proofs for the node's latest known boot, each with the time at which the proof becomes valid."""
-    if node not in fencing.gone:
-        return
-    for seen in fencing.about(node, known.boot, accepted):
-        yield believed_at(seen, known, fencing), seen
-    if not exclusive:
+    known = loss.known
+    for seen in loss.seen:
+        yield believed_at(seen, loss), seen
+    if not loss.exclusive:
         return  # the lost node may have quorum too, so a timeout does not prove that it has stopped its VMs
     for kind, rules in KINDS.items():
         waits = deadline_ms(kind, known, timing)
-        if kind in accepted and waits is not None and (node in fencing.alive or not rules.needs_daemon):
-            yield Instant(fencing.gone[node] + waits), Proven(node, known.boot, kind)
+        if kind in loss.accepted and waits is not None and (loss.alive or not rules.needs_daemon):
+            expires_at = Instant(loss.since + waits)
+            yield max(expires_at, loss.no_timeout_before), Proven(known.node, known.boot, kind)
 
 
-def proof(
-    node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing, now: Instant
-) -> Proven | None:
+def proof(loss: Loss, timing: Timing, now: Instant) -> Proven | None:
     """Return the first currently valid proof that a lost node runs nothing, or None."""
-    return next((found for at, found in _expected(node, known, fencing, accepted, exclusive, timing) if now >= at), None)
+    return next((found for at, found in _expected(loss, timing) if now >= at), None)
 
 
-def proof_due(
-    node: NodeId, known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, timing: Timing
-) -> Instant | None:
+def proof_due(loss: Loss, timing: Timing) -> Instant | None:
     """Return the earliest time at which a lost node can be proven to run nothing; None if no proof is expected."""
-    return min((at for at, _ in _expected(node, known, fencing, accepted, exclusive, timing)), default=None)
+    return min((at for at, _ in _expected(loss, timing)), default=None)

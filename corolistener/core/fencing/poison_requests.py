@@ -5,7 +5,7 @@ late it lands.
 """
 
 from corolistener.core.disk import beats
-from corolistener.core.fencing import alone, proofs, start_grace
+from corolistener.core.fencing import alone, proofs, schedule, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
@@ -44,9 +44,11 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
         return []
     lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
     new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
-    due = [node for node in new if now >= fencing.grace_until.get(node, now) and not fencing.spares(node, now)]
-    ready = [node for node in due if ProofKind.DISK in proofs.accepted(s, node) and start_grace.over(s, node, now)]
-    return [node for node in ready if not proofs.needless(s, node)]
+    able = [node for node in new if ProofKind.DISK in proofs.accepted(s, node)]
+    for node in able:
+        if now >= schedule.spared_until(s, node):
+            start_grace.log_wait(s, node, now)
+    return [node for node in able if now >= schedule.poison_at(s, node, now) and not schedule.needless(s, node)]
 
 
 def new_token(s: FencingScope) -> str:

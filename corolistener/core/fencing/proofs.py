@@ -1,6 +1,6 @@
 """Collects proofs that lost nodes run nothing, and tracks the VMs that cannot be restarted until such a proof exists."""
 
-from corolistener.core.fencing import drill_results, evidence, kinds, start_grace
+from corolistener.core.fencing import drill_results, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
 from corolistener.core.membership import presence
@@ -8,9 +8,8 @@ from corolistener.core.membership.facts import LeaseExpired, NodeLeft, NodesLost
 from corolistener.core.model import arming
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import Inventory, VmState
-from corolistener.core.model.rows import Known, Placed, Proven
+from corolistener.core.model.rows import Known, Proven
 from corolistener.core.model.view import Epoch
-from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Confirm
 from corolistener.ids import Instant, NodeId
@@ -64,62 +63,9 @@ def _outside(s: FencingScope) -> list[NodeId]:
 # -- proofs
 
 
-def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
-    """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
-    found = []
-    ledger = s.replica.ledger
-    wanted = {*awaiting_recovery(s), *s.fencing.requested, *s.guard.live, *s.drill.struck}
-    for node in sorted({*out_of_sight(s), *wanted, *s.holders.unattended, *sync.marked(ledger, sync.OUT)}):
-        if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
-            continue
-        if (seen := valid(s, node, now)) is not None:
-            found.append(seen)
-            log(s, seen)
-        elif node in wanted and start_grace.over(s, node, now):
-            remind(s, node, now)
-    return tuple(found)
-
-
-def valid(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
-    """Return the proof about a lost node that this node's evidence and timeouts give now, or None.
-
-    A timeout waits like a fence agent, because the node may be about to return with the memory of its VMs. A host of xapi
-    has reset itself by then.
-    """
-    usable = accepted(s, node)
-    if s.config.xapi is None and start_grace.left_ms(s, node, now):
-        usable = tuple(kind for kind in usable if not kinds.KINDS[kind].needs_clock)
-    return evidence.proof(node, announced(s, node), s.fencing, usable, s.quorum.exclusive, s.config.timing, now)
-
-
-def due(s: FencingScope, node: NodeId) -> Instant | None:
-    """Return when this node's evidence and timeouts will give a proof about a lost node; None if they never will."""
-    return evidence.proof_due(node, announced(s, node), s.fencing, accepted(s, node), s.quorum.exclusive, s.config.timing)
-
-
-def needless(s: FencingScope, node: NodeId) -> bool:
-    """Return whether a fence or a poison request would destroy the VMs of a lost node, and let nothing else run.
-
-    That is so if no member can take one of them, and no VM of a half waits for its ledger. A timeout then gives
-    the proof.
-    """
-    if node in s.fencing.requested or node in s.holders.unattended or s.config.xapi is not None or due(s, node) is None:
-        return False
-    rows = _to_run_on(s, node)
-    smallest = sorted(rows, key=lambda row: row.vm.memory_kib)[:1]  # it usually fits, which saves the plan of all
-    if not rows or inputs.choose(s, smallest).placements or inputs.choose(s, rows).placements:
-        return False
-    own = (row for member in s.group.present for row in _to_run_on(s, member))
-    return not replication.stranded(s) or all(_runs(s, row) for row in own)
-
-
-def _to_run_on(s: FencingScope, node: NodeId) -> list[Placed]:
-    return [row for row in s.replica.ledger.on(node) if row.on and row.node == node]
-
-
-def _runs(s: FencingScope, row: Placed) -> bool:
-    report = s.group.peers[row.node].inventory.instance_of(row.vm)
-    return report is not None and report.state is VmState.RUNNING
+def has_evidence(s: FencingScope, node: NodeId) -> bool:
+    """Return whether this node has accepted evidence that `node` runs nothing."""
+    return bool(s.fencing.about(node, announced(s, node).boot, accepted(s, node)))
 
 
 def log(s: FencingScope, proof: Proven) -> None:
@@ -231,10 +177,9 @@ def confirmed(s: FencingScope, message: Confirm, now: Instant) -> None:
 
 
 def deadline(s: FencingScope, now: Instant) -> list[Instant | None]:
-    """Return when proofs are due, and when the next reminders about missing proofs are due."""
+    """Return when the next reminders about missing proofs are due."""
     at: list[Instant | None] = []
     for node, since in s.fencing.gone.items():
         if s.replica.ledger.proven(node) is None:
-            at.append(due(s, node))
             at.append(Instant(since + ((now - since) // REMIND_MS + 1) * REMIND_MS))
     return at

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.disk import arbiter, beats
-from corolistener.core.fencing import evidence, proofs, start_grace, vm_witness
+from corolistener.core.fencing import proofs, schedule, start_grace, vm_witness
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.membership import presence, uplink, verdict, votes
@@ -87,34 +87,24 @@ def newcomers(s: FencingScope) -> bool:
 
 
 def absence(s: FencingScope, node: NodeId, master: NodeId | None, half: bool, now: Instant) -> Absence:
-    """Return when this master would have a proof about a node. A node that is not lost is taken to be lost now."""
-    known = proofs.announced(s, node)
-    accepted = proofs.accepted(s, node)
-    if node not in s.fencing.gone:
-        supposed = evidence.Fencing(gone={node: now}, alive={node})
-        proof_at = evidence.proof_due(node, known, supposed, accepted, s.quorum.exclusive, s.config.timing)
-        return Absence(node, False, proof_at, _agent_at(s, node, master, now))
-    proof_at = proofs.due(s, node)
-    if s.fencing.about(node, known.boot, accepted):
-        return Absence(node, False, proof_at, None)
-    graced_at = Instant(now + start_grace.left_ms(s, node, now))
-    if proof_at is not None:
-        proof_at = max(proof_at, graced_at)
-    if proof_at is not None and half:
-        proof_at = max(proof_at, given_up_at(s, node) or now)
-    agent_at = _agent_at(s, node, master, graced_at) if s.replica.ledger.panic is None else None
-    return Absence(node, start_grace.spares(s, node), proof_at, agent_at)
+    """Return the verdict's row about a node, from the schedule. A node that is not lost is taken to be lost now."""
+    answered_at = None
+    if _would_fence(s, master, node):
+        runs_at = max(now, schedule.agent_at(s, node, now))
+        answered_at = Instant(runs_at + vm_witness.left_ms(s, node, runs_at) + s.config.timing.agent_ms)
+    spared = node in s.fencing.gone and start_grace.spares(s, node) and not proofs.has_evidence(s, node)
+    return Absence(node, spared, schedule.proof_at(s, node, now, half=half), answered_at)
 
 
-def _agent_at(s: FencingScope, node: NodeId, master: NodeId | None, earliest: Instant) -> Instant | None:
+def _would_fence(s: FencingScope, master: NodeId | None, node: NodeId) -> bool:
+    """Return whether this master has a working fence agent for a node, and would run it."""
     if master is None or master not in s.group.peers or node not in fences(s, master):
-        return None
-    if ProofKind.AGENT not in proofs.accepted(s, node) or node in resisting(s) or proofs.needless(s, node):
-        return None
-    fencing = s.fencing
-    waits = (fencing.grace_until, fencing.spared_until, fencing.restarts_until)
-    runs_at = max(earliest, fences_at(s, node), *(each.get(node, earliest) for each in waits))
-    return Instant(runs_at + vm_witness.left_ms(s, node, runs_at) + s.config.timing.agent_ms)
+        return False
+    if ProofKind.AGENT not in proofs.accepted(s, node) or node in resisting(s):
+        return False
+    if node not in s.fencing.gone:
+        return True  # `plan` reports a panic as a gap of its own
+    return s.replica.ledger.panic is None and schedule.wants_agent(s, node)
 
 
 def fences(s: FencingScope, member: NodeId) -> tuple[NodeId, ...]:
@@ -132,24 +122,3 @@ def fences(s: FencingScope, member: NodeId) -> tuple[NodeId, ...]:
 def resisting(s: FencingScope) -> set[NodeId]:
     """Return the lost nodes that a fence agent of any member could not switch off."""
     return {lost for peer in s.group.peers.values() for lost, _ in peer.unfenced}
-
-
-def given_up_at(s: FencingScope, node: NodeId) -> Instant | None:
-    """Return the time by which a lost node has stopped counting itself as current (`sync.watch`), whatever its settings."""
-    known = proofs.announced(s, node)
-    since = s.fencing.gone.get(node)
-    waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
-    return Instant(since + waits_ms) if since is not None else None
-
-
-def fences_at(s: FencingScope, node: NodeId) -> Instant:
-    """Return when a lost node may be fenced. With two_node, it may be fencing this node too, so the former master is first.
-
-    A node whose storage has failed is last.
-    """
-    if s.quorum.exclusive or node not in s.fencing.gone:
-        return Instant(0)
-    turn = 1 if node in s.holders.possible else 0
-    if presence.lacks_storage(s):
-        turn += 2
-    return Instant(s.fencing.gone[node] + turn * s.config.timing.slave_delay_ms)

@@ -85,11 +85,16 @@ def _alive(s: FencingScope, node: NodeId) -> bool:
 
 def over(s: FencingScope, node: NodeId, now: Instant) -> bool:
     """Return whether the cluster may act on the absence of `node`. Otherwise log the wait."""
-    if left_ms(s, node, now) == 0:
+    log_wait(s, node, now)
+    return left_ms(s, node, now) == 0
+
+
+def log_wait(s: FencingScope, node: NodeId, now: Instant) -> None:
+    """Log once in each grace period that the cluster waits for `node`."""
+    if left_ms(s, node, now):
+        s.tell(f"awaited-{node}", NoteCode.AWAITED, node=node, wait_ms=s.config.timing.start_grace_ms)
+    else:
         s.out.told.pop(f"awaited-{node}", None)
-        return True
-    s.tell(f"awaited-{node}", NoteCode.AWAITED, node=node, wait_ms=s.config.timing.start_grace_ms)
-    return False
 
 
 def left_ms(s: FencingScope, node: NodeId, now: Instant) -> int:

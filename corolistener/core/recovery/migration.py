@@ -8,7 +8,7 @@ master, a daemon restart, and a migration that fails half-way on either side. Ru
 from collections.abc import Sequence
 from dataclasses import replace
 
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import proofs, schedule
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
@@ -272,7 +272,7 @@ def _failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
 
 
 def _given_up_at(s: RecoveryScope, lost: NodeId) -> Instant:
-    return Instant((proofs.due(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
+    return Instant((schedule.due(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
 
 
 def free_slots(s: RecoveryScope, leaving: list[Placed]) -> int:

@@ -7,7 +7,7 @@ relocation is lost when a master dies.
 from collections.abc import Callable
 from dataclasses import replace
 
-from corolistener.core.fencing import drill_results, proofs
+from corolistener.core.fencing import drill_results, schedule
 from corolistener.core.ledger import copies, replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
@@ -60,7 +60,7 @@ def _dismissed(s: RecoveryScope) -> Rows:
 
 def _changes(s: RecoveryScope, now: Instant) -> Rows:
     """Return all changes that the ledger needs now."""
-    proven = proofs.new_proofs(s, now)
+    proven = schedule.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
     due = [at for at in (*migration.due(s), *outages.expiries(s)) if now >= at]
     if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due, tuple(s.disk.apart)):

@@ -2,7 +2,7 @@
 
 import corolistener
 from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
-from corolistener.core.fencing import agents, drill_results, proofs, side, side_text, start_grace, vm_witness
+from corolistener.core.fencing import agents, drill_results, proofs, schedule, side, side_text, start_grace, vm_witness
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, waiver
@@ -229,6 +229,8 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     if finding := vm_witness.finding(s, node):
         debt["witness"] = finding
         debt["witness_ms"] = vm_witness.left_ms(s, node, now)
-    if proof is None and s.quorate and (due := proofs.due(s, node)) is not None:
-        debt["proof_ms"] = max(debt["agent_waits_ms"], due - now)
+    if proof is None and s.quorate and node in s.fencing.gone:
+        proof_at = schedule.proof_at(s, node, now, half=start_grace.is_half(s))
+        if proof_at is not None:
+            debt["proof_ms"] = max(0, proof_at - now)
     return debt

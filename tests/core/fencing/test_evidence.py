@@ -1,9 +1,11 @@
 """Tests when each kind of proof about a lost node becomes valid (safety.md, "The argument", 5)."""
 
+from dataclasses import replace
+
 import pytest
 
 from corolistener.core.fencing import kinds
-from corolistener.core.fencing.evidence import Fencing, deadline_ms, proof, proof_due
+from corolistener.core.fencing.evidence import Fencing, Loss, deadline_ms, proof, proof_due
 from corolistener.core.model.config import ProofKind, Timing, VmConfig
 from corolistener.core.model.rows import Known, Proven
 from corolistener.ids import Instant, NodeId
@@ -22,6 +24,11 @@ LET_GO_MS = 5130 + 2000
 def seen(kind: ProofKind | None = None, boot: str = "boot", alive: bool = True) -> Fencing:
     evidence = {N1: {kind: Proven(N1, boot, kind)}} if kind is not None else {}
     return Fencing(gone={N1: LOST}, alive={N1} if alive else set(), evidence=evidence)
+
+
+def loss(known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool) -> Loss:
+    about = fencing.about(N1, known.boot, accepted)
+    return Loss(known=known, since=LOST, alive=N1 in fencing.alive, seen=about, accepted=accepted, exclusive=exclusive)
 
 
 def test_nothing_is_subtracted_from_the_deadline() -> None:
@@ -54,17 +61,24 @@ def test_nothing_is_subtracted_from_the_deadline() -> None:
 def test_proof(
     known: Known, fencing: Fencing, accepted: tuple[ProofKind, ...], exclusive: bool, after_ms: int, kind: ProofKind | None
 ) -> None:
-    found = proof(N1, known, fencing, accepted, exclusive, TIMING, Instant(LOST + after_ms))
+    found = proof(loss(known, fencing, accepted, exclusive), TIMING, Instant(LOST + after_ms))
     assert (found.kind if found is not None else None) is kind
     assert found is None or found.boot == known.boot
 
 
 def test_when_a_proof_is_coming() -> None:
-    assert proof_due(N1, ARMED, seen(), (ProofKind.WATCHDOG,), True, TIMING) == LOST + RESET_MS
-    assert proof_due(N1, ARMED, seen(), ALL, True, TIMING) == LOST + SUSPENDED_MS
-    assert proof_due(N1, ARMED, seen(), (ProofKind.AGENT,), True, TIMING) is None
-    assert proof_due(N1, ARMED, seen(), ALL, False, TIMING) is None
-    assert proof_due(N1, ARMED, Fencing(), ALL, True, TIMING) is None
+    assert proof_due(loss(ARMED, seen(), (ProofKind.WATCHDOG,), True), TIMING) == LOST + RESET_MS
+    assert proof_due(loss(ARMED, seen(), ALL, True), TIMING) == LOST + SUSPENDED_MS
+    assert proof_due(loss(ARMED, seen(), (ProofKind.AGENT,), True), TIMING) is None
+    assert proof_due(loss(ARMED, seen(), ALL, False), TIMING) is None
+
+
+def test_a_wait_delays_timeouts_but_not_evidence() -> None:
+    later = Instant(LOST + 2 * RESET_MS)
+    silent = replace(loss(ARMED, seen(), ALL, True), no_timeout_before=later)
+    fenced = replace(loss(ARMED, seen(ProofKind.AGENT), ALL, True), no_timeout_before=later)
+    assert proof_due(silent, TIMING) == later
+    assert proof_due(fenced, TIMING) == LOST
 
 
 def test_what_was_seen_of_an_absence_is_void_when_it_ends() -> None:
@@ -77,8 +91,8 @@ def test_what_was_seen_of_an_absence_is_void_when_it_ends() -> None:
 
 
 def test_when_an_operators_word_counts() -> None:
-    assert proof_due(N1, UNARMED, seen(ProofKind.OPERATOR), (ProofKind.OPERATOR,), True, TIMING) == LOST + LET_GO_MS
-    assert proof_due(N1, UNARMED, seen(ProofKind.AGENT), (ProofKind.AGENT,), True, TIMING) == LOST, (
+    assert proof_due(loss(UNARMED, seen(ProofKind.OPERATOR), (ProofKind.OPERATOR,), True), TIMING) == LOST + LET_GO_MS
+    assert proof_due(loss(UNARMED, seen(ProofKind.AGENT), (ProofKind.AGENT,), True), TIMING) == LOST, (
         "an agent looks from outside"
     )
 
@@ -99,4 +113,4 @@ def test_every_kind_of_proof_is_registered() -> None:
 
 def test_evidence_about_an_older_boot_does_not_hide_the_next_deadline() -> None:
     accepted = (ProofKind.AGENT, ProofKind.WATCHDOG)
-    assert proof_due(N1, ARMED, seen(ProofKind.AGENT, boot="older"), accepted, True, TIMING) == LOST + RESET_MS
+    assert proof_due(loss(ARMED, seen(ProofKind.AGENT, boot="older"), accepted, True), TIMING) == LOST + RESET_MS

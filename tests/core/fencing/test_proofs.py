@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from core.test_invariants import GONE, ME, NOW, OTHER, ROW, acting
-from corolistener.core.fencing import agents, proofs
+from corolistener.core.fencing import agents, schedule
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.ledger import adopted, replication
 from corolistener.core.model.config import CloudAddress, ProofKind
@@ -45,9 +45,9 @@ def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> Non
     s.fencing.request(GONE)
     s.fencing.gone[GONE] = NOW
     s.fencing.observed(Proven(GONE, "boot-3", ProofKind.AGENT))
-    assert [each.node for each in proofs.new_proofs(s, NOW)] == [GONE]
+    assert [each.node for each in schedule.new_proofs(s, NOW)] == [GONE]
     s.group.ring_nodes = s.group.members = (ME, OTHER, GONE)
-    assert proofs.new_proofs(s, NOW) == ()
+    assert schedule.new_proofs(s, NOW) == ()
 
 
 @pytest.mark.parametrize(

@@ -93,6 +93,32 @@ def test_a_failover_ends_when_the_verdict_says_and_advises_nothing():
     assert status(teller, 2)["verdict"]["state"] == "acts"
 
 
+def test_the_countdown_of_a_half_lasts_until_the_other_half_has_given_up():
+    teller = cluster(PAIR, "watchdog=60s proofs=suspend,watchdog")
+    teller.play(["kill n1", "advance 30s"])
+    waiting = status(teller, 2)
+    left_ms = waiting["owed"][0]["proof_ms"]
+    assert left_ms == waiting["verdict"]["wait_ms"] > 30_000
+    teller.play([f"advance {left_ms - 100}ms"])
+    assert status(teller, 2)["owed"][0]["proof"] is None
+    teller.play(["advance 300ms"])
+    assert status(teller, 2)["verdict"]["state"] == "acts"
+
+
+def test_the_wait_for_an_agent_includes_the_timeout_of_xapi():
+    teller = Teller()
+    teller.play(["nodes 3 xapi=30s no-cloud keep", "vms boots=never agents watchdog=off", "boot", "settle"])
+    teller.play(["xapi init", "xapi start", "advance 8s", "cut n3", "advance 10s"])
+    state = teller.w.daemons[1].pump.core.state
+    runs_in_ms = status(teller, 1)["verdict"]["wait_ms"] - state.config.timing.agent_ms
+    assert runs_in_ms > 15_000
+    teller.play([f"advance {runs_in_ms - 100}ms"])
+    assert not state.fencing.attempts
+    assert teller.w.machines[3].powered
+    teller.play(["advance 5s"])
+    assert not teller.w.machines[3].powered
+
+
 @pytest.mark.parametrize(
     ("nodes", "vms", "fault", "gap", "why"),
     [

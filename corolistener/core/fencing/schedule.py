@@ -1,0 +1,200 @@
+"""The schedule of proofs about a lost node. The decisions, the verdict and the countdowns all read their times here.
+
+| question | answer |
+|---|---|
+| From when do the timeouts about its VMs count? | `counted_from` |
+| When is a timeout or the evidence a proof? | `proof_at`; `valid` returns the proof from then on |
+| When may the master send a poison request? | `poison_at` |
+| When may the master run a fence agent? | `agent_at` |
+
+A time that is not after `now` means "at once". A later time may still move, for example while the node shows signs of life.
+`half` is True if the members need the proof to go on alone (core/fencing/alone).
+"""
+
+from dataclasses import replace
+
+from corolistener.core.fencing import evidence, proofs, start_grace
+from corolistener.core.fencing.evidence import Loss
+from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication, sync
+from corolistener.core.membership import presence
+from corolistener.core.model.reports import VmState
+from corolistener.core.model.rows import Placed, Proven
+from corolistener.core.placement import inputs
+from corolistener.ids import Instant, NodeId
+
+AT_ONCE = Instant(0)
+
+
+# -- timeouts and evidence
+
+
+def counted_from(s: FencingScope, node: NodeId) -> Instant:
+    """Return the time from which the timeouts about the VMs of a node in `Fencing.gone` count."""
+    return s.fencing.gone[node]
+
+
+def proof_at(s: FencingScope, node: NodeId, now: Instant, *, half: bool) -> Instant | None:
+    """Return when a timeout or the evidence is a proof; None if never. A node that is not lost is taken to be lost now."""
+    return evidence.proof_due(_with_waits(s, node, half, now), s.config.timing)
+
+
+def valid(s: FencingScope, node: NodeId, now: Instant, *, half: bool) -> Proven | None:
+    """Return the proof about a lost node that this node's evidence and timeouts give now, or None."""
+    if node not in s.fencing.gone:
+        return None
+    return evidence.proof(_with_waits(s, node, half, now), s.config.timing, now)
+
+
+def due(s: FencingScope, node: NodeId) -> Instant | None:
+    """Return `proof_at` without the waits of a start or a half; None also if the node is not lost."""
+    if node not in s.fencing.gone:
+        return None
+    return evidence.proof_due(_loss(s, node, counted_from(s, node)), s.config.timing)
+
+
+def new_proofs(s: FencingScope, now: Instant) -> tuple[Proven, ...]:
+    """Return the valid proofs that lost nodes run nothing, except those that are already in the ledger."""
+    found = []
+    ledger = s.replica.ledger
+    wanted = {*proofs.awaiting_recovery(s), *s.fencing.requested, *s.guard.live, *s.drill.struck}
+    for node in sorted({*proofs.out_of_sight(s), *wanted, *s.holders.unattended, *sync.marked(ledger, sync.OUT)}):
+        if node not in s.fencing.gone or presence.here(s, node) or ledger.proven(node) is not None:
+            continue
+        if (seen := valid(s, node, now, half=False)) is not None:
+            found.append(seen)
+            proofs.log(s, seen)
+        elif node in wanted and start_grace.over(s, node, now):
+            proofs.remind(s, node, now)
+    return tuple(found)
+
+
+def _loss(s: FencingScope, node: NodeId, since: Instant) -> Loss:
+    known = proofs.announced(s, node)
+    accepted = proofs.accepted(s, node)
+    return Loss(
+        known=known,
+        since=since,
+        alive=node in s.fencing.alive,
+        seen=s.fencing.about(node, known.boot, accepted),
+        accepted=accepted,
+        exclusive=s.quorum.exclusive,
+    )
+
+
+def _with_waits(s: FencingScope, node: NodeId, half: bool, now: Instant) -> Loss:
+    """Return the facts about a node, with the waits that delay its timeouts.
+
+    A timeout waits for the start grace like a fence agent, because the node may be about to return with the memory of its
+    VMs. A host of xapi has reset itself by then.
+    """
+    if node in s.fencing.gone:
+        loss = _loss(s, node, counted_from(s, node))
+    else:
+        loss = replace(_loss(s, node, now), alive=True, seen=())
+    waits = [AT_ONCE]
+    if s.config.xapi is None:
+        waits.append(_graced_at(s, node, now))
+    if half:
+        waits.append(given_up_at(s, node, now))
+    return replace(loss, no_timeout_before=max(waits))
+
+
+def given_up_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
+    """Return the time by which a lost node has stopped counting itself as current (`sync.watch`), whatever its settings."""
+    known = proofs.announced(s, node)
+    waits_ms = known.lease_ms + known.grace_ms + known.watchdog_ms + s.config.timing.margin_ms
+    return Instant(s.fencing.gone.get(node, now) + waits_ms)
+
+
+def _graced_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
+    left_ms = start_grace.left_ms(s, node, now)
+    return Instant(now + left_ms) if left_ms else AT_ONCE
+
+
+# -- poison requests and fence agents
+
+
+def poison_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
+    """Return when the master may ask a lost node to give its VMs up."""
+    return max(spared_until(s, node), _graced_at(s, node, now))
+
+
+def agent_at(s: FencingScope, node: NodeId, now: Instant) -> Instant:
+    """Return when the master may run a node's fence agent. The VM witness is asked only then, and may hold the agent back.
+
+    An agent waits at least as long as a poison request, unless an operator has ordered the fence.
+    """
+    if node in s.fencing.requested:
+        return s.fencing.grace_until.get(node, AT_ONCE)
+    return max(poison_at(s, node, now), _turn_at(s, node), _patient_until(s, node, now))
+
+
+def spared_until(s: FencingScope, node: NodeId) -> Instant:
+    """Return until when a restart, a reload of corosync or an outage of the storage may explain a node's absence."""
+    waits = (s.fencing.grace_until, s.fencing.spared_until, s.fencing.restarts_until)
+    return max(each.get(node, AT_ONCE) for each in waits)
+
+
+def _turn_at(s: FencingScope, node: NodeId) -> Instant:
+    """Return when it is this node's turn to fence. With two_node, the lost node may fence too, so the former master is first.
+
+    A node whose storage has failed is last.
+    """
+    if s.quorum.exclusive or node not in s.fencing.gone:
+        return AT_ONCE
+    turn = 1 if node in s.holders.possible else 0
+    if presence.lacks_storage(s):
+        turn += 2
+    return Instant(s.fencing.gone[node] + turn * s.config.timing.slave_delay_ms)
+
+
+def _patient_until(s: FencingScope, node: NodeId, now: Instant) -> Instant:
+    """Return when xapi's timeout ends for a lost host. A slave's delay follows it. xapi mode makes a pass every second."""
+    if not s.guard.patience_ms or node not in s.guard.live:
+        return AT_ONCE
+    return Instant(max(s.fencing.gone.get(node, now), _turn_at(s, node)) + s.guard.patience_ms)
+
+
+def wants_agent(s: FencingScope, node: NodeId) -> bool:
+    """Return whether a fence agent would be of use: no accepted evidence exists yet, and something could run afterwards."""
+    return not proofs.has_evidence(s, node) and not needless(s, node)
+
+
+def needless(s: FencingScope, node: NodeId) -> bool:
+    """Return whether a fence or a poison request would destroy the VMs of a lost node, and let nothing else run.
+
+    That is so if no member can take one of them, and no VM of a half waits for its ledger. A timeout then gives
+    the proof.
+    """
+    if node in s.fencing.requested or node in s.holders.unattended or s.config.xapi is not None or due(s, node) is None:
+        return False
+    rows = _to_run_on(s, node)
+    smallest = sorted(rows, key=lambda row: row.vm.memory_kib)[:1]  # it usually fits, which saves the plan of all
+    if not rows or inputs.choose(s, smallest).placements or inputs.choose(s, rows).placements:
+        return False
+    own = (row for member in s.group.present for row in _to_run_on(s, member))
+    return not replication.stranded(s) or all(_runs(s, row) for row in own)
+
+
+def _to_run_on(s: FencingScope, node: NodeId) -> list[Placed]:
+    return [row for row in s.replica.ledger.on(node) if row.on and row.node == node]
+
+
+def _runs(s: FencingScope, row: Placed) -> bool:
+    report = s.group.peers[row.node].inventory.instance_of(row.vm)
+    return report is not None and report.state is VmState.RUNNING
+
+
+def deadline(s: FencingScope, now: Instant) -> list[Instant | None]:
+    """Return the ends of the timeouts and waits above."""
+    fencing = s.fencing
+    at: list[Instant | None] = [*start_grace.deadline(s)]
+    for waits in (fencing.grace_until, fencing.spared_until, fencing.restarts_until):
+        at += waits.values()
+    for node in fencing.gone:
+        if s.replica.ledger.proven(node) is None:
+            at.append(due(s, node))
+        if sync.halves(s):
+            at += (_turn_at(s, node), given_up_at(s, node, now))
+    return at
