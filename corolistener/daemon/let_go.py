@@ -27,7 +27,7 @@ from corolistener.daemon.process.clock import boot_id
 from corolistener.daemon.process.log import STDERR, for_journal, journal_reads
 from corolistener.daemon.ring.membership import GROUP
 from corolistener.effects.addresses.cloud import Addresses
-from corolistener.effects.keeper import files
+from corolistener.effects.keeper import files, groups
 from corolistener.effects.service.held import NAME, Held, decode, left
 from corolistener.effects.service.lockfiles import LockFiles
 from corolistener.effects.service.service import Service
@@ -168,17 +168,15 @@ def _tell_others() -> None:
 
 
 def _say_duties_released() -> None:
-    handle = cpg.Cpg()
-    try:
+    with cpg.Cpg() as marker, cpg.Cpg() as handle:
         me = handle.local_nodeid()
         if any(process.node == me for process in handle.membership(GROUP)):
             return
+        marker.join(groups.MARKER)
         handle.join(GROUP)
         _await(handle, lambda value: isinstance(value, cpg.GroupChanged))
         handle.mcast(wire.encode(DutiesReleased(os.getpid())))
         _await(handle, lambda value: isinstance(value, cpg.Delivered) and value.node == me and value.pid == os.getpid())
-    finally:
-        handle.close()
 
 
 def _await(handle: cpg.Cpg, found: Callable[[object], bool]) -> None:

@@ -168,6 +168,7 @@ class Fencing:
     witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE | SAME] = 30_000
     watchdog_module: Annotated[str | None, kinds.MODULE, STOP] = None
     isolation_watchdog_ms: Annotated[int | None, kinds.milliseconds(8000, 600_000), LIVE] = None
+    hold_s: Annotated[int | None, kinds.whole(0, 2_592_000), LIVE] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -355,6 +356,7 @@ class Settings:
             storage_ms=vms.storage_timeout_s * 1000,
             tolerate=vms.tolerate,
             refuses_overcommit=vms.on_overcommit == "refuse",
+            hold_ms=None if fencing.hold_s is None else fencing.hold_s * 1000,
             releases=vms.release_locks,
             voluntary=VoluntaryConfig(
                 vms.return_after_maintenance, vms.balance, vms.balance_threshold_percent, vms.hold_off_s * 1000

@@ -25,6 +25,8 @@ from corolistener.errors import EffectError
 from lab.machine import CHECKOUT, LIMIT_S, Init, LabError, Machine, poll
 
 SOCKET = "/run/lab/dog"
+FOOD = b"\0"
+"""A plain write to the descriptor, as the keeper makes it. It gets no answer."""
 LONGEST = 4096
 ANSWER_S = 5.0
 
@@ -155,6 +157,12 @@ class Watch:
                 return {}
         return {"refused": "not armed"}
 
+    def written(self) -> None:
+        """Handle a plain write. Like ipmi_watchdog, a stopped watchdog is armed by it."""
+        if self._fed_at is None:
+            self.note("armed by a write")
+        self._fed_at = time.monotonic()
+
     def closed(self, line: socket.socket) -> None:
         """Handle the last close of a connection: an armed watchdog is fed."""
         if self.holder is not line:
@@ -199,6 +207,9 @@ def _hear(asking: socket.socket, watch: Watch, held: list[socket.socket]) -> Non
     data = b""
     with contextlib.suppress(ConnectionError):
         data = asking.recv(LONGEST)
+    if data == FOOD:
+        watch.written()
+        return
     if data:
         question = json.loads(data)
         answer = {"number": question["number"], **watch.answer(asking, question)}

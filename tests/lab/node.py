@@ -204,7 +204,7 @@ class Node(Machine):
         argv = daemon_argv(*args, "run")
         if self.dog is not None:
             argv = [sys.executable, str(WITH_DOG), *argv[1:]]
-            env = {**(env or {}), "PYTHONPATH": f"{CHECKOUT}:{CHECKOUT / 'tests'}"}
+            env = {**(env or {}), "PYTHONPATH": f"{self.release or CHECKOUT}:{CHECKOUT / 'tests'}"}
         elif self.release is not None:
             argv = [sys.executable, "-P", "-m", "corolistener", *argv[1:]]
             env = {**(env or {}), "PYTHONPATH": str(self.release)}

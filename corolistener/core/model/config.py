@@ -343,6 +343,7 @@ class VmConfig:
     - `tolerate`: the number of lost nodes that all VMs should survive; 0 if requests are not checked.
     - `refuses_overcommit`: True if a request that would give this up is refused; False if it only gets a warning.
     - `isolation`: None unless the settings ask for it.
+    - `hold_ms`: for how long the keepers may prolong the last lease of running VMs; None for no limit.
     """
 
     hypervisor: bool = False
@@ -374,6 +375,7 @@ class VmConfig:
     releases: bool = False
     examined: NeedsId = NeedsId("")
     isolation: IsolationConfig | None = None
+    hold_ms: int | None = 0
 
     def locked_ms(self, storages: Collection[str]) -> int:
         """Return how long a dead node's locks last on these storages."""

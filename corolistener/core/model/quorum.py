@@ -7,11 +7,14 @@ shorter nodelist. See safety rule 3.
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 
-from corolistener.core.model.config import NodeEntry
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.view import NO_RING, RingId
 from corolistener.ids import NodeId
+
+if TYPE_CHECKING:  # it would cost the keeper 1 MB
+    from corolistener.core.model.config import NodeEntry
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +60,7 @@ class Whole:
 
 
 def wholes(
-    lists: Iterable[tuple[NodeEntry, ...]], known: Collection[frozenset[NodeId]], votes: Mapping[NodeId, int], device: int
+    lists: Iterable[tuple["NodeEntry", ...]], known: Collection[frozenset[NodeId]], votes: Mapping[NodeId, int], device: int
 ) -> tuple[Whole, ...]:
     """Return the node lists that quorum is checked against: a quorum needs a majority of each list.
 

@@ -1,9 +1,12 @@
 """Membership: the ring of corosync, the group of our daemons, and the view that results from both."""
 
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
-from corolistener.core.model.config import NodeEntry
 from corolistener.ids import NodeId
+
+if TYPE_CHECKING:  # it would cost the keeper 1 MB
+    from corolistener.core.model.config import NodeEntry
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -52,4 +55,4 @@ class View:
     ring: RingId
     quorate: bool
     members: tuple[NodeId, ...]
-    nodes: tuple[NodeEntry, ...]
+    nodes: tuple["NodeEntry", ...]

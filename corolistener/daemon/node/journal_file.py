@@ -1,11 +1,15 @@
 """Saves the core's journal of steps."""
 
+import contextlib
 import json
 import os
 import time
 from pathlib import Path
 
 from corolistener.engine.journal import Journal
+
+ABORTED = "broken-held"
+ABORTED_MOST = 5
 
 
 def save(journal: Journal, state: str, why: str, secrets: bool) -> str:
@@ -22,3 +26,12 @@ def save(journal: Journal, state: str, why: str, secrets: bool) -> str:
     except OSError as error:
         return json.dumps(f"not written: {error.strerror}")
     return str(path)
+
+
+def save_before_abort(journal: Journal, state: str) -> str:
+    """Like `save`. The next process may break too, so only the first of these files and the newest ones are kept."""
+    path = save(journal, state, ABORTED, secrets=False)
+    with contextlib.suppress(OSError):
+        for each in sorted(Path(state).glob(f"journal-{ABORTED}-*"))[1:-ABORTED_MOST]:
+            each.unlink()
+    return path

@@ -13,6 +13,7 @@ from pathlib import Path
 from corolistener.answers.status import RolledBack, Status
 from corolistener.core.mastership.address import REMEMBERED_MS
 from corolistener.core.model.config import Cluster, Config, Timing
+from corolistener.core.model.hold.records import HoldReport, Permit
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.lanes import LaneKind
@@ -237,6 +238,7 @@ class Node:
             device=cloud.device if cloud is not None else "",
             invocation=os.environ.get("INVOCATION_ID", ""),
             kills=self.service.kills() if settings.service.killable else (),
+            status=self.service.status_call(),
         )
         try:
             self.claim.write(held)
@@ -407,6 +409,22 @@ class Node:
 
     def set_deadline(self, at: Instant) -> None:
         self.keeper.set(at)
+
+    def set_permit(self, permit: Permit) -> None:
+        self.keeper.set_permit(permit)
+
+    def hold_report(self) -> HoldReport:
+        return self.keeper.hold_report()
+
+    def abort(self, violation: InvariantViolation) -> None:
+        """Exit without closing anything, even if the evidence cannot be saved."""
+        try:
+            self._write_notes()
+            path = journal_file.save_before_abort(self.pump.journal, self.settings.paths.state)
+            self.log.say("broken", name=violation.name, evidence=violation.evidence, journal=path)
+            self.log.close()
+        finally:
+            os._exit(os.EX_SOFTWARE)
 
     def leave(self) -> None:
         self.left.set()

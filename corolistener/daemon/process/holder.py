@@ -11,7 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from corolistener.effects.fencing import holder_program, watchdog_sysfs
+from corolistener.effects.fencing import holder_program, watchdog_loan, watchdog_sysfs
 from corolistener.effects.fencing.holder_program import ANSWER_S, END, GIVE, NAME
 from corolistener.host import kernel
 
@@ -51,11 +51,12 @@ class Holder:
         return None
 
     def forget(self) -> None:
-        """End the holder, and wait until it has closed the descriptor."""
-        with contextlib.suppress(OSError), self._asked(END) as line:
-            line.recv(1)
-        with contextlib.suppress(OSError):
-            os.unlink(self._path)
+        """End the holder, and wait until it and the keeper have closed the descriptor."""
+        with watchdog_loan.recalled(self._run):
+            with contextlib.suppress(OSError), self._asked(END) as line:
+                line.recv(1)
+            with contextlib.suppress(OSError):
+                os.unlink(self._path)
 
     def _asked(self, request: bytes) -> socket.socket:
         line = socket.socket(socket.AF_UNIX)

@@ -27,13 +27,14 @@ from corolistener.daemon.ring import reloading
 from corolistener.daemon.ring.sender import Sender
 from corolistener.daemon.ring.synchronisation import Synchronisation
 from corolistener.daemon.ring.voter import Voter
+from corolistener.effects.keeper import groups
 from corolistener.engine.transport import Heard, heard
 from corolistener.errors import CorolistenerError, EffectError
 from corolistener.host import systemd
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
-GROUP = "corolistener"
+GROUP = groups.DAEMONS
 ANNOUNCE_S = 0.5
 RECONNECT = Backoff(first_ms=100, most_ms=5000)
 ASK_S = 1.0
@@ -77,6 +78,7 @@ class _Handles:
             self.votes = self._own(votequorum.VoteQuorum())
             self.quorum = self._own(quorum.Quorum())
             self.group = self._own(cpg.Cpg())
+            self.marker = self._own(cpg.Cpg())
             self._me = self.group.local_nodeid()
             self._running = f"runtime.members.{self._me}.config_version"
             for key in (*TIMERS, self._running, RELOADING):
@@ -86,6 +88,7 @@ class _Handles:
             them to handle the group's first messages."""
             self.votes.trackstart(current=False)
             self.quorum.trackstart()
+            self.marker.join(groups.MARKER)
             self.group.join(GROUP)
         except BaseException:
             self.close()
@@ -246,6 +249,7 @@ class Membership:
         inquiring = asyncio.create_task(self._inquire(handles))
         inquiring.add_done_callback(self._inquired)
         self._watch(handles.group, self._from_cpg)
+        self._watch(handles.marker, lambda values: None)
         self._watch(handles.quorum, self._from_quorum)
         self._watch(handles.votes, self._from_votequorum)
         self._watch(handles.map, self._from_cmap)

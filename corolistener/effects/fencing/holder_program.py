@@ -5,6 +5,7 @@ for corolistener or Python does not match, and needs no file after its start. Th
 """
 
 import contextlib
+import ctypes
 import errno
 import os
 import signal
@@ -17,6 +18,9 @@ END = b"x"
 ANSWER_S = 5.0
 LOOK_S = 0.5
 """The time between two looks at the device's state. A daemon tries for a second to open a device that is busy."""
+LOCK_USED_PAGES = 7
+"""For mlockall(2): MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT."""
+PRIORITY = 1
 ROOT_CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")
 """The hierarchies in which systemd tracks processes, with cgroup v2, with both versions, and with v1."""
 
@@ -33,6 +37,7 @@ def main(listening: socket.socket, descriptor: int, state: str) -> None:
     _protect()
     if os.fork():
         os._exit(0)
+    _stay_prompt()
     listening.settimeout(LOOK_S)
     while _read(state) != b"inactive":  # a daemon of an earlier release disarms without sending END
         with contextlib.suppress(OSError), listening.accept()[0] as line:
@@ -52,6 +57,13 @@ def _protect() -> None:
     if b"/corolistener" in _read("/proc/self/cgroup"):  # `systemctl kill` reaches every process in the unit's cgroup
         for root in ROOT_CGROUPS:
             _write(f"{root}/cgroup.procs", str(os.getpid()))
+
+
+def _stay_prompt() -> None:
+    """The keeper borrows the descriptor for each feed, also on a host that is busy or short of memory."""
+    ctypes.CDLL(None).mlockall(LOCK_USED_PAGES)
+    with contextlib.suppress(OSError):
+        os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(PRIORITY))
 
 
 def _read(path: str) -> bytes:

@@ -1,11 +1,12 @@
 """The effect of lane `watchdog`: a device that resets this machine unless it is fed (docs/safety.md).
 
-- An armed watchdog is fed only by FeedWatchdog and stopped only by DisarmWatchdog or SwitchWatchdog, because the other nodes
+- The daemon feeds only for FeedWatchdog and disarms only for DisarmWatchdog or SwitchWatchdog, because the other nodes
   rely on this node being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a
   restart), the watchdog keeps running.
 - Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although no working daemon
   controls the VMs. So the descriptor stays open in other processes until the watchdog is disarmed (daemon/process/holder), and
   a new daemon takes over the descriptor without feeding the device.
+- During a hold, the keeper feeds too (effects/keeper/feeder). `forget` ends that before the device is stopped.
 - A feed is one short call, but some drivers (IPMI) wait for slow hardware. So feeds run in a separate thread and do not block
   the event loop. The thread feeds only on request. A feed is rejected while the previous feed is still in progress, because a
   queued feed could happen too late and postpone a required reset.

@@ -1,4 +1,4 @@
-"""The daemon's side of the keeper: writes the deadline, makes sure that a keeper runs, and reports what the keeper did."""
+"""The daemon's side of the keeper: writes deadline and permit, makes sure that a keeper runs, and reports what it did."""
 
 import asyncio
 import contextlib
@@ -7,16 +7,17 @@ import subprocess
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from corolistener.core.model.hold.records import HoldReport, Permit
 from corolistener.core.protocol.actions import StartService, TakeDatabase, TicketedAction
 from corolistener.core.protocol.events import Event, KeeperActed, KeeperSeen, Outcome
-from corolistener.effects.keeper import files, process
+from corolistener.effects.keeper import files, hold_files, process
 from corolistener.errors import EffectError
 from corolistener.host import realtime
 from corolistener.host.ticks import tick
 from corolistener.ids import Instant
 
 LOOK_S, IDLE_S = 0.5, 2.0
-"""The interval of the looks at the keeper with a deadline, and without one."""
+"""The interval of the looks at the keeper with a deadline or beats, and without."""
 MISSES_MOST = 4
 """The number of looks in which a new keeper must give its first sign of life."""
 PROLONGING_S = 3
@@ -35,6 +36,8 @@ class Keeper:
         self._run, self._observe = run, observe
         self.deadline = Instant(0)
         self.problem = self._unwritten = self._unstarted = ""
+        self._permit: Permit | None = None
+        self._unpermitted = ""
         self._misses = 0
         self._needed = asyncio.Event()
         self._report = files.read(run, files.REPORT)
@@ -42,6 +45,8 @@ class Keeper:
 
     def open(self) -> Instant | None:
         """Start a keeper if none runs. Return the deadline of the previous daemon process, as in `HoldingsFound`."""
+        with contextlib.suppress(OSError):  # `set_permit` fails in the same way
+            hold_files.remove_doubtful_permit(self._run)
         self._look()
         found = files.read(self._run, files.DEADLINE)
         self.deadline = Instant(0 if found in (None, self._report) else found or 0)
@@ -59,6 +64,21 @@ class Keeper:
         if first and not self._alive():
             self._spawn()
         self._tell()
+
+    def set_permit(self, permit: Permit) -> None:
+        """Write the permit. If that fails, remove the old permit, which silences the keeper. Raises OSError if it stays."""
+        self._permit = permit
+        try:
+            hold_files.write_permit(self._run, permit)
+            self._unpermitted = ""
+        except OSError as error:
+            hold_files.remove_permit(self._run)
+            if permit.beat_ms:
+                self._unpermitted = f"keeper: cannot write {self._run}/{hold_files.PERMIT}: {error.strerror}"
+        self._tell()
+
+    def hold_report(self) -> HoldReport:
+        return hold_files.read_report(self._run)
 
     def guarding(self, perform: Perform) -> Perform:
         """Return an effect that starts nothing without a deadline. The core hears of a failed write only after this action."""
@@ -83,14 +103,19 @@ class Keeper:
     async def watch(self) -> None:
         """Look at the keeper until cancelled."""
         while True:
-            if self.deadline or self._misses or await self._needed_soon():
+            if self.deadline or self._misses or self._beats() or await self._needed_soon():
                 await tick(LOOK_S)
             if self._unwritten:
                 self.set(self.deadline)
             self._look()
+            if self._permit is not None and hold_files.read_permit(self._run) is None:
+                self.set_permit(self._permit)
             if (report := files.read(self._run, files.REPORT)) not in (None, self._report):
                 self._report = report
                 self._observe(KeeperActed())
+
+    def _beats(self) -> bool:
+        return self._permit is not None and self._permit.beat_ms > 0
 
     async def _needed_soon(self) -> bool:
         """Wait for a deadline, at most IDLE_S. Return whether one was set."""
@@ -136,7 +161,7 @@ class Keeper:
 
     def _tell(self) -> None:
         silent = f"keeper: the process {process.NAME} hangs or keeps failing" if self._misses > MISSES_MOST else ""
-        problem = self._unwritten or self._unstarted or silent
+        problem = self._unwritten or self._unpermitted or self._unstarted or silent
         if problem != self.problem:
             self.problem = problem
             self._observe(KeeperSeen(problem))

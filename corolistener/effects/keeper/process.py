@@ -1,27 +1,27 @@
-"""The keeper's process. It waits for the deadline that the daemon renews, and then ends the service. It decides nothing.
+"""The keeper's process. It ends the service at the deadline that the daemon renews. Other threads hold the VMs.
 
-The process runs in an interpreter of its own, with few modules, so that it stays below 10 MB. A child process does the work, so
-that a hook that hangs cannot stop the keeper. The child first kills the service, which must not wait for slow imports. Then it
-runs `let-go`, which verifies the kill and releases the cloud IP and the locks.
+The process runs in an interpreter of its own, with few modules, so that it stays below 20 MB. It imports them all at its start,
+because an update may break them later.
 """
 
 import _signal  # type: ignore[import-not-found]
 import fcntl
+import importlib
 import os
+import socket
 import sys
 import time
+from collections.abc import Callable
 
-from corolistener.effects.keeper import files
-from corolistener.effects.service import processes
-from corolistener.host import kernel, realtime
+from corolistener.effects.keeper import ending, files
+from corolistener.effects.keeper.ending import PYTHON, TOP
+from corolistener.effects.keeper.output import say
+from corolistener.host import realtime
 
-TOP = os.path.abspath(__file__).rpartition("/corolistener/")[0]
-PYTHON = (sys.executable, "-I", "-S")
 NAME = "corokeeper"
 LOOK_MS, IDLE_MS = 200, 1000
 """The longest time between two looks with a deadline, and without one. A new deadline ends the second wait at once."""
 RETRY_FIRST_MS, RETRY_MOST_MS = 250, 30_000
-KILL_S, LET_GO_S = 2.0, 30.0
 
 
 def command(run: str, daemon: int = 0) -> list[str]:
@@ -68,7 +68,7 @@ class Watch:
         say(f"the daemon's deadline passed {now - self.deadline} ms ago: ending the service")
         self.attempted, self.child = self.deadline, os.fork()
         if not self.child:
-            _child(self.run, self.held, self.deadline)
+            ending.child(self.run, self.held, self.deadline)
         return LOOK_MS
 
     def _reap(self) -> None:
@@ -83,16 +83,24 @@ class Watch:
         self._report(-files.now() if status else self.attempted)
 
     def _report(self, number: int) -> None:
-        try:
-            files.write(self.run, files.REPORT, number)
-        except OSError as error:
-            say(f"cannot write {files.REPORT}: {error.strerror}")
+        ending.record(self.run, files.REPORT, number)
+
+    def serving(self) -> bool:
+        """For the thread that holds: return whether the service may run here."""
+        deadline = files.read(self.run, files.DEADLINE)
+        if deadline is None:
+            deadline = self.deadline
+        return deadline not in (0, self.met) and deadline != files.read(self.run, files.KILLED)
 
 
 def main(run: str, daemon: int) -> None:
     """Keep the deadline in the directory `run` until this keeper is no longer needed."""
     _prepare()
     watch, notified = Watch(run), _follow(run)
+    if files.read(run, files.KILLED) is None:
+        ending.record(run, files.KILLED, 0)  # there may be no free space later
+    holds = _start_holding(watch)
+    _lock_memory()
     while True:
         try:
             files.store(0, files.now())
@@ -101,13 +109,46 @@ def main(run: str, daemon: int) -> None:
         except OSError as error:  # such as a fork without free memory
             say(str(error))
             pause_ms = LOOK_MS
-        if not watch.child and _needless(watch, daemon):
-            return
+        if not watch.child and _needless(watch, daemon, holds()):
+            os._exit(0)  # an orderly exit would free what the other threads use
         _feed_systemd()
         if notified and not watch.armed and not watch.child:
             _signal.sigtimedwait((_signal.SIGIO,), IDLE_MS / 1000)
         else:
             time.sleep(pause_ms / 1000)
+
+
+def load() -> None:
+    """Import what the hold needs. Raises whatever a broken installation raises."""
+    # cffi is beside this package, in the virtual environment of a checkout, or a Debian package.
+    sys.path.append("{}/lib/python{}.{}/site-packages".format(sys.executable.rpartition("/bin/")[0], *sys.version_info))
+    if TOP.startswith("/usr/lib/"):
+        sys.path.append("/usr/lib/python3/dist-packages")
+    for name in ("holding", "memory"):
+        importlib.import_module(f"{__package__}.{name}")
+
+
+def _start_holding(watch: Watch) -> Callable[[], bool]:
+    """Start the threads of the hold. The returned function tells whether a hold needs this keeper."""
+    try:
+        load()
+        from corolistener.effects.keeper.holding import Holding
+
+        holding = Holding(watch.run, watch.serving)
+        holding.start()
+    except Exception as error:  # noqa: BLE001 - nothing may keep the keeper from ending the service
+        say(f"cannot hold the VMs, and only keeps the service's deadline: {error!r}")
+        return lambda: False
+    return lambda: files.now() < holding.needed_until
+
+
+def _lock_memory() -> None:
+    try:
+        from corolistener.effects.keeper import memory
+
+        memory.lock()
+    except Exception as error:  # noqa: BLE001 - as above
+        say(f"cannot lock its memory: {error!r}")
 
 
 def _follow(run: str) -> bool:
@@ -121,11 +162,14 @@ def _follow(run: str) -> bool:
     return True
 
 
-def _needless(watch: Watch, daemon: int) -> bool:
+def _needless(watch: Watch, daemon: int, holds: bool) -> bool:
     """Return whether this keeper may exit. systemd starts its keeper again, with a new run directory if that was removed."""
     if os.fstat(0).st_nlink == 0:
         return not watch.armed or watch.attempted == watch.deadline
-    return bool(daemon) and (files.alive(watch.run, files.SUPERVISED) or (not watch.armed and os.getppid() != daemon))
+    if not daemon:
+        return False
+    needed = watch.armed or holds or os.getppid() == daemon
+    return not needed or files.alive(watch.run, files.SUPERVISED)
 
 
 def _prepare() -> None:
@@ -141,57 +185,10 @@ def _prepare() -> None:
 def _feed_systemd() -> None:
     """Feed systemd's watchdog (sd_notify(3)), so that a keeper that hangs is replaced."""
     if address := os.environ.get("NOTIFY_SOCKET"):
-        import _socket  # `socket` takes 1 MB more
-
-        sender = _socket.socket(_socket.AF_UNIX, _socket.SOCK_DGRAM)
+        sender = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         try:
-            sender.sendto(b"WATCHDOG=1", _socket.MSG_DONTWAIT, "\0" + address[1:] if address[0] == "@" else address)
+            sender.sendto(b"WATCHDOG=1", socket.MSG_DONTWAIT, "\0" + address[1:] if address[0] == "@" else address)
         except OSError:
             pass  # systemd is busy or is being replaced
         finally:
             sender.close()
-
-
-def _child(run: str, held: bytes, deadline: int) -> None:
-    """End the service and exit, with status 0 if this node holds nothing any more."""
-    status = 1
-    try:
-        os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # only the keeper itself may hold its lock
-        _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGIO,))
-        processes.kill(run, KILL_S / 8)
-        status = _release(held, deadline)
-    except Exception as error:  # noqa: BLE001 - the child must never return into the keeper's loop
-        say(f"not released: {error!r}")
-    finally:
-        os._exit(status)
-
-
-def _release(held: bytes, deadline: int) -> int:
-    """Run the hooks' `kill`, and then `let-go`. Return its exit status."""
-    import json
-    import subprocess
-
-    plan, hooks = json.loads(held), []
-    for kill in plan.get("kills", ()):
-        try:
-            text = kernel.memory_file("input")
-            os.pwrite(text, kill["input"].encode(), 0)
-            hooks.append(subprocess.Popen(kill["command"], env=kill["environment"], stdin=text, cwd="/"))
-        except OSError as error:
-            say(f"{kill['command'][0]}: {error.strerror}")
-    end = time.monotonic() + KILL_S
-    for hook in hooks:
-        try:
-            hook.wait(end - time.monotonic())
-        except subprocess.TimeoutExpired:
-            hook.kill()
-    words = [*PYTHON, f"{TOP}/corolistener/__main__.py", "let-go", "--overdue", str(deadline)]
-    return subprocess.run(words, input=held, timeout=plan["orderly_ms"] / 1000 + LET_GO_S, check=False).returncode
-
-
-def say(text: str) -> None:
-    """Write a line to standard error, which may be a pipe without a reader."""
-    try:
-        os.write(2, f"keeper: {text}\n".encode())
-    except OSError:
-        pass

@@ -55,12 +55,14 @@ class Held:
     format: int = 1
     kills: tuple[Call, ...] = ()
     """The calls with which the keeper kills service and database. Empty if the service must be stopped instead."""
+    status: Call | None = None
+    """The call of the service's `status`, for a hook that does not know `kill`."""
     permits: bool = True
     """The keeper knows a daemon of a release without holds by the absence of this key."""
 
 
 _NAMES = "boot node run locks hook unit corosync_conf orderly_ms address prefix device invocation database facts format"
-_CODEC = Codec(Held, msgspec.json, {Held: f"{_NAMES} kills permits", Call: "command environment input"})
+_CODEC = Codec(Held, msgspec.json, {Held: f"{_NAMES} kills status permits", Call: "command environment input"})
 decode = _CODEC.decode
 
 

@@ -5,7 +5,7 @@ start a new session or their parent ends. Children of a marked process also belo
 is. If a hook starts processes through systemd (in a unit or a scope), those processes have no mark. The hook's `kill` command
 terminates them.
 
-The keeper imports this module, so it avoids `signal` and `typing`, which take 2 MB.
+The keeper imports this module, so it must stay light.
 """
 
 import _signal  # type: ignore[import-not-found]

@@ -190,6 +190,11 @@ class Service:
         inputs = [(hook, *self.inputs("kill", facts)) for hook, facts in hooks]
         return tuple(Call((hook, "kill"), ENVIRONMENT | variables, text) for hook, variables, text in inputs)
 
+    def status_call(self) -> Call:
+        """Return the call of the service's `status` for the keeper."""
+        variables, text = self.inputs("status", {})
+        return Call((self._programs.hook, "status"), ENVIRONMENT | variables, text)
+
     async def _kill_database(self) -> Outcome:
         if not self._database:
             return Outcome(Result.DONE)

@@ -6,6 +6,7 @@ import select
 import pytest
 
 from corolistener.daemon.process.holder import Holder
+from corolistener.effects.fencing import watchdog_loan
 
 
 def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp_path):
@@ -24,7 +25,11 @@ def test_it_keeps_the_descriptor_for_later_processes_until_it_is_told_to_end(tmp
             assert select.select([reading], [], [], 0)[0] == []
     finally:
         Holder(run).forget()
-    assert (select.select([reading], [], [], 0)[0], Holder(run).take(), os.listdir(run)) == ([reading], None, [])
+    assert (select.select([reading], [], [], 0)[0], Holder(run).take(), os.listdir(run)) == (
+        [reading],
+        None,
+        [watchdog_loan.LOCK],
+    )
     os.close(reading)
 
 

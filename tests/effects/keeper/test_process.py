@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import json
 import os
+import shutil
 import signal
 import socket
 import subprocess
@@ -15,8 +16,9 @@ from pathlib import Path
 import pytest
 from daemon.test_let_go import claimed, held, lock, started
 
+from corolistener.core.model.hold.records import Permit, Voters
 from corolistener.core.protocol.events import Event, KeeperActed, KeeperSeen
-from corolistener.effects.keeper import files, link, process
+from corolistener.effects.keeper import files, hold_files, link, process
 from corolistener.effects.service import processes
 from corolistener.effects.service.held import NAME, Call, Claim
 from corolistener.ids import Instant
@@ -134,6 +136,46 @@ def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, eve
     assert processes.belonging(str(here))
 
 
+def exiting(code: int) -> Call:
+    return Call(("/bin/sh", "-c", f"exit {code}"), {}, "")
+
+
+@pytest.mark.parametrize(
+    ("kills", "status", "serving"),
+    [((0, 0), 0, False), ((2,), 3, False), ((2,), 0, True), ((0, 1), 3, True), ((), 3, True)],
+    ids=["killed", "older hook", "service survives", "database survives", "not killable"],
+)
+def test_after_a_bad_update_the_deadline_is_kept_and_the_hooks_decide(here, kills, status: int, serving: bool) -> None:
+    """The installation lacks `let-go`, and all that the hold needs."""
+    top = here.with_name("broken")
+    for folder in ("effects/keeper", "effects/service", "host"):
+        shutil.copytree(Path(process.TOP, "corolistener", folder), top / "corolistener" / folder)
+    claimed(here, held(here, kills=tuple(map(exiting, kills)), status=exiting(status)))
+    started(here)
+    files.write(str(here), files.DEADLINE, files.now())
+    assert process.Watch(str(here)).serving()
+    words = [str(top) if word == process.TOP else word for word in process.command(str(here))]
+    with open(files.lock(str(here), files.SPAWNED), "rb") as locked:
+        running = subprocess.Popen(words, stdin=locked, stderr=subprocess.PIPE)
+    try:
+        until(lambda: (files.read(str(here), files.REPORT) or 0) < 0)
+    finally:
+        running.kill()
+    assert b"cannot hold the VMs" in running.communicate(timeout=120)[1]
+    assert not processes.belonging(str(here))
+    assert process.Watch(str(here)).serving() == serving
+
+
+def test_a_permit_that_cannot_be_written_is_reported_and_written_later(here, keeper) -> None:
+    (here / hold_files.FOLDER).touch()
+    os.kill(*keepers(here), signal.SIGSTOP)  # it would look for a corosync
+    keeper.set_permit(permit := Permit(voters=Voters(), lease_ms=5000, beat_ms=500, granted=False))
+    assert keeper.problem == f"keeper: cannot write {here}/hold/permit: Not a directory"
+    (here / hold_files.FOLDER).unlink()
+    watch(keeper, lambda: "permit" not in keeper.problem)
+    assert hold_files.read_permit(str(here)) == permit
+
+
 def test_a_service_that_cannot_be_killed_is_stopped(here, keeper, events) -> None:
     (here / NAME).unlink()
     claimed(here, held(here, stop=f"touch {here}/../stopped", orderly_ms=120_000))
@@ -171,7 +213,7 @@ def test_systemds_keeper_replaces_the_daemons_and_is_small(here, keeper) -> None
                 assert systemd.recv(100) == b"WATCHDOG=1"
                 until(lambda: keepers(here) == [first.pid])
                 resident_kib = int(Path(f"/proc/{first.pid}/status").read_text().partition("VmRSS:")[2].split()[0])
-                assert resident_kib * 1024 <= 10_000_000
+                assert resident_kib * 1024 <= 20_000_000
                 assert f"a keeper already runs for {here}" in unit(here).communicate(timeout=120)[1]
             finally:
                 first.kill()

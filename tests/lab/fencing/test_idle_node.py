@@ -20,7 +20,7 @@ def rests(node: Node) -> bool:
 
 
 def test_an_idle_node_is_spared_and_a_node_with_a_vm_is_reset() -> None:
-    with vms(dogs=True, fencing={"agent": None}) as made:
+    with vms(dogs=True, fencing={"agent": None, "hold_s": 0}) as made:
         n1, n2, n3 = made.cluster.nodes
         wait_for(lambda: rests(n2) and rests(n3), "the idle nodes have stopped their watchdogs")
         assert not rests(n1), "the master has duties"

@@ -6,7 +6,7 @@ from lab.waiting import stays, wait_for
 
 
 def test_an_announced_restart_is_not_fenced_but_a_crash_is(machine_can):
-    with vms(timers={"token": 3000, "coefficient": 0}) as made:
+    with vms(timers={"token": 3000, "coefficient": 0}, fencing={"hold_s": 0}) as made:
         n1, _, n3 = made.cluster.nodes
         made.start("web", n3)
         n3.cli("prepare-restart")

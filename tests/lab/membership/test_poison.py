@@ -16,7 +16,7 @@ def can(machine_can: None) -> None:
 
 
 def test_a_message_that_breaks_every_node_resets_none() -> None:
-    with vms(dogs=True, fencing={"agent": None, "watchdog_timeout_ms": WATCHDOG_MS}) as made:
+    with vms(dogs=True, fencing={"agent": None, "watchdog_timeout_ms": WATCHDOG_MS, "hold_s": 0}) as made:
         n1, n2, n3 = made.cluster.nodes
         for name, node in (("web", n1), ("db", n3)):
             made.start(name, node)

@@ -163,7 +163,7 @@ def test_a_paused_daemon_on_a_cut_node_is_bitten() -> None:
 
 def test_the_node_of_a_hung_daemon_is_fenced() -> None:
     """The stopped process stays in the CPG group, and the node has no watchdog. Only the fence agent can end the wait."""
-    with vms() as made:
+    with vms(fencing={"hold_s": 0}) as made:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n1)
         settled(made.cluster, n1)

@@ -1,0 +1,61 @@
+"""Feeds the watchdog for the keeper, in a thread of its own, because a BMC may hang (design.md#watchdog).
+
+The keeper borrows the descriptor from the holder for one write. So it has no copy when it exits, and gets none after a disarm.
+"""
+
+import _thread
+import fcntl
+import os
+from collections.abc import Callable
+
+from corolistener.effects.fencing import watchdog_loan
+from corolistener.effects.keeper import files, hold_files
+from corolistener.effects.keeper.output import Changes
+
+FOOD = b"\0"
+
+
+class Feeder:
+    """Makes one feed for each request. A request replaces an earlier one that still waits."""
+
+    def __init__(self, run: str) -> None:
+        self._run = run
+        self._allowed: Callable[[], bool] = lambda: False
+        self._idle = _thread.allocate_lock()
+        self._idle.acquire()
+        self._problem = Changes()
+
+    def request(self, allowed: Callable[[], bool]) -> None:
+        """Ask for a feed. Never blocks. `allowed` is called immediately before the write."""
+        self._allowed = allowed
+        if self._idle.locked():
+            self._idle.release()
+
+    def run(self) -> None:
+        """Serve the requests for ever."""
+        while self._idle.acquire():
+            try:
+                if feed(self._run, self._allowed):
+                    self._problem.say("")
+            except OSError as error:
+                self._problem.say(f"cannot feed the watchdog: {error.strerror or error}")
+
+
+def feed(run: str, allowed: Callable[[], bool]) -> bool:
+    """Feed the watchdog if it is armed and `allowed` returns True. Return whether it was fed. Raises OSError."""
+    lock = watchdog_loan.open_lock(run)
+    try:
+        fcntl.lockf(lock, fcntl.LOCK_EX)
+        descriptor = watchdog_loan.borrow(run)
+        if descriptor is None:
+            return False
+        try:
+            if not allowed():
+                return False
+            os.write(descriptor, FOOD)
+        finally:
+            os.close(descriptor)
+    finally:
+        os.close(lock)
+    files.write(run, hold_files.FED, files.now())
+    return True

@@ -1,0 +1,74 @@
+"""The CPG groups that a keeper looks at, and its connection to corosync."""
+
+import contextlib
+import os
+
+from corolistener.corosync import cpg
+from corolistener.corosync.errors import CsError, TryAgain
+from corolistener.ids import NodeId
+
+KEEPERS = "corolistener-keepers"
+DAEMONS = "corolistener"
+MARKER = "corolistener-holds"
+"""A process that knows holds joins this group before it joins DAEMONS. Nothing is sent in it."""
+
+
+class Connection:
+    """The keeper's membership in KEEPERS. All methods raise CsError. The constructor, `mixed` and `close` wait for corosync."""
+
+    def __init__(self) -> None:
+        self._handle = cpg.Cpg()
+        self._joined = False
+        self._early_ring: list[cpg.Value] = []
+        try:
+            self.me = NodeId(self._handle.local_nodeid())
+            self._handle.join(KEEPERS)
+        except CsError:
+            self.close()
+            raise
+
+    def fileno(self) -> int:
+        return self._handle.fileno()
+
+    def close(self) -> None:
+        self._handle.close()
+
+    def events(self) -> list[cpg.Value]:
+        """Return the new events. A ring that corosync reports before the join is held back, because no beat is heard yet."""
+        found: list[cpg.Value] = []
+        for value in self._handle.dispatch():
+            if self._joined:
+                found.append(value)
+            elif isinstance(value, cpg.RingChanged):
+                self._early_ring = [value]
+            elif isinstance(value, cpg.GroupChanged) and any(map(self.is_own, value.members)):
+                self._joined = True
+                found += self._early_ring
+        return found
+
+    def is_own(self, sender: cpg.Process | cpg.Delivered) -> bool:
+        return sender.node == self.me and sender.pid == os.getpid()
+
+    def send(self, message: bytes) -> bool:
+        """Return False if corosync takes no message now."""
+        with contextlib.suppress(TryAgain):
+            self._handle.mcast(message)
+            return True
+        return False
+
+    def mixed(self) -> bool:
+        """Return whether a daemon without holds may run in this ring.
+
+        corosync answers from its own list, which has every join that precedes the last delivered message. The daemons are read
+        first, so that a daemon that joins meanwhile is not taken for an older one. The second look does that for a leave.
+        """
+        try:
+            return bool(self._unmarked() and self._unmarked())
+        except TryAgain:
+            return True
+
+    def _unmarked(self) -> set[tuple[int, int]]:
+        return self._members(DAEMONS) - self._members(MARKER)
+
+    def _members(self, group: str) -> set[tuple[int, int]]:
+        return {(each.node, each.pid) for each in self._handle.membership(group)}

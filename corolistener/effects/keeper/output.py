@@ -1,0 +1,23 @@
+"""The keeper's lines in the journal."""
+
+import os
+
+
+def say(text: str) -> None:
+    """Write a line to standard error, which may be a pipe without a reader."""
+    try:
+        os.write(2, f"keeper: {text}\n".encode())
+    except OSError:
+        pass
+
+
+class Changes:
+    """Writes a lasting problem once. The text '' ends the problem."""
+
+    def __init__(self) -> None:
+        self._last = ""
+
+    def say(self, text: str) -> None:
+        if text and text != self._last:
+            say(text)
+        self._last = text

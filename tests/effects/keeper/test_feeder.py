@@ -1,0 +1,57 @@
+"""The keeper borrows the descriptor from a real holder. A pipe shows the writes, and when its last writer is closed."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from corolistener.daemon.process.holder import Holder
+from corolistener.effects.keeper import feeder, files, hold_files
+
+HANGS = """
+import os, signal, sys
+from corolistener.effects.keeper import feeder
+feeder.feed(sys.argv[1], lambda: os.kill(os.getpid(), signal.SIGSTOP) or True)
+"""
+
+
+@pytest.fixture
+def run(tmp_path: Path) -> str:
+    hold_files.make_folder(str(tmp_path))
+    return str(tmp_path)
+
+
+@pytest.fixture
+def device(run: str) -> Iterator[int]:
+    reading, writing = os.pipe()
+    Holder(run).keep(writing)
+    os.close(writing)
+    os.close(Holder(run).take())  # the holder has started
+    yield reading
+    Holder(run).forget()
+    os.close(reading)
+
+
+def test_it_feeds_only_when_allowed_and_armed_and_keeps_no_copy(run: str, device: int) -> None:
+    assert not feeder.feed(run, lambda: False)
+    assert files.read(run, hold_files.FED) is None
+    assert feeder.feed(run, lambda: True)
+    assert files.read(run, hold_files.FED)
+    Holder(run).forget()
+    assert not feeder.feed(run, lambda: True)
+    assert [os.read(device, 9), os.read(device, 9)] == [b"\0", b""]
+
+
+def test_a_keeper_that_hangs_with_the_descriptor_is_killed_before_a_disarm(run: str, device: int) -> None:
+    with subprocess.Popen([sys.executable, "-c", HANGS, run]) as keeper:
+        try:
+            assert os.WIFSTOPPED(os.waitpid(keeper.pid, os.WUNTRACED)[1])
+            Holder(run).forget()
+            assert keeper.wait(60) == -signal.SIGKILL
+        finally:
+            keeper.kill()
+    assert os.read(device, 9) == b""
