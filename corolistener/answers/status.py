@@ -290,6 +290,14 @@ class Arbiter(TypedDict):
     without: Annotated[list[int], "The nodes that they leave out. These cannot go on alone."]
 
 
+class Watchdog(TypedDict):
+    """Whether this node feeds its watchdog, and why."""
+
+    state: Annotated[str, "idle, feed or starve. It also starves briefly while VMs are being suspended: see reset_ms."]
+    why: Annotated[str, "The reason, as a key of the table in safety.md.", "text.watchdog_text.WHY"]
+    device: Annotated[str, "absent, armed, stopping, stopped, stuck (nowayout), arming, unknown or lost."]
+
+
 class Isolation(TypedDict):
     """Whether this node isolates its VMs instead of being reset."""
 
@@ -356,6 +364,7 @@ class Status(TypedDict):
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
     drills: Annotated[list[DrillResult], "The stored results of drills."]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
+    watchdog: NotRequired[Annotated[Watchdog, "An older daemon does not report it."]]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]
     reset_ms: NotRequired[Annotated[int, "Time until the watchdog has reset this node, in milliseconds. Missing if it is fed."]]
     xapi: NotRequired[Annotated[str, "The stage of this host. Only in xapi mode.", "text.render.XAPI"]]

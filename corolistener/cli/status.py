@@ -13,7 +13,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.diagnosis.problems import diagnosed, well_duties
-from corolistener.text import database_text, render, vm_text
+from corolistener.text import database_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import one_line
 
 LABEL = vm_text.LABEL
@@ -66,6 +66,8 @@ def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
         yield "xapi", render.word(render.XAPI, status["xapi"])
     yield "role", _role(status, names)
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
+    if "watchdog" in status:
+        yield "watchdog", watchdog_text.line(status["watchdog"])
     if doing := render.word(render.PHASE, status["phase"]):
         yield "doing", doing
     yield "cloud IP", _cloud_ip(status["address"])

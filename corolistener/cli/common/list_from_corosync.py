@@ -64,7 +64,8 @@ def with_all_keys(listing: Listing) -> Any:
     from corolistener.answers.typed import keys_of
 
     status, node = ({name: None for name, key in keys_of(kind).items() if key.required} for kind in (Status, Node))
-    return {"source": None, **status, "verdict": None, **listing, "nodes": [{**node, **row} for row in listing["nodes"]]}
+    status.update(verdict=None, watchdog=None)
+    return {"source": None, **status, **listing, "nodes": [{**node, **row} for row in listing["nodes"]]}
 
 
 def _state(quorum: Tracker) -> tuple[bool, str, tuple[int, ...]]:
