@@ -267,6 +267,9 @@ class Endurance(TypedDict):
 
     network_ms: Annotated[int | None, "The longest outage of the ring's network. Null: any."]
     with_storage_ms: Annotated[int | None, "The longest outage of network and storage together. Null: any."]
+    unsuspended_ms: NotRequired[
+        Annotated[int | None, "The longest outage of the ring that resets no node whose VM cannot be suspended. Null: any."]
+    ]
     failover_ms: Annotated[int | None, "The time from a node's death to the proof by a timeout. Null: no timeout is a proof."]
     agents: Annotated[bool, "Whether each node with VMs can be switched off by every other member."]
     lock_ms: Annotated[int | None, "How long the storage keeps the locks of a dead node. Null: until that node boots."]

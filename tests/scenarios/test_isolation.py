@@ -58,6 +58,17 @@ def test_a_dead_node_costs_neither_the_usual_timeout_nor_the_lease(nodes):
     assert hosts.all_run()
 
 
+@pytest.mark.parametrize(
+    ("options", "outage", "off"),
+    [("", "20s", set()), ("isolation=off watchdog=10s", "6500ms", set()), ("isolation=off watchdog=10s", "20s", {2})],
+)
+def test_the_ring_is_away_while_a_vm_cannot_be_suspended(options, outage, off):
+    """`check` states the limit of 6.5 s."""
+    hosts = Isolating(THREE, options)
+    hosts.play("hang n2 vm-suspend", "cut n1 | n2 | n3", f"advance {outage}", "heal", "advance 15s")
+    assert hosts.off() == off
+
+
 def test_vms_wait_for_the_lease_if_the_server_refuses_the_report():
     hosts = Isolating()
     hosts.play("hang n1 activate-fails", "kill n2", "advance 85s")

@@ -21,6 +21,7 @@ GAIN = (
     f" `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
 )
 COURTESY = "it keeps the locks of a silent client beyond its lease, as Linux does since 5.19"
+JOB = "while libvirt cannot suspend a VM, as during an internal snapshot"
 EXCEPTION = (
     "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"
     " such as the reboot of a switch, boots all VMs: add fence agents or a heartbeat disk"
@@ -103,13 +104,13 @@ def sentences(figures: Endurance, settings: Settings) -> list[str]:
     lease_ms = _lease_ms(figures, settings)
     if lease_ms and figures["with_storage_ms"] is None:
         both = "for as long as the NFS server keeps their locks"
-    lines = [
-        f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}",
-        f"the VMs of a dead node are restarted {restarted(figures)}",
-    ]
+    lines = [f"VMs keep their memory through an outage of the network {network}, and of network and storage together {both}"]
+    if (job_ms := figures.get("unsuspended_ms")) is not None:
+        lines.append(f"{JOB}, an outage of the network of more than {seconds(job_ms)} may reset its host")
     if lease_ms:
         limit = seconds(lease_ms // 2)  # TCP doubles its pauses, so the silence may be twice the outage
-        lines.insert(1, f"guests may get I/O errors if their NFS server is cut off for more than {limit}, unless {COURTESY}")
+        lines.append(f"guests may get I/O errors if their NFS server is cut off for more than {limit}, unless {COURTESY}")
+    lines.append(f"the VMs of a dead node are restarted {restarted(figures)}")
     return lines
 
 

@@ -71,11 +71,15 @@ def with_storage_ms(means: Means) -> int | None:
     """
     if offers.isolates(means.known):
         return None
-    limits = [network_ms(replace(means, heartbeat=False))]
+    return _shortest([network_ms(replace(means, heartbeat=False)), unsuspended_ms(means)])
+
+
+def unsuspended_ms(means: Means) -> int | None:
+    """Return the longest outage of the ring without a reset, if a VM cannot be suspended; None if the node is never reset."""
     watchdog_ms = means.known.watchdog_ms
-    if watchdog_ms and least_ms(means) is not None:
-        limits.append(max(0, watchdog_ms - means.timing.feed_ms(watchdog_ms) - REJOIN_MS))
-    return _shortest(limits)
+    if offers.isolates(means.known) or not watchdog_ms or least_ms(means) is None:
+        return None
+    return max(0, watchdog_ms - means.timing.feed_ms(watchdog_ms) - REJOIN_MS)
 
 
 def failover_ms(means: Means) -> int | None:
@@ -90,6 +94,7 @@ def of(nodes: Sequence[Means], lock_ms: int = 0, releases: bool = False, reports
     return Endurance(
         network_ms=_shortest(map(network_ms, nodes)),
         with_storage_ms=_shortest(map(with_storage_ms, nodes)),
+        unsuspended_ms=_shortest(map(unsuspended_ms, nodes)),
         failover_ms=None if None in failovers else max(filter(None, failovers), default=None),
         agents=all(each.agent for each in nodes),
         lock_ms=None if lock_ms == UNTIL_BOOT else lock_ms,

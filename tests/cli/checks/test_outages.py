@@ -45,6 +45,16 @@ def test_the_lease_limits_an_outage_of_the_storage(nas):
     assert not nas.named
 
 
+def test_a_snapshot_limits_an_outage_unless_the_node_isolates(nas):
+    assert "internal snapshot, an outage of the network of more than 116.5 s may reset its host" in told("slow")
+    assert "snapshot" not in told("ready")
+
+
+def test_a_snapshot_is_no_limit_without_a_watchdog(nas):
+    settings = replace(SETTINGS, fencing=Fencing(watchdog="off"))
+    assert outages.expected(settings, Timing())["unsuspended_ms"] is None
+
+
 def test_no_end_of_locks_is_promised_if_the_heartbeat_disk_is_elsewhere(nas):
     settings = replace(SETTINGS, disk=Disk("/dev/sdb"))
     assert "after 60 s at the earliest" in outages.sentences(outages.expected(settings, Timing()), settings)[-1]
