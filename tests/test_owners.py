@@ -23,6 +23,7 @@ OWNERS = {
     "vms": {"instances", "storages", "volumes", "belongings", "locks", "watchdog", "isolation", "departure"},
     "mastership": {"elected", "holders", "keeper", "role", "duties", "standby", "databases", "delegation", "ability"},
     "recovery": {"arming", "planning"},
+    "hold": {"hold"},
     "xapi": {"xapi", "guard"},
     "operators": {"requests"},
     "drill": {"drill"},

@@ -6,7 +6,7 @@ data from all nodes.
 
 from collections.abc import Callable
 
-from corolistener.core.fencing import alone, eviction
+from corolistener.core.fencing import alone, eviction, hold_ending
 from corolistener.core.ledger import member_reports, replica, replication, sync
 from corolistener.core.machine import Core
 from corolistener.core.mastership import possible_holders
@@ -159,7 +159,7 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46
             if dangers.founding(s) or hastens:
                 continue
-            if dangers.guards_vms(s) and not (leased or dangers.harmless(s, now)):
+            if dangers.guards_vms(s) and not (leased or s.hold.covers(now) or dangers.harmless(s, now)):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
             if dangers.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"
@@ -178,7 +178,8 @@ def _ends_only_the_unreconciled(s: State, actions: list[Action], now: Instant) -
     for action in actions:
         if isinstance(action, KillNode):
             peer = s.group.peers.get(action.node)
-            if not s.role.acting or peer is None or not peer.disallowed or not eviction.may_be_ended(s, action.node):
+            unreconciled = peer is not None and peer.disallowed and eviction.may_be_ended(s, action.node)
+            if not s.role.acting or not (unreconciled or hold_ending.may_evict(s, action.node)):
                 return f"evicts node {action.node}, although that is not allowed"
     return None
 

@@ -11,6 +11,7 @@ from corolistener.core.broken import EXPLANATION, Broken, Held, Release
 from corolistener.core.configuration import change_requests, coordinator, reloads, shared_settings
 from corolistener.core.disk import beats
 from corolistener.core.drill import orders as drill_orders
+from corolistener.core.hold import permit
 from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, uplink, view_changes
@@ -47,6 +48,7 @@ from corolistener.core.protocol.events import (
     Finished,
     GroupChanged,
     HoldingsFound,
+    HoldSeen,
     HypervisorLost,
     InstanceChanged,
     KeeperActed,
@@ -155,6 +157,7 @@ class Core(Questions):
         if self.state.keeper.deadline:
             keeper.renew(self.state, now)
         feeding.feed(self.state, now)
+        permit.follow_lease(self.state, now)
         beats.proceed(self.state, now)
 
     def _notice_stall(self, now: Instant) -> None:
@@ -175,6 +178,8 @@ class Core(Questions):
                 delivery.deliver(s, sender, message, now)
             case TimePassed():
                 pass
+            case HoldSeen():
+                permit.seen(s, event)
             case Finished():
                 outcomes.deliver(s, event, now)
             case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost() | CorosyncReloaded():
@@ -249,6 +254,7 @@ class Core(Questions):
         service_limits.recalled(s)
         disarming.recalled(s)
         waiving.recalled(s)
+        permit.recalled(s)
 
     def _of_corosync(
         self, event: RingChanged | GroupChanged | QuorumChanged | VotesCounted | CorosyncLost | CorosyncReloaded, now: Instant
@@ -367,6 +373,7 @@ class Core(Questions):
         s.role.surrender()
         s.lease.surrender()
         s.out.take()
+        permit.surrender(s)
         drop = DropAddress(s.out.ticket(), s.config.cloud, Reason.BROKEN) if s.config.cloud is not None else None
         releases: list[Release] = [drop] if drop is not None else []
         releases += [ReleaseLock(s.out.ticket(), lock, Reason.BROKEN) for lock in Lock]

@@ -4,7 +4,7 @@ from corolistener.core.ledger import adopted
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange, Pause, VmState
 from corolistener.core.model.rows import Rows
-from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, Record, SetDeadline
+from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, Record, SetDeadline, SetPermit
 from corolistener.core.protocol.events import (
     Defined,
     DefinitionSeen,
@@ -12,6 +12,7 @@ from corolistener.core.protocol.events import (
     Delivered,
     Event,
     Finished,
+    HoldSeen,
     InstanceChanged,
     Linked,
     LinksSurveyed,
@@ -66,14 +67,14 @@ def electing(event: Event) -> bool:
     if isinstance(event, Delivered):
         return not isinstance(event.message, UNELECTING)
     of_vms = Listed | InstanceChanged | Defined | DefinitionSeen | DefinitionsListed
-    return not isinstance(event, TimePassed | Speaking | Finished | of_vms | WatchdogArmed | Linked | LinksSurveyed)
+    return not isinstance(event, TimePassed | HoldSeen | Speaking | Finished | of_vms | WatchdogArmed | Linked | LinksSurveyed)
 
 
 def ends_there(action: Action) -> bool:
     """Return whether this action needs no follow-up pass, because all its results arrive as new events."""
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat | Inventory | InventoryChange)
-    return isinstance(action, Record | BeatDisk | FeedWatchdog | SetDeadline)
+    return isinstance(action, Record | BeatDisk | FeedWatchdog | SetDeadline | SetPermit)
 
 
 def changes_nothing(s: State, event: Event) -> bool:
@@ -83,6 +84,7 @@ def changes_nothing(s: State, event: Event) -> bool:
     - timer ticks, and heartbeats unless the master waits until their sender has stored an adoption, or the ledger
       after a recovery, or an operator waits for the members to stand down;
     - the completion of a watchdog feed, of a beat on the disk, or of storing a definition;
+    - the keeper's reports, while this node is admitted and every node of the ring has a daemon;
     - the hypervisor's repeated report about a running VM;
     - inventories, unless this node is the acting master or follows a request;
     - new placements that arrive during a ledger write, because a full pass follows that write anyway.
@@ -90,6 +92,8 @@ def changes_nothing(s: State, event: Event) -> bool:
     match event:
         case TimePassed() | Speaking():
             return True
+        case HoldSeen():
+            return not s.instances.held and len(s.group.peers) == len(s.group.ring_nodes)
         case Delivered(sender=sender, message=Heartbeat()):
             return not _awaits_store(s, sender)
         case Delivered(message=Definition() | Definitions()):
@@ -164,7 +168,7 @@ def can_wait(s: State, event: Event, now: Instant) -> bool:
 def _of_adoption(s: State, event: Event) -> bool:
     """Return whether the event is of a kind that a burst of new VMs is full of, and that requires no VM to be suspended."""
     match event:
-        case TimePassed() | Speaking() | Defined() | DefinitionSeen():
+        case TimePassed() | HoldSeen() | Speaking() | Defined() | DefinitionSeen():
             return True
         case Delivered(message=Append(rows=rows)):
             return adopted.rows_of_adoptions(rows) > 0

@@ -10,7 +10,19 @@ from corolistener.core import pass_gate, reactions
 from corolistener.core.configuration import coordinator, shared_settings
 from corolistener.core.disk import arbiter, beats, paths
 from corolistener.core.drill import orders as drill_orders
-from corolistener.core.fencing import agents, alone, eviction, poison_requests, proofs, schedule, start_grace, vm_witness
+from corolistener.core.fencing import (
+    agents,
+    alone,
+    eviction,
+    hold_ending,
+    holds,
+    poison_requests,
+    proofs,
+    schedule,
+    start_grace,
+    vm_witness,
+)
+from corolistener.core.hold import permit
 from corolistener.core.ledger import abstention, recovered, replication, resignation, sweep, sync
 from corolistener.core.mastership import (
     ability,
@@ -75,6 +87,7 @@ def _arming(s: State, now: Instant) -> Deadlines:
     disarming.proceed(s, now)
     waiving.waive(s)
     timeouts.proceed(s)
+    permit.announce(s)
     return ()
 
 
@@ -104,6 +117,7 @@ def _mastership(s: State, now: Instant) -> Deadlines:
     device.switch(s)  # before any duty or VM is started, because both wait for the watchdog
     possible_holders.track(s, now)
     proofs.count_absence(s, now)
+    holds.follow(s, now)
     keeper.renew(s, now)  # before any duty is taken
     possible_holders.forget(s, now)
     delegation.proceed(s, now)
@@ -166,6 +180,12 @@ def _belongings(s: State, now: Instant) -> Deadlines:
 def _drill(s: State, now: Instant) -> Deadlines:
     """Follow a drill. This step runs before the VM step, which feeds the watchdog."""
     return drill_orders.proceed(s, now)
+
+
+def _hold(s: State, now: Instant) -> Deadlines:
+    """Grant or end this node's hold. This step runs before the VM step, which suspends the VMs that nothing covers."""
+    permit.proceed(s, now)
+    return permit.deadline(s, now)
 
 
 def _vms(s: State, now: Instant) -> Deadlines:
@@ -236,6 +256,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
     """Evict members, correct votequorum, and stop or start corosync. This step runs last, because these actions change
     the ring on which all other steps based their decisions."""
     eviction.end(s, now)
+    hold_ending.proceed(s, now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
     return *eviction.deadline(s), *recount.deadline(s), *connectivity.deadline(s)
@@ -256,6 +277,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _ledger,
     _belongings,
     _drill,
+    _hold,
     _vms,
     _reminders,
     _fencing,

@@ -3,10 +3,12 @@
 from collections.abc import Callable
 from typing import Protocol
 
+from corolistener.core.model.hold.records import HoldReport, Permit
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.events import Outcome
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Message
+from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant
 
 Finish = Callable[[Outcome], None]
@@ -37,12 +39,21 @@ class Ring(Protocol):
 
 
 class Teller(Protocol):
-    """Receives log entries, answers to operators, the keeper's deadline, and the signal that the process may exit."""
+    """Receives log entries, answers to operators, and the signal that the process may exit. Talks to the keeper."""
 
     def note(self, note: Note) -> None: ...
 
     def answer(self, answer: Answer) -> None: ...
 
     def set_deadline(self, at: Instant) -> None: ...
+
+    def set_permit(self, permit: Permit) -> None:
+        """Store the permit for the keeper, or raise."""
+
+    def hold_report(self) -> HoldReport:
+        """Return the keeper's newest report. This is called before every run of the pump, so it must be fast."""
+
+    def abort(self, violation: InvariantViolation) -> None:
+        """Save the journal, and end the process as a crash would."""
 
     def leave(self) -> None: ...

@@ -12,8 +12,9 @@ from dataclasses import replace
 from corolistener.core.invariants import check
 from corolistener.core.machine import Core
 from corolistener.core.model.config import Config
-from corolistener.core.protocol.actions import Action, Answer, Leave, Multicast, SetDeadline, TicketedAction
-from corolistener.core.protocol.events import Event, Finished, Outcome, Result, SendingLost, TimePassed
+from corolistener.core.model.hold.records import NO_REPORT
+from corolistener.core.protocol.actions import Action, Answer, Leave, Multicast, SetDeadline, SetPermit, TicketedAction
+from corolistener.core.protocol.events import Event, Finished, HoldSeen, Outcome, Result, SendingLost, TimePassed
 from corolistener.core.protocol.lanes import LaneKind, lane_kind, lane_of
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.protocol.messages import Message
@@ -79,6 +80,7 @@ class Pump:
         self.errors: list[tuple[str, str]] = []
         self._reported: set[str] = set()
         self.steps = 0
+        self._hold_report = NO_REPORT
         self.letting_go: list[Action] = []
         self.effects, self.deadlines_ms = effects, deadlines_ms
         self.goes_on = goes_on
@@ -108,6 +110,9 @@ class Pump:
         self._let_go(now)
 
     def _run(self, now: Instant) -> None:
+        if (report := self.teller.hold_report()) != self._hold_report:
+            self._hold_report = report
+            self.events.appendleft(HoldSeen(report))
         if self.lanes:
             for lane in self.lanes.values():
                 lane.expire(now, self.goes_on)
@@ -178,9 +183,14 @@ class Pump:
             self.errors.append((place, "".join(traceback.format_exception(error))))
 
     def give_up(self, violation: InvariantViolation) -> None:
-        """Mark the node as broken, so that it makes no more decisions. The next `run` releases all the node's resources."""
+        """Mark the node as broken, so that it makes no more decisions. The next `run` releases all the node's resources.
+
+        A node with a hold ends its process instead. Its VMs run on, and the next process may work.
+        """
         if self.broken is not None:
             return
+        if self.core.held:
+            self.teller.abort(violation)
         self.broken = violation
         self.speech.forget()
         self.letting_go = self.core.surrender()
@@ -205,6 +215,8 @@ class Pump:
                 self.teller.answer(action)
             case SetDeadline(at):
                 self.teller.set_deadline(at)
+            case SetPermit(permit):
+                self.teller.set_permit(permit)
             case Leave():
                 self.teller.leave()
             case _:

@@ -12,8 +12,8 @@ from corolistener.answers.status import Status
 from corolistener.answers.vms import Vm
 from corolistener.core.model.health import DutyHealth
 from corolistener.core.model.view import RingId
-from corolistener.core.protocol.actions import Action, Answer, BeatDisk, FeedWatchdog, Multicast, SetDeadline
-from corolistener.core.protocol.events import Delivered, Event, Finished, InstanceChanged, TimePassed
+from corolistener.core.protocol.actions import Action, Answer, BeatDisk, FeedWatchdog, Multicast, SetDeadline, SetPermit
+from corolistener.core.protocol.events import Delivered, Event, Finished, HoldSeen, InstanceChanged, TimePassed
 from corolistener.core.protocol.log_codes import NodeLost, Note
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.questions import Questions
@@ -65,7 +65,7 @@ class Chronicle:
     def stepped(self, step: Entry) -> bool:
         """Collect data from a step of the core. Return True if `flush` and `survey` may have something new to write."""
         event = step.event
-        news = not isinstance(event, TimePassed | Finished) and not self._repeated(event)
+        news = not isinstance(event, TimePassed | Finished | HoldSeen) and not self._repeated(event)
         if isinstance(event, Delivered):
             self._heard[event.sender] = step.now
             if isinstance(event.message, Heartbeat):
@@ -80,7 +80,7 @@ class Chronicle:
                 news = True
             elif isinstance(action, SetDeadline):  # the master's pulse: the reason why a VM waits may change with time
                 news = news or bool(self._waiting)
-            elif not isinstance(action, Multicast | FeedWatchdog | BeatDisk | Answer):
+            elif not isinstance(action, Multicast | FeedWatchdog | BeatDisk | SetPermit | Answer):
                 self._actions.append((step.now, self._core.ring, action))
                 news = True
         if news:

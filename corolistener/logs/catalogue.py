@@ -515,7 +515,7 @@ CATALOGUE: dict[str, Entry] = {
     "ledger-open": Entry(INFO, "The ledger of the cluster is ready for use, at the version shown.", fields=("version", "vms")),
     "ledger-alone": Entry(
         WARNING,
-        "The members go on without these nodes, which have left or run nothing. Changes of the ledger no longer reach them.",
+        "The members go on without these nodes, which have left, are held, or run nothing. The ledger no longer reaches them.",
         "Bring the nodes back, or replace them. Until then, they cannot take over.",
         fields=("without",),
     ),
@@ -589,6 +589,24 @@ CATALOGUE: dict[str, Entry] = {
         "corosync was terminated on a member that cannot clean up its VMs.",
         "Check libvirt on that node: it failed to destroy outdated VM instances.",
         fields=("node", "vms", "why"),
+    ),
+    "node-held": Entry(
+        ERROR,
+        "A node has no working daemon. Its keeper holds its VMs, which run on unattended.",
+        "Repair the daemon there. Do not reboot any host or restart corosync. `corolistener fence NODE` gives its VMs up.",
+        fields=("node",),
+    ),
+    "hold-evicted": Entry(
+        WARNING,
+        "corosync was terminated on a held node, to end its hold. Its watchdog resets it, and its VMs fail over.",
+        "Find out why the daemon of that node did not work.",
+        fields=("node",),
+    ),
+    "hold-given-up": Entry(
+        WARNING,
+        "A VM has stood still for a minute in a move from or to a held node. The master fences that node.",
+        "Find out why the daemon of that node did not work.",
+        fields=("node", "vms"),
     ),
     "node-maintenance": Entry(INFO, "A node is in maintenance and gets no new VMs.", fields=("node", "drained", "by")),
     "node-readmitted": Entry(INFO, "A node accepts VMs again.", fields=("node", "by")),

@@ -16,6 +16,7 @@ WHY = {
     "service": "the node has no lease, and cannot confirm that its service has stopped",
     "poison": "the node has not given its VMs up in time",
     "lease": "the node has a lease",
+    "hold": "the keepers hold the VMs that run here",
     "no-proof": "no other node takes its timeout as a proof",
     "harmless": "no VM runs here that other nodes may start",
     "vms": "the node has no lease, and cannot confirm that its VMs have stopped",

@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass, field
 
+from corolistener.core.model.hold.records import NO_REPORT
 from corolistener.core.protocol.actions import Answer, TicketedAction
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import Note
@@ -80,6 +81,12 @@ class Listener:
 
     def set_deadline(self, at: int) -> None:
         pass
+
+    def set_permit(self, permit) -> None:
+        pass
+
+    def hold_report(self):
+        return NO_REPORT
 
     def leave(self) -> None:
         self.left = True

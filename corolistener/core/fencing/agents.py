@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, drill_results, kinds, proofs, schedule, start_grace, vm_witness
+from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -104,6 +104,8 @@ def _why_needless(s: FencingScope, node: NodeId, attempt: Attempt, now: Instant)
         return "returned"  # otherwise a node that boots faster than its agent would be switched off after every boot
     if attempt.ordered:
         return ""
+    if holds.is_held(s, node, now):
+        return "held"
     proof = s.replica.ledger.proven(node)
     if proof is not None and proof.kind is not ProofKind.OPERATOR and not kinds.KINDS[proof.kind].needs_clock:
         return "proven"

@@ -4,11 +4,12 @@ The half has a quorum by two_node or a quorum device, but cannot commit. Its mas
 nodes, and opens a term that holds them. It does so only if it knows that the other half has not done the same.
 """
 
-from corolistener.core.fencing import kinds, proofs, schedule, side, side_text, start_grace
+from corolistener.core.fencing import holds, kinds, proofs, schedule, side, side_text, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence, verdict
 from corolistener.core.membership.verdict import Need, NeedsOperator
+from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Proven
 from corolistener.core.protocol.log_codes import NoteCode
@@ -57,16 +58,23 @@ def _met_at(s: FencingScope) -> Instant:
 
 def _go_on(s: FencingScope, now: Instant) -> None:
     found = {node: _proof(s, node, now) for node in sync.missing(s)}
+    held = tuple(node for node, proof in found.items() if proof is None and _is_outvoted(s, node, now))
     for node in [node for node, proof in found.items() if proof is None and node in s.fencing.gone]:
         if start_grace.over(s, node, now):
             proofs.remind(s, node, now)
     proven = tuple(proof for proof in found.values() if proof is not None)
     idle = s.replica.opening != s.group.epoch and not s.replica.proposing
-    if len(proven) == len(found) and idle and witnesses.has_newest(s):
+    if len(proven) + len(held) == len(found) and idle and witnesses.has_newest(s):
         for proof in proven:
             if s.replica.ledger.proven(proof.node) is None:
                 proofs.log(s, proof)
-        replication.open_term(s, proven)
+        replication.open_term(s, proven, held)
+
+
+def _is_outvoted(s: FencingScope, node: NodeId, now: Instant) -> bool:
+    """Return whether a held node may go out of sync without a proof. It keeps its VMs, but can no longer be current."""
+    held = holds.may_go_on(s, node) and holds.is_held(s, node, now)
+    return held and s.group.level >= HOLD_SINCE and now >= schedule.given_up_at(s, node, now)
 
 
 def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:

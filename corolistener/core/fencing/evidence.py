@@ -47,6 +47,27 @@ class Awaited:
 
 
 @dataclass(slots=True)
+class ForeignHold:
+    """The hold that a lost node may have (core/fencing/holds).
+
+    - `lease_ms`: how long a renewal lasts there.
+    - `since`: the last moment at which it may have been renewed. That moves on while the hold is `renewable`.
+    - `stalls_since`, `evict_at`: since when a move waits for the node, and when it may be evicted (core/fencing/hold_ending).
+    """
+
+    lease_ms: int
+    since: Instant
+    in_ring: bool = False
+    lapsed: bool = False
+    stalls_since: Instant | None = None
+    evict_at: Instant = Instant(0)
+
+    @property
+    def renewable(self) -> bool:
+        return self.in_ring and not self.lapsed
+
+
+@dataclass(slots=True)
 class Fencing:
     """The data that this node keeps about lost nodes.
 
@@ -88,6 +109,9 @@ class Fencing:
     """For each lost node that this node has sent a poison request in its current absence: the request's token."""
     resets: dict[NodeId, tuple[str, Instant]] = field(default_factory=dict)
     """In xapi mode, the last token that each node has answered, and the time by which the node is then reset."""
+    holds: dict[NodeId, ForeignHold] = field(default_factory=dict)
+    """The nodes in `gone` whose row announces holds."""
+    logged_held: set[NodeId] = field(default_factory=set)
 
     @property
     def missed(self) -> bool:
@@ -127,6 +151,7 @@ class Fencing:
     def returned(self, node: NodeId) -> None:
         """Delete all records about a node's absence, because the node has returned."""
         self.gone.pop(node, None)
+        self.holds.pop(node, None)
         self.alive.discard(node)
         self.grace_until.pop(node, None)
         self.evidence.pop(node, None)
@@ -141,6 +166,7 @@ class Fencing:
         """Discard all deadlines and evidence about lost nodes, so that the timeouts start again. This node was outside the
         view, and lost nodes may have returned unnoticed in that time."""
         self.gone.clear()
+        self.holds.clear()
         self.alive.clear()
         self.grace_until.clear()
         self.evidence.clear()

@@ -1,6 +1,6 @@
 """Collects proofs that lost nodes run nothing, and tracks the VMs that cannot be restarted until such a proof exists."""
 
-from corolistener.core.fencing import drill_results, kinds, start_grace
+from corolistener.core.fencing import drill_results, holds, kinds, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import adopted, member_reports, replication, settings_row, sync
 from corolistener.core.membership import presence
@@ -102,6 +102,8 @@ def _suitable(s: FencingScope, node: NodeId) -> tuple[ProofKind, ...]:
 
 def remind(s: FencingScope, node: NodeId, now: Instant) -> None:
     """Log once a minute that a lost node's VMs cannot be restarted until there is a proof that the node runs nothing."""
+    if holds.may_go_on(s, node):
+        return
     vms = sum(1 for row in s.replica.ledger.on(node) if row.on)
     minute = (now - s.fencing.gone[node]) // REMIND_MS
     s.tell(f"owed-{node}", NoteCode.PROOF_MISSING, node=node, vms=vms, minutes=minute)
@@ -114,6 +116,7 @@ def nodes_lost(s: FencingScope, fact: NodesLost, now: Instant) -> None:
     Without a lease here, the lost nodes may still have the quorum. Then `count_absence` starts the timeouts later.
     """
     for node in fact.nodes:
+        s.fencing.holds.pop(node, None)
         if s.lease.valid(now):
             s.fencing.gone[node] = now
         else:

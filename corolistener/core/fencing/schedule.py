@@ -13,7 +13,7 @@ A time that is not after `now` means "at once". A later time may still move, for
 
 from dataclasses import replace
 
-from corolistener.core.fencing import evidence, proofs, start_grace
+from corolistener.core.fencing import evidence, holds, proofs, start_grace
 from corolistener.core.fencing.evidence import Loss
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync
@@ -30,12 +30,15 @@ AT_ONCE = Instant(0)
 
 
 def counted_from(s: FencingScope, node: NodeId) -> Instant:
-    """Return the time from which the timeouts about the VMs of a node in `Fencing.gone` count."""
-    return s.fencing.gone[node]
+    """Return from when the timeouts about the VMs of a node in `Fencing.gone` count. The service's count from the loss."""
+    hold = s.fencing.holds.get(node)
+    return s.fencing.gone[node] if hold is None else hold.since
 
 
 def proof_at(s: FencingScope, node: NodeId, now: Instant, *, half: bool) -> Instant | None:
     """Return when a timeout or the evidence is a proof; None if never. A node that is not lost is taken to be lost now."""
+    if holds.is_held(s, node, now) and node not in s.fencing.requested:
+        return None
     return evidence.proof_due(_with_waits(s, node, half, now), s.config.timing)
 
 
@@ -95,6 +98,8 @@ def _with_waits(s: FencingScope, node: NodeId, half: bool, now: Instant) -> Loss
     waits = [AT_ONCE]
     if s.config.xapi is None:
         waits.append(_graced_at(s, node, now))
+    if holds.may_go_on(s, node):
+        waits.append(Instant(now + s.config.timing.send_ms))  # the keeper's next report may show the end of the hold
     if half:
         waits.append(given_up_at(s, node, now))
     return replace(loss, no_timeout_before=max(waits))
@@ -165,8 +170,10 @@ def needless(s: FencingScope, node: NodeId) -> bool:
     """Return whether a fence or a poison request would destroy the VMs of a lost node, and let nothing else run.
 
     That is so if no member can take one of them, and no VM of a half waits for its ledger. A timeout then gives
-    the proof.
+    the proof. It is also so while the node may hold, because its VMs then run.
     """
+    if holds.may_go_on(s, node) and node not in s.fencing.requested:
+        return True
     if node in s.fencing.requested or node in s.holders.unattended or s.config.xapi is not None or due(s, node) is None:
         return False
     rows = _to_run_on(s, node)

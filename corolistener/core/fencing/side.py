@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from corolistener.core.disk import arbiter, beats
-from corolistener.core.fencing import proofs, schedule, start_grace, vm_witness
+from corolistener.core.fencing import holds, proofs, schedule, start_grace, vm_witness
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, state_disk, sync, witnesses
 from corolistener.core.membership import presence, uplink, verdict, votes
@@ -93,7 +93,8 @@ def absence(s: FencingScope, node: NodeId, master: NodeId | None, half: bool, no
         runs_at = max(now, schedule.agent_at(s, node, now))
         answered_at = Instant(runs_at + vm_witness.left_ms(s, node, runs_at) + s.config.timing.agent_ms)
     spared = node in s.fencing.gone and start_grace.spares(s, node) and not proofs.has_evidence(s, node)
-    return Absence(node, spared, schedule.proof_at(s, node, now, half=half), answered_at)
+    held = holds.is_held(s, node, now) and node not in s.fencing.requested
+    return Absence(node, spared, schedule.proof_at(s, node, now, half=half), answered_at, held)
 
 
 def _would_fence(s: FencingScope, master: NodeId | None, node: NodeId) -> bool:

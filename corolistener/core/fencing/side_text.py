@@ -64,4 +64,5 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
         f"`corolistener fence {word}`",
         Need.NO_PROOF: f"no proof yet that {names} runs nothing; if it is certainly off, run "
         f"`corolistener fence --confirm {word}`",
+        Need.HELD: f"the VMs of {names} run on without a daemon; repair the daemon, do not reboot",
     }[found.why]

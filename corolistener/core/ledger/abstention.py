@@ -101,7 +101,10 @@ def to_take_out(s: LedgerScope, enough: Enough, told: Enough) -> tuple[NodeId, .
 
 
 def taken_out(s: LedgerScope, nodes: Collection[NodeId]) -> Rows:
-    """Return and log the change with which a term takes these members out of sync."""
+    """Return and log the change with which a term takes these members, or held nodes, out of sync."""
     for node in nodes:
-        s.out.note(NoteCode.ABSTAINS, node=node)
+        if s.group.includes(node):
+            s.out.note(NoteCode.ABSTAINS, node=node)
+        else:
+            s.out.note(NoteCode.ALONE, without=node)
     return Rows(extras=tuple(sync.row(node, sync.OUT) for node in nodes))

@@ -160,7 +160,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
         replica.opening = None
     if message.line != s.group.epoch or not s.group.settled or s.me not in s.group.peers:
         return
-    if replica.open and not message.proven:
+    if replica.open and not message.proven and set(message.abstaining) <= set(s.group.present):
         return
     if not message.whole and replica.version != message.base:
         s.out.hello = True  # the next Hello reports this node's version
@@ -340,12 +340,15 @@ def _open(s: LedgerScope, now: Instant) -> None:
         open_term(s)
 
 
-def open_term(s: LedgerScope, proven: tuple[Proven, ...] = ()) -> None:
-    """Send the `Term`. This node must have the newest ledger. `proven`: the proofs about nodes that it takes out of sync."""
+def open_term(s: LedgerScope, proven: tuple[Proven, ...] = (), held: tuple[NodeId, ...] = ()) -> None:
+    """Send the `Term`. This node must have the newest ledger.
+
+    The term takes out of sync the nodes about which `proven` has a proof, and the `held` nodes.
+    """
     replica, whole = s.replica, _differ(s, witnesses.versions(s))
     replica.opening = s.group.epoch
     rows = _owned(s, replica.ledger.rows(), s.config.incarnation) if whole else EMPTY
-    abstaining = abstention.to_take_out(s, enough, told)
+    abstaining = held or abstention.to_take_out(s, enough, told)
     s.out.do(Multicast(Term(s.group.epoch, replica.version, s.config.incarnation, rows, whole, proven, abstaining)))
 
 

@@ -6,7 +6,7 @@ who was master. The members remember the possible holders only for the cases in 
 nodes, and a release without a keeper.
 """
 
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import holds, proofs
 from corolistener.core.ledger import replication, sync
 from corolistener.core.mastership import database_hosts, service_limits
 from corolistener.core.mastership.scope import MastershipScope
@@ -41,13 +41,21 @@ def stopped_at(s: MastershipScope, node: NodeId) -> Instant | None:
     if proof is not None and (proof in FINAL or not known.stop_ms):
         return Instant(0)
     needs_proof = node in s.holders.unattended or (node in s.holders.possible and may_be_quorate(s, node))
-    if since is None or s.holders.leased_since is None or (needs_proof and proof is None):
+    if since is None or s.holders.leased_since is None:
         return None
     since = max(since, s.holders.leased_since)
+    if needs_proof and proof is None:
+        return _vouched_at(s, node, since)
     if node in s.holders.keeperless:  # only a restarted daemon stops the service there
         since = max(since, s.fencing.grace_until.get(node, since))
     reset_ms = known.watchdog_ms + s.config.timing.margin_ms if needs_proof and proof is ProofKind.WATCHDOG else 0
     return Instant(since + wait_ms(s, node) + reset_ms)
+
+
+def _vouched_at(s: MastershipScope, node: NodeId, since: Instant) -> Instant | None:
+    """Return since when a held node runs no service. Its keeper asks to hold only if the kill has succeeded by then."""
+    ended_at = Instant(since + wait_ms(s, node) + s.config.timing.margin_ms)
+    return ended_at if holds.may_go_on(s, node) and holds.seen_after(s, node, ended_at) else None
 
 
 def may_be_quorate(s: MastershipScope, node: NodeId) -> bool:

@@ -18,7 +18,8 @@ def may_run_vms(s: MembershipScope, now: Instant) -> bool:
 
 def announced(s: MembershipScope) -> Known:
     """Return this node's announcement: its boot id, its time limits, and its watchdog."""
-    return arming.with_notice(waiver.announced(limits(s), s.watchdog.waiver), s.arming.notice)
+    known = s.hold.announcing(limits(s))
+    return arming.with_notice(waiver.announced(known, s.watchdog.waiver), s.arming.notice)
 
 
 def limits(s: MembershipScope) -> Known:

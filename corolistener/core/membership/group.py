@@ -81,6 +81,11 @@ class Group:
         return tuple(node for node in self.members if node in nodes)
 
     @property
+    def reached(self) -> set[NodeId]:
+        """The nodes of the ring, without those whose loss CPG has already reported."""
+        return set(self.ring_nodes) - self.down
+
+    @property
     def settled(self) -> bool:
         """True if CPG has reported the last change completely, and every daemon in the group has sent its Hello."""
         return self.joined and not self.down and not self.open

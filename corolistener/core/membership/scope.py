@@ -10,6 +10,7 @@ from corolistener.core.membership.processes import Processes
 from corolistener.core.membership.standing import Standing
 from corolistener.core.model.arming import Arming
 from corolistener.core.model.config import Config, NodeEntry
+from corolistener.core.model.hold.own import OwnHold
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.priorities import rank
 from corolistener.core.model.quorum import Quorum
@@ -82,6 +83,8 @@ class MembershipScope:
     """What xapi mode asks of the lower rooms. Only core/xapi changes it."""
     arming: Arming = field(default_factory=Arming)
     """How far this node has stood down after `disarm`. Only core/recovery changes it."""
+    hold: OwnHold = field(default_factory=OwnHold)
+    """Whether the VMs that run here need a lease, and the keeper's report. Only core/hold changes it."""
 
     replica: inputs.ReplicaInput
     in_force: inputs.InForceInput

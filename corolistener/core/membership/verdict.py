@@ -36,6 +36,7 @@ class Need(Enum):
     INCOMPLETE = "incomplete"
     LINK_DEAD = "link-dead"
     NO_PROOF = "no-proof"
+    HELD = "held"
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,12 +134,14 @@ class Absence:
     - `spared`: the side is a half whose own public link is dead (safety rule 41).
     - `proof_at`: when a timeout or the evidence will be a proof; None if never.
     - `agent_at`: when a fence agent will have answered; None if there is none, or it has failed.
+    - `held`: its VMs run on without a daemon (safety rule 49).
     """
 
     node: NodeId
     spared: bool
     proof_at: Instant | None
     agent_at: Instant | None
+    held: bool = False
 
     @property
     def due(self) -> Instant | None:
@@ -207,6 +210,14 @@ def on_ledger(members: Members) -> Verdict:
 
 def on_proofs(absences: Sequence[Absence]) -> Verdict:
     """Return whether the side has the proofs that it needs, and when it will have the last of them."""
+    held = tuple(each.node for each in absences if each.held)
+    found = _on_lost([each for each in absences if not each.held])
+    if found == ACTS and held:
+        return NeedsOperator(Need.HELD, held)
+    return found
+
+
+def _on_lost(absences: Sequence[Absence]) -> Verdict:
     if spared := tuple(each.node for each in absences if each.spared):
         return NeedsOperator(Need.LINK_DEAD, spared)
     if endless := tuple(each.node for each in absences if each.due is None):

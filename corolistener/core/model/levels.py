@@ -6,7 +6,7 @@ constant `..._SINCE` here, and writes the new data only if the level of the view
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
-PROTOCOL = 6
+PROTOCOL = 7
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/transport)."""
@@ -67,3 +67,5 @@ DIVERGED_SINCE = 6
 """The first level that sends `Report.diverged`."""
 DRILL_SINCE = 6
 """The first level that knows `DrillOrder`, `DrillEcho` and `DrillRequest` (core/drill)."""
+HOLD_SINCE = 7
+"""The first level that waits for the hold of a node without a daemon (core/fencing/holds)."""

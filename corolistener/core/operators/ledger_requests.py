@@ -7,7 +7,7 @@ operator gets the answer when the ledger change is committed. After `disarm` and
 from collections.abc import Iterable, Sequence
 from typing import assert_never
 
-from corolistener.core.fencing import alone, proofs, side, side_text
+from corolistener.core.fencing import alone, proofs, schedule, side, side_text
 from corolistener.core.fencing.kinds import ByOperator
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
@@ -35,7 +35,8 @@ def asked(s: OperatorsScope, event: LedgerRequest, now: Instant) -> None:
         case ConfirmAsked(_, node, by):
             known = proofs.announced(s, node)
             why, message = _against_confirming(s, node), Confirm(node, known.boot, by)
-            delay_ms = max(0, s.fencing.gone.get(node, now) + ByOperator().delay_ms(known) - now)
+            since = schedule.counted_from(s, node) if node in s.fencing.gone else now
+            delay_ms = max(0, since + ByOperator().delay_ms(known) - now)
         case AlarmAsked():
             message = _alarm(event)
             why = _against_arming(s, message, now) if event.by else _against_panic(s, message)

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import assert_never
 
-from corolistener.core.fencing import drill_results
+from corolistener.core.fencing import drill_results, hold_ending, holds
 from corolistener.core.ledger import member_reports
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
@@ -350,7 +350,11 @@ def _cancelled(s: OperatorsScope, name: VmName, by: str) -> Placed:
 
 
 def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
-    if node in s.group.peers or node in s.group.ring_nodes:
+    held = holds.may_go_on(s, node) and not presence.here(s, node)
+    if held and hold_ending.can_end(s, node):
+        s.fencing.request(node)
+        return EMPTY
+    if not held and (node in s.group.peers or node in s.group.ring_nodes):
         hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
         raise Refusal("member", f"{presence.called(s, node)} is here: only a node that is lost is fenced{hint}")
     if node not in s.config.vms.agents:

@@ -16,6 +16,7 @@ from enum import Enum
 from corolistener.core.model.config import CloudAddress, ConfigId, NodeEntry
 from corolistener.core.model.disk import Cell, Mail
 from corolistener.core.model.edits import Change, SetArbiter
+from corolistener.core.model.hold.records import Permit
 from corolistener.core.model.quorum import Whole
 from corolistener.core.model.rows import Placed, Rows, Version
 from corolistener.core.model.view import RingId
@@ -569,6 +570,13 @@ class FeedWatchdog:
 
 
 @dataclass(frozen=True, slots=True)
+class SetPermit:
+    """Give the keeper a new permit. It has no lane: if the permit cannot be written at once, no later action may begin."""
+
+    permit: Permit
+
+
+@dataclass(frozen=True, slots=True)
 class SetDeadline:
     """Tell the keeper when it must end the service and release the other duties; 0 if this node holds none.
 
@@ -810,4 +818,4 @@ TicketedAction = (
     | AccessStateFile
     | CheckXapi
 )
-Action = TicketedAction | SetDeadline | Multicast | Answer | Leave | Note
+Action = TicketedAction | SetDeadline | SetPermit | Multicast | Answer | Leave | Note

@@ -8,6 +8,7 @@ from corolistener.core.model.disk import Reading
 from corolistener.core.model.edits import Change
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.hold.records import HoldReport
 from corolistener.core.model.migration.transfer import Counters
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
@@ -172,6 +173,13 @@ class KeeperSeen:
     """Reports why no keeper would enforce the deadline of the service; '' if a keeper works again."""
 
     problem: str
+
+
+@dataclass(frozen=True, slots=True)
+class HoldSeen:
+    """The keeper has a new report. It overtakes all other events, so that a daemon that wakes from a stall suspends nothing."""
+
+    report: HoldReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -594,6 +602,7 @@ Event = (
     | HoldingsFound
     | KeeperSeen
     | KeeperActed
+    | HoldSeen
     | Probed
     | DutyChecked
     | DatabaseSeen

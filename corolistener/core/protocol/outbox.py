@@ -62,6 +62,10 @@ class Out:
     def do(self, action: Action) -> None:
         self.actions.append(action)
 
+    def do_first(self, action: Action) -> None:
+        """Put an action before all others of this step, so that no crash leaves it out while they are done."""
+        self.actions.insert(0, action)
+
     def note(self, code: NoteCode, loss: NodeLost | LeaseLost | None = None, /, **fields: object) -> None:
         self.actions.append(Note(code, tuple((name.rstrip("_"), str(value)) for name, value in fields.items()), loss))
 

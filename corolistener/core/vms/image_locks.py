@@ -4,6 +4,7 @@ A leaving node destroys its suspended instances if other nodes need their locks 
 with the storage for a while. Its VMs wait for that, unless the storage hook ends the locks (design.md#image-locks).
 """
 
+from corolistener.core.fencing import schedule
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
@@ -68,7 +69,8 @@ def holder(s: VmsScope, row: Placed) -> NodeId | None:
 def left_ms(s: VmsScope, row: Placed, node: NodeId, now: Instant) -> int | None:
     """Return about how long the storage still keeps the lock of that node; None if it keeps it until the node boots."""
     lock_ms = s.config.vms.locked_ms(row.vm.storages)
-    return None if lock_ms == UNTIL_BOOT else max(0, s.fencing.gone.get(node, now) + lock_ms - now)
+    since = schedule.counted_from(s, node) if node in s.fencing.gone else now
+    return None if lock_ms == UNTIL_BOOT else max(0, since + lock_ms - now)
 
 
 def excuse(s: VmsScope, instance: Instance, outcome: Outcome, now: Instant) -> None:

@@ -32,8 +32,8 @@ def obey(s: VmsScope, now: Instant) -> None:
 
 
 def left_behind(s: VmsScope, now: Instant) -> bool:
-    """Return True if this node has no lease, and is not about to get one."""
-    return not s.lease.valid(now) and all(now >= at for at in _chances(s))
+    """Return True if this node has neither a lease nor a hold, and is not about to get a lease."""
+    return not s.lease.valid(now) and not s.hold.covers(now) and all(now >= at for at in _chances(s))
 
 
 def _chances(s: VmsScope) -> list[Instant]:

@@ -137,7 +137,10 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
     ready = admission.admitted(s, upto)
     abandonment.watch(s, now)
-    instances.since = None if may_run else instances.since if instances.since is not None else now
+    if may_run or s.hold.covers(now):
+        instances.since = None
+    elif instances.since is None:
+        instances.since = now
     if not may_run:
         instances.held = True
     elif ready:
@@ -147,6 +150,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         s.group.epoch,
         s.group.settled,
         (s.mode, s.arming.stage, s.departure.halting),
+        _on_hold(s, now),
         stopping(s, now),
         len(s.definitions.on_disk),
         s.definitions.sweeping is None,
@@ -167,6 +171,11 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.held, now)
 
 
+def _on_hold(s: VmsScope, now: Instant) -> bool:
+    """Return True if only the hold keeps the VMs from being suspended."""
+    return s.instances.held and s.hold.covers(now)
+
+
 @dataclass(frozen=True, slots=True)
 class Conditions:
     """The values that are the same for all instances in one pass.
@@ -177,6 +186,7 @@ class Conditions:
     - `mine`: the VMs that are placed on this node.
     - `ending`: True if this leaving node must shut down its VMs (see `stopping`).
     - `worthless`: True if other nodes may have started this node's VMs (see `abandoned`).
+    - `spared`: True if the VMs that run here need no lease: this node has stood down, or holds.
     """
 
     may_run: bool
@@ -186,6 +196,7 @@ class Conditions:
     startable: frozenset[VmName]
     ending: bool
     worthless: bool
+    spared: bool
 
 
 def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: bool, now: Instant) -> None:
@@ -196,7 +207,8 @@ def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: 
     if sweeps or not instances.restless <= mine:
         _track(s, mine)
     startable = start_order.startable(s, mine, upto, now) if ready and ledger.panic is None else frozenset()
-    given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now))
+    spared = s.arming.spares or _on_hold(s, now)
+    given = Conditions(may_run, upto, ready, mine, startable, stopping(s, now), abandoned(s, now), spared)
     _reconcile_these(s, (instances.restless | startable) & instances.vms.keys(), given, now)
 
 
@@ -265,10 +277,10 @@ def _is_prepared(s: VmsScope, instance: Instance, operation: Operation, row: Pla
 def _left_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Target, given: Conditions) -> bool:
     """Return True if a panic forbids this target. It does not stop what safety needs, nor the end of a live migration.
 
-    A node that has stood down suspends only second instances (safety rule 38).
+    A node that has stood down or holds suspends only second instances (safety rules 38 and 49).
     """
     if target is Target.SUSPEND:
-        return s.arming.spares and not instance.rogue and (row is None or s.me in row.holders)
+        return given.spared and not instance.rogue and (row is None or s.me in row.holders)
     arrived = target is Target.RUN and row is not None and row.to == s.me
     return s.replica.ledger.panic is not None and not (_given_up(s, instance, given) or arrived)
 

@@ -5,7 +5,7 @@ The answers come from the simulated machines and their disks. They do not depend
 A proof is available if the lost node has an armed watchdog or a working fence agent, or can answer on the heartbeat disk. It
 may come a minute after an announced restart, and up to five times `start_grace_s` later if no member has seen the node since
 the cluster started or its quorum returned. Nodes without a majority also get the time in which they listen after a boot, or
-doubt their network.
+doubt their network. No proof is available while the node holds.
 """
 
 from collections.abc import Collection
@@ -83,6 +83,7 @@ class Health:
     - `booted`: True if all members had booted since their ledger recorded them, when the working majority formed.
     - `agent_failed`: the last time at which the fence agent for each node was faulty.
     - `on_disk`: for each daemon that works and reaches the heartbeat disk, the time since which it has done so.
+    - `held_at`: the last time at which each node had a hold in the ring of the working majority.
     """
 
     def __init__(self, world: World) -> None:
@@ -97,6 +98,7 @@ class Health:
         self.booted = False
         self.agent_failed: dict[NodeId, int] = {}
         self.on_disk: dict[Daemon, int] = {}
+        self.held_at: dict[NodeId, int] = {}
 
     def works(self, node: NodeId) -> bool:
         """Return whether the node belongs to the working majority."""
@@ -147,6 +149,9 @@ class Health:
             self.booted = all(booted(each.machine) for each in members.values())
         elif now >= self.since + MET_MS:
             self.met |= dict.fromkeys(members, frozenset(members.values()))
+        for node in ring.nodes if ring is not None else ():
+            if world.clock(node) < world.machines[node].hold.until:
+                self.held_at[node] = now
 
     def _note_outages(self, now: int) -> None:
         world, every = self.world, accounts.voters(self.world)
@@ -272,7 +277,7 @@ class Health:
         known = ledger.known.get(node)
         if vm_world is None or known is None or ledger.panic is not None or not self.can_commit():
             return None
-        options, lost = vm_world.options, self.ready_at() + self.silent_ms(node)
+        options, lost = vm_world.options, max(self.ready_at(), self.held_at.get(node, 0)) + self.silent_ms(node)
         if accounts.proof(ledger, node) is not None:
             return lost
         waited, found = max(lost + self.awaited_ms(node), self.online_at(self.members)), []

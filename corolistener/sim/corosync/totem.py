@@ -64,6 +64,7 @@ class Totem:
         self.disk_votes = DiskVotes(self.nodes, heap, self._recounted)
         self.strangers: set[NodeId] = set()
         """Nodes that run with the corosync.conf of another cluster. These nodes can reach only each other."""
+        self.wake_keeper: Callable[[NodeId], None] = lambda node: None
         self.crossing = False
         """If True, the nodes' announcements of expected votes race the next time that they reload differing corosync.conf
         files."""
@@ -85,6 +86,7 @@ class Totem:
         if (stopped := self.nodes.pop(node, None)) is not None:
             if clean:
                 self.clean.add(node)
+            self.wake_keeper(node)
             self.reconsider()
             self.arbiter.notice(stopped.file.device)
 
@@ -141,6 +143,7 @@ class Totem:
     def _go_on(self, ring: Ring) -> None:
         if ring.limit is None:
             for node in ring.nodes:
+                self.wake_keeper(node)
                 for _ in range(len(ring.log) - ring.done[node]):
                     self._schedule(ring, node)
 
@@ -284,6 +287,7 @@ class Totem:
         corosync = self.nodes[node]
         corosync.batch = None
         corosync.ring = ring
+        self.wake_keeper(node)
         corosync.alone = corosync.alone and len(ring.nodes) == 1
         self.sequence[node] = ring.id.seq
         events: list[Heard] = []

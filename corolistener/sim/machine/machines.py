@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
+from corolistener.core.model.hold.records import NO_REPORT, HoldReport, Permit
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.protocol.actions import (
     AnnounceAddress,
@@ -127,6 +128,9 @@ class Machine:
     """The keeper's deadline, as in `HoldingsFound`."""
     keeper: bool = True
     """False while a fault keeps the keeper from running."""
+    permit: Permit | None = None
+    hold: HoldReport = NO_REPORT
+    """The daemon's permit and the keeper's report, in the run directory."""
     able_since: int = 0
     hung: set[str] = field(default_factory=set)
     jobs_until: int = 0
@@ -140,6 +144,8 @@ class Machine:
         self.hung.clear()
         self.ailments.died.clear()
         self.frozen, self.deadline = False, None
+        self.permit = None
+        self.hold = NO_REPORT
 
     @property
     def state_disk(self) -> str:

@@ -13,6 +13,7 @@ from typing import Protocol
 
 from corolistener.core.model.config import Config, ConfigId, Serving
 from corolistener.core.model.edits import Change
+from corolistener.core.model.hold.records import HoldReport, Permit
 from corolistener.core.protocol.actions import (
     Action,
     Answer,
@@ -33,6 +34,7 @@ from corolistener.core.protocol.messages import Heartbeat, Message
 from corolistener.engine.ports import Effect
 from corolistener.engine.pump import Pump
 from corolistener.engine.transport import Heard
+from corolistener.errors import InvariantViolation
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.corosync.rings import decoded
 from corolistener.sim.corosync.totem import Totem
@@ -220,6 +222,20 @@ class Daemon:
         if (s := self.pump.core.state).lease.ends is not None:
             self.machine.serves_ms = s.role.serves_ms
         self.world.set_deadline(self.machine.id, at)
+
+    def set_permit(self, permit: Permit) -> None:
+        self.machine.permit = permit
+        self.world.totem.wake_keeper(self.machine.id)
+
+    def hold_report(self) -> HoldReport:
+        return self.machine.hold
+
+    def abort(self, violation: InvariantViolation) -> None:
+        """Exit, and let systemd start the next daemon. If no fault explains the violation, the checkers end the run."""
+        if self.poisoned and violation.name == "poison":
+            self.world.tell(self.machine.id, "the daemon exits after an internal error")
+            self.world.heap.after(RESTART_MS, partial(self.world.start_daemon, self.machine.id))
+            raise Crash
 
     def leave(self) -> None:
         self.left = True

@@ -52,6 +52,7 @@ class VmOptions:
     - `state`: True if each VM has a TPM and a snapshot.
     - `isolation_ms`: the watchdog's timeout while a node can isolate its VMs; 0 if no node does.
     - `disk_elsewhere`: True if the heartbeat disk is not on the NFS server of the storage.
+    - `hold_ms`: as in `VmConfig`.
     """
 
     watchdog_ms: int = 10_000
@@ -80,6 +81,7 @@ class VmOptions:
     state: bool = False
     isolation_ms: int = 0
     disk_elsewhere: bool = False
+    hold_ms: int | None = None
     progress: bool = False
     tolerate: int = 0
     refuses_overcommit: bool = True
@@ -91,6 +93,7 @@ class VmOptions:
         return replace(
             vms,
             migration=MigrationConfig(watched=self.progress),
+            hold_ms=self.hold_ms,
             weak=self.weak,
             weak_watchdogs=self.weak_watchdogs,
             storage_ms=self.storage_ms,
@@ -150,7 +153,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
-    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere]`
+    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere] [hold=60s|off]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -176,6 +179,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         state="state" in named,
         isolation_ms=span_ms(named.get("isolation", "off")) or 0,
         disk_elsewhere="disk-elsewhere" in named,
+        hold_ms=_hold_ms(named.get("hold")),
         progress="progress" in named,
         tolerate=int(named.get("tolerate", 0)),
         refuses_overcommit="only-warn" not in named,
@@ -188,6 +192,12 @@ def read_options(words: Sequence[str]) -> VmOptions:
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
     )
+
+
+def _hold_ms(text: str | None) -> int | None:
+    if text is None:
+        return None
+    return span_ms(text) or 0
 
 
 def _lock_ms(text: str) -> int:

@@ -24,7 +24,7 @@ VM = f"{POLICY} memory= cpus= order= uuid= needs= storage="
 VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"
     " witness= lvm storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
-    " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere"
+    " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere hold="
 )
 NODES = (
     "priority= replication= seed= later= keep database commits= two_node xapi xapi= repeats= votes= expected= device= disk"
@@ -33,7 +33,7 @@ NODES = (
 HANGS = " ".join(
     (
         "service-start service-stop relocate relocate-lies placed placed-fails address reload reload-answer store",
-        "ping ping-fails ping-lost dns volumes volumes-open activate-fails status-fails copies tpm-loop isolation",
+        "ping ping-fails ping-lost dns volumes volumes-open activate-fails status-fails copies tpm-loop isolation hold",
         "vm-transfer vm-steer vm-mark-lost vm-migrate-both vm-migrate-halves vm-migrate-deletes-tpm vm-migrate-stays-defined",
         *(
             f"vm-{each} vm-{each}-fails"

@@ -5,6 +5,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.model.config import Config, XapiConfig
+from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.engine.ports import Effect
 from corolistener.ids import Instant, NodeId
@@ -13,6 +14,7 @@ from corolistener.sim.world import actions, corosync_lane, serving
 from corolistener.sim.world.checks import Checks
 from corolistener.sim.world.databases import Databases
 from corolistener.sim.world.disk_lane import DiskLane
+from corolistener.sim.world.holds import Holds
 from corolistener.sim.world.keeper import Keeper
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import Options
@@ -44,6 +46,12 @@ class World(Nodes):
         self.shared = SharedSettings(self)
         self.moments: list[Moment] = []
         self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
+        self.holds = Holds(self, seed, self._feed)
+        self.totem.wake_keeper = self.holds.wake
+
+    def _feed(self, node: NodeId) -> None:
+        if self.vm_world is not None:
+            self.vm_world.nodes[node].watchdog.feed()
 
     def changed(self, pulse: bool = False) -> None:
         """Run the checkers after an event, and call the callbacks whose condition now holds."""
@@ -80,6 +88,8 @@ class World(Nodes):
         self.keepers[node].set(at)
 
     def _daemon_started(self, daemon: Daemon) -> None:
+        if daemon.machine.protocol < HOLD_SINCE:
+            daemon.machine.permit = None
         if not daemon.machine.keeper:
             self.keepers[daemon.machine.id].report()
         serving.probe_later(self, daemon.machine.id)
@@ -99,6 +109,7 @@ class World(Nodes):
             self.vm_world.daemon_ended(node)
 
     def _powered_off(self, node: NodeId) -> None:
+        self.holds.keepers[node].die()
         if self.databases is not None:
             self.databases.stopped(node)
         if self.xapi is not None:

@@ -1,7 +1,7 @@
 """The table that decides about a host's life, and what `status` shows of it."""
 
 import re
-from dataclasses import fields, replace
+from dataclasses import fields
 from itertools import product
 from pathlib import Path
 
@@ -20,17 +20,12 @@ WATCHED = [host for host in HOSTS if host.present and not host.closed]
 def test_a_host_on_whose_reset_others_rely_is_fed_only_if_that_is_safe():
     for host in WATCHED:
         if isinstance(needs.of(host), Feed) and not host.disarmed and not host.founding:
-            assert host.leased or host.harmless or not host.guards_vms
+            assert host.leased or host.holds or host.harmless or not host.guards_vms
             assert not any((host.service_overruns, host.poison_overdue, host.xapi_fences))
 
 
 def test_nothing_prevents_the_reset_that_discards_pending_writes():
     assert all(isinstance(needs.of(host), Starve) for host in WATCHED if host.isolation_resets)
-
-
-def test_a_host_starves_anyway_if_the_right_to_run_vms_would_not_save_it():
-    for host in WATCHED:
-        assert needs.starves_anyway(host) == isinstance(needs.of(replace(host, leased=True)), Starve)
 
 
 def test_each_answer_has_facts_a_text_and_a_row_in_the_manual():

@@ -27,6 +27,7 @@ def facts(s: VmsScope, now: Instant) -> HostFacts:
         service_overruns=dangers.service_overruns(s, now),
         poison_overdue=poison.overdue(s, now),
         leased=leased,
+        holds=s.hold.covers(now),
         guards_vms=dangers.guards_vms(s),
         harmless=dangers.harmless(s, now),
     )
@@ -97,7 +98,7 @@ def starves_for_vms(s: VmsScope, now: Instant) -> bool:
     dog = s.watchdog
     if not dog.timeout_ms or dog.stopped or dog.closed or s.arming.unwatched or dangers.founding(s):
         return False
-    return dangers.guards_vms(s) and not (_is_leased(s, now) or dangers.harmless(s, now))
+    return dangers.guards_vms(s) and not (_is_leased(s, now) or s.hold.covers(now) or dangers.harmless(s, now))
 
 
 def unannounced_ms(s: VmsScope) -> int:

@@ -22,6 +22,7 @@ class Feed(Enum):
     DISARMED = "disarmed"
     FOUNDING = "founding"
     LEASE = "lease"
+    HOLD = "hold"
     NO_PROOF = "no-proof"
     HARMLESS = "harmless"
 
@@ -53,6 +54,7 @@ class HostFacts:
     - `service_overruns`: the service may run without a lease.
     - `poison_overdue`: the node has promised to give its VMs up, and has not done so in time.
     - `leased`: the node has a lease and is admitted.
+    - `holds`: the keepers have prolonged its last lease for the VMs that run (safety rule 49).
     - `guards_vms`: other nodes may start its VMs after a timeout (safety rule 43).
     - `harmless`: no VM that they may start can execute or write here.
     """
@@ -67,6 +69,7 @@ class HostFacts:
     service_overruns: bool
     poison_overdue: bool
     leased: bool
+    holds: bool
     guards_vms: bool
     harmless: bool
 
@@ -78,11 +81,6 @@ def of(host: HostFacts) -> WatchdogNeed:
     if host.closed:
         return Idle.CLOSED
     return _on_host(host) or _on_vms(host)
-
-
-def starves_anyway(host: HostFacts) -> bool:
-    """Return True if the host must be reset even if its VMs may run. That is also asked of a host without a watchdog."""
-    return isinstance(_on_host(host), Starve)
 
 
 def _on_host(host: HostFacts) -> Feed | Starve | None:
@@ -106,6 +104,8 @@ def _on_host(host: HostFacts) -> Feed | Starve | None:
 def _on_vms(host: HostFacts) -> Feed | Starve:
     if host.leased:
         return Feed.LEASE
+    if host.holds:
+        return Feed.HOLD
     if not host.guards_vms:
         return Feed.NO_PROOF
     if host.harmless:

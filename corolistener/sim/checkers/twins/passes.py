@@ -9,7 +9,7 @@ from dataclasses import fields, is_dataclass
 from corolistener.core import pass_gate
 from corolistener.core.machine import Core
 from corolistener.core.model.memo import Memo
-from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, SetDeadline
+from corolistener.core.protocol.actions import Action, BeatDisk, FeedWatchdog, Multicast, SetDeadline, SetPermit
 from corolistener.core.protocol.events import TimePassed
 from corolistener.core.protocol.messages import Heartbeat
 from corolistener.core.state import State
@@ -63,4 +63,4 @@ def _empty_caches(value: object) -> None:
 def _is_periodic(action: Action) -> bool:
     if isinstance(action, Multicast):
         return isinstance(action.message, Heartbeat)
-    return isinstance(action, FeedWatchdog | BeatDisk | SetDeadline)
+    return isinstance(action, FeedWatchdog | BeatDisk | SetDeadline | SetPermit)

@@ -169,6 +169,10 @@ class VmChecker(VmRule):
                     self.unleased.pop(node, None)
                     continue
             self.unleased.setdefault(node, now)
+        for node in self.vm_world.nodes:
+            if (held_until := self._held_until(node)) > now:
+                self.lease_until[node] = max(self.lease_until.get(node, 0), held_until)
+                self.unleased.pop(node, None)
         suspects = {node for node in self.vm_world.nodes if self.lease_until.get(node, 0) <= now or node in self.unleased}
         for node in sorted(suspects):
             for each in self.vm_world.executions.on(node):
@@ -176,6 +180,11 @@ class VmChecker(VmRule):
                     self.unmanaged_at[node, each.vm] = now
                     continue
                 self._stops_in_time(each)
+
+    def _held_until(self, node: NodeId) -> int:
+        """Return the end of a node's hold, which counts as a lease for the VMs that run."""
+        until = self.world.machines[node].hold.until
+        return self._time(node, until) if until else 0
 
     def _stops_in_time(self, each: Interval) -> None:
         """Check that the daemon or the watchdog stops a managed VM in time if the VM's node has no lease."""
@@ -245,6 +254,8 @@ class VmChecker(VmRule):
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
+            case FeedWatchdog(until=None) if self._held_until(machine.id) + SLACK_MS > self.world.heap.now:
+                pass
             case FeedWatchdog(until=None) if not self._relied_on(machine.id):
                 self.waived_at[machine.id] = self.world.heap.now
             case FeedWatchdog(until=None) if machine.id not in self.records.away:  # skip a daemon that just resumed

@@ -1,0 +1,99 @@
+"""Follows the holds of lost nodes: their VMs may run on for as long as their keepers beat (safety rule 49).
+
+The timeouts about a node's VMs count from the last moment at which it may have renewed its hold. A node outside this ring
+cannot renew it while this node has a lease. About a node in this ring, only this node's keeper knows.
+"""
+
+from corolistener.core.fencing.evidence import ForeignHold
+from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.membership import presence
+from corolistener.core.model.hold.own import may_hold
+from corolistener.core.model.hold.records import NEVER, Sighting
+from corolistener.core.model.levels import HOLD_SINCE
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.ids import Instant, NodeId
+
+
+def follow(s: FencingScope, now: Instant) -> None:
+    """Bring `Fencing.holds` up to date. Call this after every change of the ring."""
+    holds = s.fencing.holds
+    for node in s.fencing.gone:
+        if not _may_hold(s, node):
+            holds.pop(node, None)
+            continue
+        lease_ms = s.replica.ledger.known[node].lease_ms
+        if node not in holds or holds[node].lease_ms != lease_ms or not s.lease.valid(now):
+            holds[node] = ForeignHold(lease_ms, now)
+        if not holds[node].lapsed:
+            _follow(s, node, holds[node], now)
+    _log(s, now)
+
+
+def _may_hold(s: FencingScope, node: NodeId) -> bool:
+    known = s.replica.ledger.known.get(node)
+    return known is not None and may_hold(known) and s.quorum.exclusive and s.config.protocol >= HOLD_SINCE
+
+
+def _follow(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
+    """A hold that was not renewed for a lease never resumes. So a node that boots without a daemon delays no proof."""
+    report = s.hold.report
+    in_ring = node in s.group.reached
+    checked_upto = NEVER
+    if hold.in_ring and not in_ring:
+        hold.since = now
+    elif hold.in_ring and report.ring == s.group.ring.seq:
+        sighting = report.sighting(node)
+        hold.since = max(hold.since, report.heard_from if sighting is None else sighting.before)
+        checked_upto = report.heard_upto
+    elif not hold.in_ring and s.lease.ends is not None:
+        checked_upto = Instant(s.lease.ends - s.lease.duration_ms)
+    hold.in_ring = in_ring
+    hold.lapsed = checked_upto > hold.since + hold.lease_ms + s.config.timing.margin_ms
+    if s.group.pending and not hold.lapsed:  # no event shows that a node without a daemon has been in another ring
+        hold.since = max(hold.since, s.group.ring_since)
+
+
+def may_go_on(s: FencingScope, node: NodeId) -> bool:
+    """Return whether a lost node may still renew its hold. No timeout runs then, and only an operator has it fenced."""
+    hold = s.fencing.holds.get(node)
+    return hold is not None and hold.renewable
+
+
+def _sighting(s: FencingScope, node: NodeId) -> Sighting | None:
+    report = s.hold.report
+    return report.sighting(node) if report.ring == s.group.ring.seq else None
+
+
+def seen_after(s: FencingScope, node: NodeId, at: int) -> bool:
+    """Return whether a node's keeper has certainly asked to hold after this time. Its service did not overrun then."""
+    sighting = _sighting(s, node)
+    return sighting is not None and sighting.after >= at
+
+
+def is_held(s: FencingScope, node: NodeId, now: Instant) -> bool:
+    """Return whether a node has no daemon in the view, and is heard to hold. No proof relies on this answer.
+
+    If this node's keeper reports nothing, a hold cannot be ruled out, and counts too.
+    """
+    if presence.here(s, node) or node not in s.group.reached or not s.group.formed_once:
+        return False
+    hold = s.fencing.holds.get(node)
+    if hold is not None and hold.renewable and now > hold.since + 2 * (hold.lease_ms + s.config.timing.margin_ms):
+        return True
+    sighting = _sighting(s, node)
+    if sighting is None or sighting.after < s.fencing.gone.get(node, NEVER):
+        return False
+    return now < sighting.before + s.config.timing.lease_ms
+
+
+def held(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:
+    """Return the nodes for which `is_held` is true."""
+    return tuple(node for node in s.group.ring_nodes if is_held(s, node, now))
+
+
+def _log(s: FencingScope, now: Instant) -> None:
+    for node in held(s, now):
+        if node not in s.fencing.logged_held:
+            s.fencing.logged_held.add(node)
+            s.out.note(NoteCode.NODE_HELD, node=node)
+    s.fencing.logged_held.difference_update(s.group.peers)

@@ -1,0 +1,1 @@
+"""What this node permits its keeper, and whether its VMs may run on without a lease (safety rule 49)."""

@@ -1,0 +1,138 @@
+"""Writes the keeper's permit, and reads from the keeper's report how long the VMs that run here need no lease."""
+
+from dataclasses import replace
+
+from corolistener.core.ledger import replication
+from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.membership import admission, cluster_identity, votes
+from corolistener.core.model.hold.own import may_hold
+from corolistener.core.model.hold.records import NEVER, Permit, Voters, shortened
+from corolistener.core.model.levels import DISARM_SINCE, HOLD_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.protocol.actions import SetPermit
+from corolistener.core.protocol.events import HoldSeen
+from corolistener.ids import Instant
+
+
+def recalled(s: MastershipScope) -> None:
+    s.hold.recalled = True
+
+
+def seen(s: MastershipScope, event: HoldSeen) -> None:
+    s.hold.report = event.report
+
+
+def announce(s: MastershipScope) -> None:
+    """Announce whether this node may hold. The hold begins only when the ledger has committed that."""
+    wanted = s.config.vms.hold_ms != 0 and s.config.vms.hypervisor and s.config.xapi is None
+    dropped = bool(s.group.peers) and s.group.level < DISARM_SINCE  # from the row, so that this node would never be admitted
+    announced = wanted and s.config.protocol >= HOLD_SINCE and not dropped
+    if announced != s.hold.announced:
+        s.hold.announced = announced
+        s.out.hello = True
+
+
+def follow_lease(s: MastershipScope, now: Instant) -> None:
+    """Pass a renewed lease on to the keeper. That needs no pass."""
+    if s.hold.announced and s.lease.ends != s.hold.lease_ends:
+        proceed(s, now)
+
+
+def proceed(s: MastershipScope, now: Instant) -> None:
+    """Bring `OwnHold.until` and the permit up to date."""
+    hold = s.hold
+    if not hold.recalled or s.config.protocol < HOLD_SINCE:
+        return
+    voters = _voters(s)
+    until = shortened(hold.report.until, hold.report.lease_ms, s.lease.duration_ms)
+    allowed = _allowed(s, voters)
+    admitted = allowed and s.lease.valid(now) and admission.admitted(s, replication.committed(s))
+    granted = admitted or (allowed and _goes_on(s, until, now))
+    hold.until = until if granted else NEVER
+    hold.lease_ends = s.lease.ends
+    permit = Permit(
+        voters=voters,
+        lease_ms=s.lease.duration_ms,
+        beat_ms=_beat_ms(s),
+        granted=granted,
+        leased_until=_leased_until(s, admitted) if granted else NEVER,
+        most_ms=s.config.vms.hold_ms,
+        serves_until=_serves_until(s),
+        watchdog_ms=0 if s.watchdog.stopped else s.watchdog.timeout_ms,
+    )
+    if permit != hold.permit:
+        hold.permit = permit
+        s.out.do_first(SetPermit(permit))
+
+
+def surrender(s: MastershipScope) -> None:
+    """Let no hold begin, because the core is broken and suspends the VMs."""
+    s.hold.until = NEVER
+    if s.hold.permit is not None and s.hold.permit.granted:
+        s.out.do(SetPermit(replace(s.hold.permit, granted=False)))
+
+
+def _voters(s: MastershipScope) -> Voters:
+    """Return which keepers confirm a hold. With bare two_node, the other node may act without this one."""
+    outside = votes.removed(s) or votes.missed_recovery(s) or cluster_identity.foreign(s)
+    if outside or not s.quorum.exclusive:
+        return Voters()
+    return Voters(s.quorum.wholes, s.quorum.without)
+
+
+def _allowed(s: MastershipScope, voters: Voters) -> bool:
+    """Return whether this node may hold. The first match decides."""
+    if not s.hold.announced or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
+        return False
+    if s.group.peers and s.group.level < HOLD_SINCE:
+        return False  # an older master would not wait
+    if s.drill.node == s.me or s.standing.aside or s.isolation.active:
+        return False  # this node may need its reset
+    if s.disk.promise.since is not None:
+        return False
+    if not s.group.joined or s.group.ring.seq < s.hold.report.ring:
+        return True  # the keeper knows the ring better than a daemon that starts, or wakes from a stall
+    return voters.satisfied_by(s.group.reached)
+
+
+def _goes_on(s: MastershipScope, until: Instant, now: Instant) -> bool:
+    """Return whether the hold goes on while this node is not admitted.
+
+    It must end when the VMs are suspended, because the other nodes would wait for VMs that do not run.
+    """
+    if s.hold.permit is not None and not s.hold.permit.granted:
+        return False
+    return now < until or (s.lease.valid(now) and not s.instances.held)
+
+
+def _leased_until(s: MastershipScope, admitted: bool) -> Instant:
+    former = s.hold.permit
+    if admitted:
+        return s.lease.ends or NEVER
+    if former is None:
+        return NEVER
+    return shortened(former.leased_until, former.lease_ms, s.lease.duration_ms)
+
+
+def _serves_until(s: MastershipScope) -> Instant | None:
+    """Return the time after which the other nodes rely on the service's end (safety rule 4)."""
+    if s.config.serving.absent or not s.hold.announced:
+        return None
+    lease_ends = s.lease.ends or s.lease.ended_at
+    if lease_ends is None:
+        return NEVER
+    return Instant(lease_ends + s.role.serves_ms)
+
+
+def _beat_ms(s: MastershipScope) -> int:
+    """A node that never holds must still confirm the others."""
+    if s.hold.announced or any(map(may_hold, s.replica.ledger.known.values())):
+        return s.config.timing.send_ms
+    return 0
+
+
+def deadline(s: MastershipScope, now: Instant) -> list[Instant]:
+    """Return when to read the report again, if the VMs depend on it. The keeper may end the hold early."""
+    if not s.hold.covers(now) or (s.lease.valid(now) and not s.instances.held):
+        return []
+    return [s.hold.until, Instant(now + s.config.timing.send_ms)]
