@@ -38,7 +38,7 @@ from corolistener.sim.machine.vm_jobs import LINK
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import episodes
 from corolistener.sim.runs.seeds_disk import draw_disk
-from corolistener.sim.runs.seeds_vms import draw_vms
+from corolistener.sim.runs.seeds_vms import draw_vms, hold_words
 from corolistener.sim.runs.seeds_votes import draw_votes, may_stay_off
 from corolistener.sim.world import accounts, corosync_lane
 from corolistener.sim.world.options import Options, read_options
@@ -172,6 +172,7 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
         now, ends, words, conditions = now + CREATING_MS, ends + CREATING_MS, drawn.words, CONDITIONS_WITH_VMS
         absent, pace = drawn.absent, dice.choice(PACES)
         entries += episodes(dice, names, now, ends, drawn.excluded)
+        words += hold_words(seed)
         options.vms = read_options(words)
         options.serving = Serving(promotes=options.database)  # database promotion needs proofs, which require VMs
         weights = _without(weights, drawn.excluded)

@@ -17,6 +17,8 @@ FENCING = (
     ("watchdog=10s", "weak"),
     ("watchdog=off", "proofs=farewell,suspend,operator"),
 )
+FIRST_HOLDING_SEED = 2_000_000
+"""Lower seeds have no holds: tests name them, and a hold would change their runs."""
 STANDS_STILL = 0.7
 """The probability that one node is suspended for longer than any timeout. Applies only if the nodes are virtual machines."""
 
@@ -65,6 +67,13 @@ def draw_vms(dice: Random, vms: int, nodes: list[NodeId], now: int, ends: int) -
         created.append(Entry(at, "machine-suspended", f"n{dice.choice(nodes)}", (), dice.choice((25_000, 40_000))))
     absent = dice.sample(nodes, dice.randint(0, (len(nodes) - 1) // 2)) if dice.random() < 0.5 else []
     return VmDraw(tuple(words), tuple(created), excluded, tuple(sorted(absent)))
+
+
+def hold_words(seed: int) -> tuple[str, ...]:
+    """Return the words of the story command `vms` that set the hold of this seed."""
+    if seed < FIRST_HOLDING_SEED:
+        return ("hold=off",)
+    return Random(f"hold {seed}").choice(((), (), (), (), ("hold=20s",), ("hold=off",)))
 
 
 def _details(dice: Random, nodes: list[NodeId], node: NodeId) -> list[str]:

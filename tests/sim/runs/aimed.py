@@ -16,6 +16,7 @@ from corolistener.sim.faults.disk import DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
 from corolistener.sim.runs.seeds import Plan
+from corolistener.sim.runs.seeds_vms import hold_words
 from corolistener.sim.world.options import Options, read_options
 from corolistener.sim.world.storage import NOTICE_MS
 from sim.runs import aimed_disarm, aimed_halves, aimed_placement, aimed_site
@@ -54,7 +55,7 @@ CLUSTERS = {
     "arbiter": tuple(kind for kind in HALVES if kind.votes == "arbiter"),
     "disk": tuple(kind._replace(disk=True) for kind in KINDS),
 }
-WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site")
+WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site", "hold")
 WITH_ISOLATION = ("site", "site", "site", "site", "storage", "migration", "restart", "disk", "arbiter", "recovery", "disarm")
 WITH_STATE = ("migration", "migration", "migration", "restart", "storage", "halves", "arbiter", "site")
 """The aim `belongings` plays one of these, with VMs that have a TPM and a snapshot."""
@@ -337,6 +338,24 @@ def _disarm(aim: Aim) -> Iterator[Entry]:
     yield from aimed_disarm.orders(aim.dice, aim.nodes, BEGIN_MS + 2000, BEGIN_MS + max(FAULTS_MS))
 
 
+def _hold(aim: Aim) -> Iterator[Entry]:
+    """Some or all daemons are away for long. Meanwhile votes are handed back, and links, hosts and keepers fail."""
+    dice = aim.dice
+    for node in aim.nodes:
+        yield _created(f"v{node}", node)
+    for node in dice.choice(([aim.victim], [aim.victim], [aim.victim, aim.other()], aim.nodes)):
+        name = dice.choice(("daemon-killed", "daemon-stays-away", "daemon-paused"))
+        lasts = dice.choice((12_000, 30_000, 50_000, None))
+        yield replace(aim.fault(BEGIN_MS + aim.delay() // 4, name), target=f"n{node}", lasts=lasts)
+    now = BEGIN_MS
+    for _ in range(dice.randint(0, 4)):
+        now += aim.delay()
+        node = dice.choice(aim.nodes)
+        other = aim.fault(now, dice.choice(("daemon-stopped", "daemon-stopped", "daemon-restarted", "poisoned")))
+        entry = dice.choice((aim.link(now), aim.link(now), other, other, aim.hang(now, node, "hold")))
+        yield replace(entry, target=f"n{node}")
+
+
 AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "migration": _migration,
     "adoption": _adoption,
@@ -350,6 +369,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "arbiter": _arbiter,
     "recovery": _recovery,
     "disarm": _disarm,
+    "hold": _hold,
     "convergence": _convergence,
     "placement": lambda aim: aimed_placement.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
     "belongings": _migration,
@@ -418,6 +438,8 @@ def draw(name: str, seed: int) -> Plan:
         words += ((), ("locks=90s",), ("locks=90s", "release"), ("locks=never", "release"))[seed % 4]
     if isolates:
         words += ("watchdog=30s", "isolation=10s", "locks=90s")
+    if name != "hold":
+        words += hold_words(seed)
     options = _options(name, dice, kind, words)
     aim = Aim(dice, nodes, victim, kind.votes == "device")
     entries = [*[Entry(0, "events-late", "n1")] * (dice.random() < 0.4), *AIMS[name](aim)]
