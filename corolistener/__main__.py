@@ -18,7 +18,7 @@ if sys.flags.no_site:
         sys.path.append("/usr/lib/python3/dist-packages")
     elif "-packages/" not in __file__:  # a checkout, so the dependencies are in its virtual environment
         sys.path.append("{}/lib/python{}.{}/site-packages".format(sys.executable.rpartition("/bin/")[0], *sys.version_info))
-if "run" in sys.argv or "let-go" in sys.argv:
+if "run" in sys.argv or "let-go" in sys.argv or "keeper" in sys.argv:
     from corolistener.cli import restart_priority
 
     restart_priority.hurry(sys.argv[1:])

@@ -1,7 +1,7 @@
-"""Gives real-time priority to the two programs of a restart before their imports (design.md#event-loop).
+"""Gives real-time priority to the programs of a restart before their imports (design.md#event-loop).
 
 The other nodes wait only restart_ms for the next daemon process. On a busy host, the imports alone take longer than that at
-ordinary priority. So this module imports almost nothing.
+ordinary priority. A hold waits only a lease for the next keeper. So this module imports almost nothing.
 """
 
 import posix
@@ -9,14 +9,14 @@ import posix
 from corolistener.cli.common import run_directory
 from corolistener.errors import ConfigError
 
-VERBS = ("run", "let-go")
+VERBS = ("run", "let-go", "keeper")
 HELD = "held.json"
 """Copied from effects/service/held, which is slow to import. The file exists from a daemon's start until it has left the
 cluster."""
 
 
 def restarting(words: list[str]) -> bool:
-    """Return whether this command line is the daemon or `let-go`, and an earlier daemon process has not left the cluster."""
+    """Return whether this command line is one of VERBS, and an earlier daemon process has not left the cluster."""
     config, verbs, rest = None, [], iter(words)
     for word in rest:
         if word == "--config":

@@ -124,8 +124,8 @@ def load() -> None:
     sys.path.append("{}/lib/python{}.{}/site-packages".format(sys.executable.rpartition("/bin/")[0], *sys.version_info))
     if TOP.startswith("/usr/lib/"):
         sys.path.append("/usr/lib/python3/dist-packages")
-    for name in ("holding", "memory"):
-        importlib.import_module(f"{__package__}.{name}")
+    for name in (".holding", ".memory", "array"):  # socket.recv_fds needs `array`, and may import it late
+        importlib.import_module(name, __package__)
 
 
 def _start_holding(watch: Watch) -> Callable[[], bool]:
