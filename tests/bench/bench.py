@@ -31,6 +31,7 @@ from bench import (
     place,
     planner,
     repairs,
+    short_watchdog,
     storage,
     swarm,
     vms,
@@ -223,10 +224,8 @@ PARTS = {
     "clean-stop": Part("the steps of a takeover after a clean stop of the master", staged(clean_stop)),
     "list": Part("`corolistener -l` against corosync-quorumtool", staged(listing)),
     "vms/kill": Part("the steps of a VM's failover", lambda b: vms.kills(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
-    "vms/moves": Part(
-        "30 lost VMs, and live migrations", lambda b: vms.moves(b.turns(vms.MANY_ROUNDS), b.quick, b.progress), WITH_VMS
-    ),
-    "vms/suspend": Part("10 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
+    "vms/moves": Part("30 lost VMs, and live migrations", lambda b: vms.moves(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
+    "vms/suspend": Part("30 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/idle": Part("a daemon with 100 VMs at rest", lambda b: vms.idle(b.idle_s, b.quick, b.progress), WITH_VMS),
     "state": Part(
         "the copy of UEFI variables and TPM state",
@@ -238,6 +237,11 @@ PARTS = {
         f"storage/{kind}": Part(f"a VM's failover on {title}", partial(stored, kind), (rack.cannot,))
         for kind, title in storage.KINDS.items()
     },
+    "storage/short": Part(
+        "the README's recipe with a watchdog of 5 s",
+        lambda b: short_watchdog.figures(b.turns(storage.ROUNDS), b.progress),
+        (rack.cannot,),
+    ),
     "xapi": Part("xapi's query, and the time until a host is dead", lambda b: xapi.figures(b.rounds, b.quick, b.progress)),
     "install": Part("the installation on Debian hosts", lambda b: install.figures(b.turns(install.ROUNDS), b.progress)),
     "clients": Part("messages through ports, 1,200 clients", lambda b: clients.figures(b.rounds or 5, b.quick, b.progress)),

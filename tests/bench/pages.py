@@ -7,7 +7,7 @@ from pathlib import Path
 
 from lab.machine import CHECKOUT
 
-from bench import place, storage
+from bench import place, storage, vms
 from bench.figures import Row
 from bench.peers import (
     CPU,
@@ -51,6 +51,9 @@ HEADLINES = (VM, KILL, MEMORY)
 GOALS = (
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
+    ("vms/moves", vms.AGAINST_VIRSH),
+    ("vms/suspend", vms.SUSPENDED),
+    ("vms/suspend", vms.SUSPENDED_BUSY),
 )
 OTHERS = (
     ("vms/kill", "node killed, token 1000: SIGKILL → its VM runs elsewhere"),

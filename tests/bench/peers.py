@@ -4,7 +4,6 @@ docs/performance.md has the method.
 """
 
 import contextlib
-import os
 import statistics
 import subprocess
 import time
@@ -14,7 +13,7 @@ from typing import TypeVar
 
 from lab.cluster import TUNED, LabError
 
-from bench import cost, pacemaker
+from bench import busy, cost, pacemaker
 from bench.contenders import (
     Contender,
     Corolistener,
@@ -43,8 +42,6 @@ TARGETS = {
     f"{MEMORY}: {OURS}": 70,
     f"{FALSE.format(seconds=LOAD_S)}: {OURS}": 0,
 }
-BURNER = ("sh", "-c", "while :; do :; done")
-BURNERS_PER_CORE = 4
 
 
 class Match:
@@ -193,14 +190,10 @@ def load(quick: bool, progress: Progress) -> Iterator[Figure]:
 
 def loaded(contenders: Sequence[Contender], seconds: int) -> Iterator[Figure]:
     """Keep all processors busy, and count the takeovers and corosync's new rings."""
-    cores = len(os.sched_getaffinity(0))
     with contextlib.ExitStack() as stack:
         counters = [stack.enter_context(each.watched()) for each in contenders]
         before = [each.rings() for each in contenders]
-        # Each loop ends by itself, even if this process is killed.
-        argv = ["timeout", str(seconds), *BURNER]
-        for _ in range(BURNERS_PER_CORE * cores):
-            stack.callback(stack.enter_context(subprocess.Popen(argv, start_new_session=True)).terminate)
+        stack.enter_context(busy.processors(seconds))
         time.sleep(seconds)
         taken, after = [count() for count in counters], [each.rings() for each in contenders]
     names = [each.name for each in contenders]

@@ -69,9 +69,9 @@ def test_every_figure_about_vms_has_its_shape() -> None:
     names = (
         "node killed, token 1000: SIGKILL → its VM runs elsewhere",
         "node killed, tuned: SIGKILL → its VM runs elsewhere",
-        "4 VMs lost: proof → libvirt has defined the first",
-        "4 VMs lost: corolistener : libvirt alone",
-        "link cut: own first callback → last of 10 VMs suspended",
+        "30 VMs lost: proof → libvirt has defined the first",
+        "30 VMs lost: proof → all run : the same starts by virsh",
+        "link cut: end of the lease → 30 VMs suspended, under full load",
     )
     have_shape(("vms",), names)
 

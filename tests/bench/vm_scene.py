@@ -54,10 +54,12 @@ class Rescue:
 class VmWorld(Vms):
     """Three nodes with VMs and the daemon's default durations. The faults happen to n3, which is never master."""
 
-    def __init__(self, fencing: dict[str, Any] | None = None, disk: dict[str, Any] | None = None, **timers: Any) -> None:
+    def __init__(
+        self, fencing: dict[str, Any] | None = None, disk: dict[str, Any] | None = None, hook: bool = False, **timers: Any
+    ) -> None:
+        """`hook` installs libvirt's hook. It would also add to Pacemaker's times."""
         vms, more = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False}, {"disk": disk} if disk else {}
-        # Without libvirt's hook, which would also add to libvirt's own times and to Pacemaker's.
-        super().__init__(timers=timers, hook=False, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
+        super().__init__(timers=timers, hook=hook, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
         self._serial = itertools.count(1)
 
     def __enter__(self) -> Self:
@@ -83,7 +85,7 @@ class VmWorld(Vms):
         for name in names:
             self.cluster.storage.create_image(name)
             node.path(f"/tmp/{name}.xml").write_text(self.xml_of(name))
-        libvirt_own.on("start", PARALLEL, {node: names})
+        libvirt_own.on("start", 4 * PARALLEL, {node: names})
         self.cared_for(*names)
         return names
 
@@ -95,12 +97,6 @@ class VmWorld(Vms):
             image = node.path(f"{OWN}/{name}.img")
             image.write_bytes(guest.image())
             node.path(f"/tmp/{name}.xml").write_text(domain_xml(name, f"{OWN}/{name}.img"))
-        return names
-
-    def started_apart(self, node: Node, count: int) -> tuple[str, ...]:
-        """Start `count` new VMs on a node that the cluster does not manage."""
-        names = self.apart(node, count)
-        libvirt_own.on("start", PARALLEL, {node: names})
         return names
 
     def clear(self) -> None:
@@ -206,14 +202,6 @@ class VmWorld(Vms):
 
         wait_for(so, "all nodes have joined", LIMIT_S, 0.2)
 
-    def own_starts(self, spread: Sequence[int]) -> int:
-        """Return the ns that libvirt alone needs to start as many VMs on each node: from the first call until all run."""
-        nodes = self.cluster.nodes[:2]
-        where = {node: self.apart(node, count) for node, count in zip(nodes, spread, strict=True)}
-        names = [name for some in where.values() for name in some]
-        began, _ = libvirt_own.on("start", PARALLEL, where)
-        return self.all_are(names, "running", began, lambda _: True)[-1] - began
-
     # -- a link is cut
 
     def cut_off(self, names: Sequence[str]) -> tuple[int, tuple[int, ...]]:
@@ -235,15 +223,6 @@ class VmWorld(Vms):
         self.whole(n1)
         del self.power.manner[3]
         return told[0], suspended
-
-    def own_suspends(self, names: Sequence[str]) -> int:
-        """Return the ns that libvirt alone needs to suspend these VMs on n3 at once: first call to last VM paused."""
-        n3 = self.cluster.node(3)
-        time.sleep(REST_S)
-        began, _ = libvirt_own.on("suspend", len(names), {n3: names})
-        last = self.all_are(names, "paused", began, lambda name: name == n3.name)[-1]
-        libvirt_own.on("resume", len(names), {n3: names})
-        return last - began
 
 
 def _least(found: Iterable[int]) -> int | None:

@@ -11,16 +11,22 @@ from lab.node import Node
 from lab.stories import status
 from lab.waiting import wait_for
 
-from bench import cost
+from bench import busy, cost, plain_hosts
 from bench.figures import Figure
 from bench.stamps import MS
-from bench.vm_scene import LIMIT_S, PARALLEL, Rescue, VmWorld
+from bench.vm_scene import LIMIT_S, Rescue, VmWorld
+from corolistener.core.model.config import Timing
 
 ORDINARY = {"token": 1000, "coefficient": 0}
 PROFILES = {"token 1000": ORDINARY, "tuned": TUNED}
 REACH_S = {"token 1000": 4.5, "tuned": 1.0}
-ROUNDS, MANY_ROUNDS = 5, 3
-LOST, QUICK_LOST, CUT, IDLE_VMS = 30, 4, 10, 100
+ROUNDS = 5
+MANY = 30
+IDLE_VMS = 100
+ALL_RUN = f"{MANY} VMs lost: proof → all run"
+AGAINST_VIRSH = f"{ALL_RUN} : the same starts by virsh"
+SUSPENDED = f"link cut: end of the lease → {MANY} VMs suspended"
+SUSPENDED_BUSY = f"{SUSPENDED}, under full load"
 REST_S = 20.0
 HYPERVISOR = "guests interpreted by QEMU (TCG)"
 KILL_NOTE = (
@@ -30,16 +36,6 @@ KILL_NOTE = (
     " the VM counts as corolistener's); libvirt's event that the VM has started suspended; QEMU's timestamp of the first"
     " instruction. An interval is negative if an event was received late, or if the daemon reacted to the node leaving the"
     " group before the quorum callback."
-)
-MANY_NOTE = (
-    "Lost VMs: from the master's line `proven` to QEMU's timestamp of the last VM's first instruction. For comparison,"
-    " libvirt-python alone defines, creates (suspended) and resumes the same number of VMs on each of the same two nodes,"
-    f" {PARALLEL} at a time, timed from the first call."
-)
-CUT_NOTE = (
-    "Link cut: from the node's first line `lease-ended` or `quorum-lost`, which has the time of corosync's callback, to QEMU's"
-    " timestamp of the last stop. For comparison, ten threads suspend ten unmanaged VMs on that node in parallel, timed from"
-    " the first call to the last stop."
 )
 MIGRATION_NOTE = "Live migration: between libvirt's events `suspended` and `resumed`, received by a process on the target."
 IDLE_NOTE = "The 100 VMs use libvirt's test hypervisor. It runs inside the daemon's process, so the figures include it."
@@ -66,17 +62,21 @@ def kills(rounds: int, progress: Progress) -> Iterator[Figure]:
             yield from killed(vm_world, name, rounds, progress)
 
 
-def moves(rounds: int, quick: bool, progress: Progress) -> Iterator[Figure]:
+def moves(rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure the loss of a node with many VMs, and live migrations."""
-    with VmWorld(**ORDINARY) as vm_world:
-        yield from many_lost(vm_world, QUICK_LOST if quick else LOST, rounds, progress)
-        yield from migrated(vm_world, 2 * rounds, progress)
+    with VmWorld(hook=True, **ORDINARY) as vm_world:
+        yield from many_lost(vm_world, rounds, progress)
+        yield from migrated(vm_world, rounds, progress)
 
 
 def suspends(rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure how soon a node without quorum has suspended its VMs."""
-    with VmWorld(**ORDINARY) as vm_world:
-        yield from cut(vm_world, rounds, progress)
+    """Measure how soon a node without quorum has suspended its VMs. docs/performance.md has the method."""
+    with VmWorld(hook=True, **ORDINARY) as vm_world:
+        names = vm_world.populate(vm_world.node(3), MANY)
+        yield cut(SUSPENDED, vm_world, names, rounds, progress)
+        with busy.processors(rounds * LIMIT_S):
+            loaded = cut(SUSPENDED_BUSY, vm_world, names, rounds, progress)
+        yield loaded
 
 
 def killed(vm_world: VmWorld, profile: str, rounds: int, progress: Progress) -> Iterator[Figure]:
@@ -100,23 +100,24 @@ def killed(vm_world: VmWorld, profile: str, rounds: int, progress: Progress) -> 
         yield Figure(name, "ms", tuple(part(each) / MS for each in found), median=goal, note=KILL_NOTE)
 
 
-def many_lost(vm_world: VmWorld, lost: int, rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure the loss of a node with many VMs, and libvirt's own time for the same starts."""
-    found, own = list[Rescue](), list[int]()
-    for number in range(1, rounds + 1):
-        found.append(vm_world.rescued(lost))
-        vm_world.clear()
-        own.append(vm_world.own_starts(found[-1].spread))
-        ours = found[-1].running[-1] - found[-1].proven
-        progress(f"vms: {lost} lost, {number}/{rounds}: {ours / MS:.0f} ms, libvirt alone {own[-1] / MS:.0f} ms")
-        vm_world.back()
-    times = [each.running[-1] - each.proven for each in found]
-    first = tuple((each.told - each.proven) / MS for each in found)
-    yield Figure(f"{lost} VMs lost: proof → libvirt has defined the first", "ms", first, median=50, note=KILL_NOTE)
-    yield Figure(f"{lost} VMs lost: proof → all of them run", "ms", tuple(each / MS for each in times), note=MANY_NOTE)
-    yield Figure(f"{lost} VMs, libvirt's own time for the same starts", "ms", tuple(each / MS for each in own), note=MANY_NOTE)
-    ratios = tuple(ours / its for ours, its in zip(times, own, strict=True))
-    yield Figure(f"{lost} VMs lost: corolistener : libvirt alone", "×", ratios, median=1.15, note=MANY_NOTE)
+def many_lost(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
+    """Measure the loss of a node with many VMs, and the same starts by virsh. docs/performance.md has the method."""
+    first = []
+    ours = []
+    plain = []
+    with plain_hosts.pair() as hosts:
+        for number in range(1, rounds + 1):
+            rescue = vm_world.rescued(MANY)
+            vm_world.clear()
+            first.append((rescue.told - rescue.proven) / MS)
+            ours.append((rescue.running[-1] - rescue.proven) / MS)
+            plain.append(hosts.starts(rescue.spread) / MS)
+            progress(f"vms: {MANY} lost, {number}/{rounds}: {ours[-1]:.0f} ms, virsh {plain[-1]:.0f} ms")
+            vm_world.back()
+    yield Figure(f"{MANY} VMs lost: proof → libvirt has defined the first", "ms", tuple(first), median=50, note=KILL_NOTE)
+    yield Figure(ALL_RUN, "ms", tuple(ours))
+    yield Figure(f"{MANY} starts by virsh", "ms", tuple(plain))
+    yield Figure(AGAINST_VIRSH, "×", tuple(mine / its for mine, its in zip(ours, plain, strict=True)), median=1.2)
 
 
 def migrated(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
@@ -128,21 +129,14 @@ def migrated(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Fig
     yield Figure("live migration: the VM has arrived → it is resumed", "ms", pauses, median=50, note=MIGRATION_NOTE)
 
 
-def cut(vm_world: VmWorld, rounds: int, progress: Progress) -> Iterator[Figure]:
-    """Measure ten VMs on a node whose link is cut, and ten others that libvirt alone suspends."""
-    n3 = vm_world.cluster.node(3)
-    others = vm_world.started_apart(n3, CUT)
-    names = vm_world.populate(n3, CUT)
-    ours, own = list[float](), list[float]()
+def cut(title: str, vm_world: VmWorld, names: Sequence[str], rounds: int, progress: Progress) -> Figure:
+    """Cut the link of the node that has these VMs, once in each round. The goal is the default grace."""
+    taken = []
     for number in range(1, rounds + 1):
         lost, suspended = vm_world.cut_off(names)
-        ours.append((suspended[-1] - lost) / MS)
-        own.append(vm_world.own_suspends(others) / MS)
-        progress(f"vms: cut {number}/{rounds}: {ours[-1]:.1f} ms, libvirt alone {own[-1]:.1f} ms")
-    yield Figure(f"link cut: own first callback → last of {CUT} VMs suspended", "ms", tuple(ours), median=100, note=CUT_NOTE)
-    yield Figure(f"{CUT} VMs, libvirt's own time to suspend them at once", "ms", tuple(own), note=CUT_NOTE)
-    ratios = tuple(mine / its for mine, its in zip(ours, own, strict=True))
-    yield Figure(f"{CUT} VMs suspended: corolistener : libvirt alone", "×", ratios, note=CUT_NOTE)
+        taken.append((suspended[-1] - lost) / MS)
+        progress(f"{title}, {number}/{rounds}: {taken[-1]:.0f} ms")
+    return Figure(title, "ms", tuple(taken), most=Timing().grace_ms)
 
 
 def idle(seconds: float, quick: bool, progress: Progress) -> Iterator[Figure]:

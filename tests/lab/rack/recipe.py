@@ -25,6 +25,7 @@ class Recipe(Rack):
         self, package: Path | None = None, export: str = "rw,sync,no_root_squash", nodes: int = 2, nas: type[Nfs] = Nfs
     ) -> None:
         super().__init__("nfs4", nodes)
+        self.short_watchdog_ms = 10_000
         self._nas = nas
         self._package = package
         self._export = export
@@ -97,7 +98,7 @@ class Recipe(Rack):
         def ready() -> bool:
             status = self.ask("status")
             timeouts = {node["watchdog_ms"] for node in status.get("nodes", [])}
-            return timeouts == {10_000} and status.get("arbiter", {}).get("state", "ready") == "ready"
+            return timeouts == {self.short_watchdog_ms} and status.get("arbiter", {}).get("state", "ready") == "ready"
 
         self.wait_for(ready, "the watchdogs have the short timeout")
 
