@@ -167,7 +167,7 @@ class Fencing:
     witness: Annotated[Literal["off", "ping"], LIVE | SAME] = "off"
     witness_hold_ms: Annotated[int, kinds.milliseconds(1000, 3_600_000), LIVE | SAME] = 30_000
     watchdog_module: Annotated[str | None, kinds.MODULE, STOP] = None
-    isolation_watchdog_ms: Annotated[int | None, kinds.milliseconds(8000, 600_000), LIVE] = None
+    isolation_watchdog_ms: Annotated[int | None, kinds.milliseconds(5000, 600_000), LIVE] = None
     hold_s: Annotated[int | None, kinds.whole(0, 2_592_000), LIVE] = None
 
 

@@ -7,6 +7,7 @@ from gate import few
 
 from corolistener.core.vms.isolation import stages
 from corolistener.sim.checkers.rule import Violated
+from corolistener.sim.world import isolations
 from corolistener.sim.world.storage import Path
 
 from .test_sequences import PAIR, THREE, Hosts
@@ -67,6 +68,16 @@ def test_the_ring_is_away_while_a_vm_cannot_be_suspended(options, outage, off):
     hosts = Isolating(THREE, options)
     hosts.play("hang n2 vm-suspend", "cut n1 | n2 | n3", f"advance {outage}", "heal", "advance 15s")
     assert hosts.off() == off
+
+
+@pytest.mark.parametrize(("timeout", "drain_ms"), [("5s", 3000), ("6s", 4000)])
+def test_a_shorter_watchdog_outlasts_the_wait_for_queued_packets(monkeypatch, timeout, drain_ms):
+    monkeypatch.setattr(isolations, "DRAIN_MS", (drain_ms, drain_ms, drain_ms))
+    hosts = Isolating(PAIR, f"isolation={timeout}")
+    hosts.unplug()
+    hosts.play("advance 25s")
+    assert hosts.status(1)["isolation"]["state"] == "isolated"
+    assert not hosts.off()
 
 
 def test_vms_wait_for_the_lease_if_the_server_refuses_the_report():

@@ -176,6 +176,8 @@ REST = "nodes = [2]\nprogram = 'x'\n"
         ('[service]\nhook = "/x"\nunit = "y"', "FILE:3: service.unit: expected either hook or unit, found both"),
         ('[control]\ngroup = "no-such-group"', "FILE:2: control.group: expected a group of this machine"),
         ("[fencing]\nrestart_ms = 10000", "FILE:2: restart_ms 10000 must be less than watchdog_timeout_ms 10000"),
+        ("[fencing]\nisolation_watchdog_ms = 5000", "FILE:2: restart_ms 5000 must be less than isolation_watchdog_ms 5000"),
+        ("[fencing]\nisolation_watchdog_ms = 4999", "FILE:2: fencing.isolation_watchdog_ms: expected"),
         ("[cluod]\nip = 1", "FILE:1: unknown table [cluod]; did you mean 'cloud'?"),
         ("cloud = 1", "FILE:1: cloud is a table: write [cloud]"),
         ("[cloud]\nadress = 1", "FILE:2: unknown key 'adress' in [cloud]"),

@@ -20,6 +20,12 @@ GAIN = (
     " server suits it (FreeBSD and TrueNAS CORE do not). Once all nodes run a release after 0.4.0:"
     f" `corolistener settings set fencing.isolation_watchdog_ms={SHORT_MS}`"
 )
+AMPLE_MS = 8000
+"""A shorter watchdog leaves little or no reserve after the slowest isolation (core/vms/isolation/stages)."""
+TIGHT = (
+    f"with isolation_watchdog_ms below {AMPLE_MS}, an outage of the switch may reset a node, because an isolation can take more"
+    " than 5 s; 0.4.0 and 0.4.1 refuse such a value, so raise it before a downgrade"
+)
 COURTESY = "it keeps the locks of a silent client beyond its lease, as Linux does since 5.19"
 JOB = "while libvirt cannot suspend a VM, as during an internal snapshot"
 EXCEPTION = (
@@ -55,6 +61,8 @@ def _isolation(found: Found) -> Iterator[Finding]:
     elif found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow":
         usual = seconds(settings.fencing.watchdog_timeout_ms)
         yield Finding(NOTE, TOPIC, f"this node's watchdog keeps its timeout of {usual}: {found.status['isolation']['why']}")
+    elif settings.fencing.isolation_watchdog_ms < AMPLE_MS:
+        yield Finding(NOTE, TOPIC, TIGHT)
 
 
 def watchdog_ms_of(found: Found) -> int:

@@ -34,8 +34,8 @@ def nas(tmp_path, monkeypatch):
         yield made
 
 
-def told(state):
-    found = Found(SETTINGS, None, None, None, {"isolation": {"state": state, "why": ""}})
+def told(state, settings=SETTINGS):
+    found = Found(settings, None, None, None, {"isolation": {"state": state, "why": ""}})
     return "\n".join(each.text for each in outages.findings(found, Timing()))
 
 
@@ -63,6 +63,13 @@ def test_no_end_of_locks_is_promised_if_the_heartbeat_disk_is_elsewhere(nas):
 def test_a_first_node_that_cannot_isolate_promises_no_end_of_locks(nas):
     assert "a survivor then ends its locks" in told("ready")
     assert "a survivor" not in told("slow")
+
+
+def test_the_price_of_the_shortest_watchdog_is_named(nas):
+    shortest = replace(SETTINGS, fencing=replace(SETTINGS.fencing, isolation_watchdog_ms=5000))
+    assert "an outage of the switch may reset a node" in told("ready", shortest)
+    assert outages.TIGHT not in told("slow", shortest)
+    assert outages.TIGHT not in told("ready")
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root for a port below 1024")
