@@ -215,7 +215,21 @@ def test_a_program_that_was_removed_stops_nobody_elses_vm(hook: Path, root: Path
     status, words = called(hook, WEB, *STARTS[0], **environment)
     assert status == 1
     assert words.startswith(f"corolistener: {WEB} does not start here: it is in the cluster's care, and")
-    assert words.endswith("run `corolistener hooks install` again\n")
+    assert "run `corolistener hooks install` again" in words
+
+
+@pytest.mark.parametrize("broken", ["daemon", "python", "package"])
+def test_the_refusal_names_a_command_that_allows_the_start(hook: Path, root: Path, broken: str) -> None:
+    (root / "bad/corolistener").mkdir(parents=True)
+    (root / "bad/corolistener/__init__.py").write_text("def (")
+    environments = {"python": {"COROLISTENER_PYTHON": "/nowhere"}, "package": {"COROLISTENER_PACKAGE": f"{root}/bad"}}
+    environment = environments.get(broken, {})
+    status, words = called(hook, WEB, *STARTS[0], **environment)
+    assert (status, words.count("\n")) == (1, 1)
+    assert "runs twice" in words
+    subprocess.run(["sh", "-c", *re.findall("`(truncate .*?)`", words)], check=True)
+    assert called(hook, WEB, *STARTS[0], **environment) == (0, "")
+    assert called(hook, WEB, *STARTS[0], COROLISTENER_PYTHON="/bin/false") == (0, "")
 
 
 def test_the_shipped_one_works_where_it_lies(root: Path, daemon: Told) -> None:
