@@ -11,7 +11,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "No daemon of the job {{ $labels.job }} can be reached"
+          summary: "No daemon of the job {{ $labels.job }} can be reached. Its VMs may be held: repair the daemon, do not reboot"
           runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#there-are-no-metrics
 
       - alert: CorolistenerDaemonUnreachable
@@ -33,8 +33,16 @@ groups:
           summary: "{{ $labels.cluster }} has the problem {{ $labels.code }}"
           runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#problems
 
+      - alert: CorolistenerNodeHeld
+        expr: max by (cluster, node) (corolistener_node_held) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "The VMs on {{ $labels.node }} of {{ $labels.cluster }} run unattended: repair the daemon, do not reboot"
+          runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#the-daemon-is-dead-hangs-or-cannot-start
+
       - alert: CorolistenerNoQuorum
-        expr: max by (cluster) (corolistener_lease_valid) == 0
+        expr: max by (cluster) (corolistener_lease_valid) == 0 unless on (cluster) corolistener_problems{code="on-hold"} > 0
         for: 30s
         labels: {severity: critical}
         annotations:
@@ -45,6 +53,7 @@ groups:
         expr: |
           max by (cluster, node) (corolistener_node_member) == 0
           unless on (cluster, node) corolistener_node_maintenance == 1
+          unless on (cluster, node) corolistener_node_held == 1
         for: 30s
         labels: {severity: critical}
         annotations:

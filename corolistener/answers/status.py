@@ -43,6 +43,7 @@ class Node(TypedDict):
     unable: Annotated[str | None, "With the code cannot-serve: the reason, as text."]
     fences: Annotated[list[int] | None, "The nodes that this node can fence. Null if unknown."]
     watchdog_ms: Annotated[int | None, "Timeout of the node's watchdog. 0: it uses no watchdog. Null if unknown."]
+    held: NotRequired[Annotated[bool, "True if the node has no working daemon, and its VMs run on; else missing."]]
     disk: NotRequired[Annotated[str, "What the heartbeat disk shows. Missing without a disk.", "text.render.ON_DISK"]]
     disk_error: NotRequired[Annotated[str, "For the node that answers: why it cannot use the disk. Missing if it can."]]
     disk_beat_ms: NotRequired[Annotated[int, "For the node that answers: how long its last beat on the disk took."]]
@@ -305,6 +306,13 @@ class Isolation(TypedDict):
     why: Annotated[str, "For slow and resetting: the reason, as text. Otherwise empty."]
 
 
+class LastReset(TypedDict):
+    """A reset of this node by its watchdog."""
+
+    at: Annotated[str, "The time, in UTC (ISO 8601). Empty if it is unknown."]
+    why: Annotated[str, "The reason.", "text.hold_text.RESETS"]
+
+
 class DrillResult(TypedDict):
     """The last drill of one means of a node."""
 
@@ -367,6 +375,8 @@ class Status(TypedDict):
     watchdog: NotRequired[Annotated[Watchdog, "An older daemon does not report it."]]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]
     reset_ms: NotRequired[Annotated[int, "Time until the watchdog has reset this node, in milliseconds. Missing if it is fed."]]
+    last_reset: NotRequired[Annotated[LastReset, "Missing unless the watchdog is known to have ended the last boot."]]
+    hold: NotRequired[Annotated[str, "The hold of this node. Missing if it is switched off.", "text.hold_text.OWN"]]
     xapi: NotRequired[Annotated[str, "The stage of this host. Only in xapi mode.", "text.render.XAPI"]]
     xapi_diskless: NotRequired[Annotated[bool, "True if xapi's state file has no room for a heartbeat disk; else missing."]]
     xapi_unchecked: NotRequired[Annotated[str, "Why this host cannot run the health check of xapi. Missing if it can."]]

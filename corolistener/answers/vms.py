@@ -124,7 +124,7 @@ class Vm(Wishes):
     to: Annotated[int | None, "Id of the node that the VM is moving to. Null if the VM is not moving."]
     live: Annotated[bool, "True: the VM moves by live migration. False: it is shut down and started on the target node."]
     on: Annotated[bool, "Whether the VM should run."]
-    state: Annotated[str, "running, suspended, starting, none (no instance), in-doubt, or lost (its node is lost)."]
+    state: Annotated[str, "running, suspended, starting, none (no instance), in-doubt, or lost or held (as its node is)."]
     pause: Annotated[str, "Why the VM is suspended. Empty if it is not, or the reason is unknown.", "text.vm_text.PAUSES"]
     frozen: Annotated[str, "Why the cluster makes no decisions about the VM, or an empty string."]
     owed: Annotated[bool, "True if the VM should be running, but no node is starting it."]

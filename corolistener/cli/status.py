@@ -13,7 +13,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.diagnosis.problems import diagnosed, well_duties
-from corolistener.text import database_text, render, vm_text, watchdog_text
+from corolistener.text import database_text, hold_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import one_line
 
 LABEL = vm_text.LABEL
@@ -57,6 +57,8 @@ def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     node, lease, names = status["node"], status["lease"], vm_text.names_of(status["nodes"])
     yield "version", _version(status)
     yield "node", f"{node['name'] or 'no name'}, id {node['id']}, {node['address']}"
+    if reset := status.get("last_reset"):
+        yield "last reset", hold_text.reset(reset["at"], reset["why"])
     yield "cluster", f"{status['cluster']}, " + ("quorate" if status["quorate"] else "NOT quorate")
     yield from _membership(status)
     yield "ring", f"{status['ring'] or 'none'}, epoch {status['epoch'] or 'none'}"
@@ -68,6 +70,8 @@ def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield "lease", f"valid for {render.duration(lease['ms_left'])}" if lease["valid"] else "none"
     if "watchdog" in status:
         yield "watchdog", watchdog_text.line(status["watchdog"])
+    if "hold" in status:
+        yield "hold", render.word(hold_text.OWN, status["hold"])
     if doing := render.word(render.PHASE, status["phase"]):
         yield "doing", doing
     yield "cloud IP", _cloud_ip(status["address"])
@@ -195,6 +199,8 @@ def nodes(status: Status) -> Iterator[str]:
     rows = [("node", "name", "address", "status", "role", "priority", "config", "")]
     for node in status["nodes"]:
         why = "; ".join(render.obstacle(node, code) for code in node["why"])
+        if node.get("held"):
+            why = f"it {hold_text.HELD}"
         version = "-" if node["config_version"] is None else str(node["config_version"])
         names = (str(node["id"]), node["name"] or "-", node["ip"], node["status"], node["role"])
         rows.append((*names, str(node["priority"]), version, why))

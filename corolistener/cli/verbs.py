@@ -5,6 +5,7 @@ Each error is printed as one line on stderr. Exit status: 0 success, 1 refused o
 """
 
 import argparse
+import contextlib
 import errno
 import importlib
 import keyword
@@ -126,7 +127,27 @@ def _understood(args: argparse.Namespace) -> int:
     if args.verb not in VERBS:
         complain(f"unknown verb {args.verb!r}" + (nearest(args.verb, LISTED) or f"; {OVERVIEW}"))
         return EX_USAGE
+    if args.verb == "status":
+        return _status(args)
     return _verb(args.verb, args.rest, args.config)
+
+
+def _status(args: argparse.Namespace) -> int:
+    """Run `status`. If that fails, also say what is known without a daemon."""
+    try:
+        return _verb(args.verb, args.rest, args.config)
+    except OSError:
+        raise  # the output has failed, not the daemon
+    except Exception as error:  # a bad update can raise anything
+        if isinstance(error, CorolistenerError):
+            complain(error)
+        with contextlib.suppress(Exception):  # the first error is the one to repair
+            from corolistener.cli.common import daemonless
+
+            _, config = listing.wanted(args.rest) or (False, None)  # the verb's own parser may be broken
+            for line in daemonless.lines(config or args.config):
+                complain(line)
+        raise
 
 
 def _list(args: argparse.Namespace) -> int:

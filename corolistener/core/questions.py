@@ -36,7 +36,8 @@ from corolistener.core.status.situation import Failure, Situation, boot_of, harm
 from corolistener.core.status.vm_changes import Sources, sources_of
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms import start_check
-from corolistener.core.vms.watchdog import retiming
+from corolistener.core.vms.watchdog import feeding, needs, retiming
+from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.core.xapi import room as xapi_room
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -87,6 +88,24 @@ class Questions:
     def retimes(self) -> bool:
         """Whether the watchdog is about to get another timeout."""
         return self.state.lease.ends is not None and retiming.retimes(self.state)
+
+    @property
+    def fed_at(self) -> int:
+        """When this process last fed the watchdog; 0 if it has not."""
+        return self.state.watchdog.fed_at
+
+    @property
+    def armed_ms(self) -> int:
+        """The timeout of the watchdog; 0 if it is absent or stopped."""
+        dog = self.state.watchdog
+        return 0 if dog.closed or dog.device is DeviceState.STOPPED else dog.timeout_ms
+
+    def why_starving(self, now: Instant) -> str:
+        """Return why this node does not feed its watchdog, or ''. That looks at every VM."""
+        if self.broken is not None:
+            return "broken"
+        need = needs.of(feeding.facts(self.state, now))
+        return need.value if isinstance(need, needs.Starve) else ""
 
     @property
     def surveys_links(self) -> bool:

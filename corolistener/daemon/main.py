@@ -153,6 +153,7 @@ async def _live(
     (shell := _Shell(path, node, operators, shutdown)).catch_signals(early)
     _go_before_others(log)
     history.start()
+    history.resets.start(node.vms.watchdog.rounds)
     # Save the settings after the connection task has started: the watchdog is already armed, so a slow disk must not delay
     # getting the lease.
     if wrong is None:
@@ -180,6 +181,7 @@ async def _live(
 def _serve(operators: Operators, sessions: Sessions, history: History) -> Callable[[], dict[str, Coroutine[Any, Any, None]]]:
     """Register the verbs. The returned function makes the background coroutines that belong to them."""
     node = operators.node
+    operators.last_reset = lambda: history.resets.last
     sessions.serve(operators)
     sessions.serve(SettingsRequests(operators))
     sessions.serve(Measurements(node, history.waiting, now))

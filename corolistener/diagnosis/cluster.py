@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
-from corolistener.text import arming_text, health_text, render
+from corolistener.text import arming_text, health_text, hold_text, render
 
 
 @rule("daemon-broken", ERROR, local=True)
@@ -12,6 +12,33 @@ def _daemon_broken(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["mode"] == "broken":
         text = "this daemon has stopped making decisions: an invariant was violated"
         yield Fault(text, "restart it, and report the journal that it has saved", answers["node"]["id"])
+
+
+@rule("node-held", ERROR, local=True)
+def _node_held(answers: Answers, names: Names) -> Iterator[Fault]:
+    """The keeper hears a held node, so this is current without a lease too."""
+    for node in hold_text.held(answers):
+        yield Fault(f"{names(node)} {hold_text.HELD}", hold_text.remedy(names.word(node), answers["lease"]["valid"]), node)
+
+
+@rule("on-hold", ERROR, local=True)
+def _on_hold(answers: Answers, names: Names) -> Iterator[Fault]:
+    if _is_on_hold(answers):
+        text = "this node has no lease, because too few daemons work: its VMs run on, but none is started or fails over"
+        yield Fault(text, f"on {names.listed(hold_text.held(answers))}, {hold_text.REPAIR}", answers["node"]["id"])
+
+
+def _is_on_hold(answers: Answers) -> bool:
+    """A daemon that restarts uses its hold for a moment too."""
+    return answers.get("hold") == "holds" and bool(hold_text.held(answers))
+
+
+@rule("hold-unconfirmed", WARNING, local=True)
+def _hold_unconfirmed(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers.get("hold") == "unconfirmed":
+        node = answers["node"]["id"]
+        text = f"the VMs of {names(node)} would not outlive its daemon: the keepers do not confirm its hold"
+        yield Fault(text, "see `systemctl status corolistener-keeper` on every node", node)
 
 
 @rule("panic", ERROR)
@@ -28,7 +55,7 @@ def _disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("no-quorum", ERROR, local=True)
 def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["quorate"]:
+    if answers["quorate"] or _is_on_hold(answers):
         return
     text = "this node has no quorum: it can neither be master nor run VMs"
     info = answers.get("info")
@@ -40,7 +67,7 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("cannot-go-on-alone", ERROR, local=True)
 def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
-    if render.wait_left(answers) is None:
+    if render.wait_left(answers) is None and not hold_text.held(answers):
         for line in render.alone(answers):
             yield Fault(line, "bring the other nodes back if you can")
 
@@ -50,6 +77,8 @@ def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
     """A verdict that the rules about the quorum, a half and a lost node's VMs do not show."""
     verdict = answers.get("verdict")
     if verdict is None or verdict["state"] != "needs-operator" or not answers["quorate"] or answers["alone"]:
+        return
+    if verdict["why"] == "held" or _is_on_hold(answers):
         return
     if verdict["why"] != "no-proof" or not answers["owed"]:
         yield Fault(f"the members cannot take over: {verdict['text']}", "waiting does not end that")
@@ -98,7 +127,7 @@ def _no_master(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("ledger-closed", ERROR)
 def _ledger_closed(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["ledger"]["waits"]:
+    if answers["ledger"]["waits"] and not hold_text.held(answers):  # to force it open could run the held VMs twice
         remedy = "start the absent nodes; `corolistener recover --ledger` forces it open with the available data"
         yield Fault(f"the ledger is not open: {answers['ledger']['waits']}", remedy)
 
@@ -131,7 +160,7 @@ def _xapi_disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("no-lease", WARNING, local=True)
 def _no_lease(answers: Answers, names: Names) -> Iterator[Fault]:
-    if answers["quorate"] and not answers["lease"]["valid"]:
+    if answers["quorate"] and not answers["lease"]["valid"] and not _is_on_hold(answers):
         text = "this node has no lease: no quorum has confirmed it lately, so what it shows may be outdated"
         yield Fault(text, "if that lasts, look for an overloaded host or network", answers["node"]["id"])
 

@@ -9,6 +9,7 @@ from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.rule import NOTE
 from corolistener.history.alerts import NEVER, STARTING, Due
 from corolistener.history.memory import Findings
+from corolistener.text import hold_text
 from corolistener.wire.notices import ANNOUNCES, PROBLEM
 
 OF_ABSENCE = {
@@ -89,7 +90,7 @@ class Lasting:
 
     def look(self, status: Diagnosed, now: int, delay_ms: int) -> None:
         """Renew `due`."""
-        self._all_seen |= not _absent(status)
+        self._all_seen |= _absent(status) <= set(hold_text.held(status))
         if not self._knows(status, now, delay_ms):
             self._watched = {key: each for key, each in self._watched.items() if each.due}
             self.due = {}

@@ -5,12 +5,15 @@ from collections.abc import Iterator
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
-from corolistener.text import node_text, render, vm_text, why_text
+from corolistener.text import hold_text, node_text, render, vm_text, why_text
 
 
 def _unproven(answers: Answers) -> list[Debt]:
     """Return the lost nodes whose VMs wait for a proof. Without a quorum, it may be this node that is lost."""
-    return [debt for debt in answers["owed"] if debt["proof"] is None] if answers["quorate"] else []
+    if not answers["quorate"]:
+        return []
+    held = hold_text.held(answers)
+    return [debt for debt in answers["owed"] if debt["proof"] is None and debt["node"] not in held]
 
 
 @rule("reset-coming", ERROR, local=True)
@@ -79,7 +82,7 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
     unproven = {debt["node"] for debt in _unproven(answers)}
     for node in answers["nodes"]:
         starting = node["id"] == answers["node"]["id"] and node["status"] == "joined"
-        if node["member"] or starting or node["id"] in unproven:
+        if node["member"] or starting or node.get("held") or node["id"] in unproven:
             continue
         details = [f"it {why_text.missing(node).replace(': ', ', so ')}"]
         if answers["quorate"] and node["id"] in proofs:
@@ -93,7 +96,7 @@ def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
 def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
     awaits = answers["info"]["awaits"] if "info" in answers else {}
     for node in answers["nodes"]:
-        if "disallowed" in node["why"]:
+        if "disallowed" in node["why"] and answers.get("hold") != "holds":
             remedy = render.word(render.AWAITS, awaits.get(str(node["id"]), "verdict"))
             yield Fault(f"{names(node['id'])} is disallowed: {render.WHY['disallowed']}", remedy, node["id"])
 

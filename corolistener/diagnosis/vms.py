@@ -9,7 +9,7 @@ from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
 from corolistener.history.overview import waits
-from corolistener.text import render, vm_text
+from corolistener.text import hold_text, render, vm_text
 
 LIST = "see `corolistener vm list`"
 NODES_MOST = 3
@@ -20,6 +20,7 @@ CODES = {
     "starting": "vms-starting",
     "suspended": "vms-suspended",
     "unplaced": "vms-suspended",
+    "held": "node-held",
     "in-doubt": "vms-in-doubt",
     "troubled": "vms-troubled",
     "unkept": "vms-unprotected",
@@ -127,8 +128,9 @@ def _single_losses(answers: Answers) -> list[Loss]:
 
 @rule("failover-blocked", WARNING)
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
+    held = names.listed(hold_text.held(answers))
     for each in obstacles(answers, names):
-        yield Fault(f"a failover is not certain: {each.text}", each.remedy)
+        yield Fault(f"a failover is not certain: {each.text}", f"repair the daemon on {held} first" if held else each.remedy)
 
 
 def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:

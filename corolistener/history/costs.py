@@ -78,7 +78,7 @@ def unattended(steps: Sequence[Step]) -> set[int]:
     """Return the nodes that have lost only their daemon: they are still in the ring, and their VMs may well run."""
     found = set[int]()
     for _, row in steps:
-        if row["code"] in ("absent", "vacated"):
+        if row["code"] in ("absent", "vacated", "node-held"):
             found.add(int(row["fields"]["node"]))
         elif row["code"] == "proven":
             found.discard(int(row["fields"]["node"]))

@@ -36,6 +36,7 @@ MILESTONES = (
         "vm-started",
         "absent",
         "vacated",
+        "node-held",
     ),
     *("address-held", "database-taken", "service-started", "vm-placed", "vm-owed", "vm-suspended", "vm-resumed"),
 )

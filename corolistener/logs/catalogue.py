@@ -63,6 +63,12 @@ HISTORY: dict[str, Entry] = {
         "`corolistener incident last` shows what all nodes saw.",
         fields=("at", "warnings", "incident", "why"),
     ),
+    "watchdog-reset": Entry(
+        WARNING,
+        "The watchdog has reset this node before this boot.",
+        "`corolistener status` on this node explains the reason, and `corolistener incident last` shows what all nodes saw.",
+        fields=("at", "why"),
+    ),
     "last-words-not-written": Entry(
         WARNING,
         "The reason for a possible reset of this node, or its open incidents, cannot be saved.",

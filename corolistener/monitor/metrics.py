@@ -24,7 +24,7 @@ from corolistener.errors import RequestRefused
 from corolistener.history.incidents import RING_LINK, STORAGE, UPLINK
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import POLL_S, Snapshot, Watcher
-from corolistener.text import health_text, render, vm_text
+from corolistener.text import health_text, hold_text, render, vm_text
 
 PREFIX, MIB = "corolistener_", 1 << 20
 GAUGES = {
@@ -39,6 +39,7 @@ GAUGES = {
     "votes_expected": ("node", "Expected votes."),
     "votes_needed": ("node", "Votes that a quorum needs."),
     "problems": ("code level", "Problems that this node shows. Without a quorum and a lease, only its own."),
+    "node_held": ("node", "Whether the node's VMs run on without a working daemon. Reported without a lease too."),
     # the cluster
     "panic": ("", "Whether an operator has stopped all decisions about VMs by a panic."),
     "disarmed": ("", "Whether an operator has disarmed the cluster, so that no VM is protected."),
@@ -78,7 +79,7 @@ HISTOGRAMS = {
     "vm_downtime_seconds": "Downtimes of VMs in the recent incidents.",
 }
 BOUNDS_S = (0.5, 1, 2, 3, 5, 7.5, 10, 15, 30, 60, 120, 300, 900, 3600)
-STATES = ("running", "starting", "suspended", "in-doubt", "lost", "down", "off")
+STATES = ("running", "starting", "suspended", "in-doubt", "held", "lost", "down", "off")
 REASONS = (*render.NOT_STARTED, "starting", "suspended", "in-doubt", "down")
 BEATS = {"moves": True, "runs-vms": True, "released": True, "still": False, "no-path": False, "unreadable": False}
 EARLIER, SPREAD_S, RETRY_S = 20, 0.25, 60.0
@@ -138,6 +139,7 @@ class Metrics(Collector):
             return
         yield from _gauges(cluster, _own(snapshot, status, me))
         yield from _gauges(cluster, _problems(snapshot, status))
+        yield from _gauges(cluster, _held(status, names))
         yield from _of_process(snapshot, status, {"cluster": cluster, "node": me})
         if _agreed(status):
             yield from _gauges(cluster, (*_cluster(status), *_nodes(status, names), *_database(status, names)))
@@ -226,6 +228,13 @@ def _own(snapshot: Snapshot, status: Status, me: str) -> Iterator[Sample]:
         yield "votes_needed", [me], info["quorum"]
 
 
+def _held(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
+    """A node without a lease still hears held nodes, but cannot know that the others are not held."""
+    for node in status["nodes"]:
+        if "held" in node or _agreed(status):
+            yield "node_held", [names[node["id"]]], "held" in node
+
+
 def _problems(snapshot: Snapshot, status: Status) -> Iterator[Sample]:
     found = Counter(each["code"] for each in snapshot.diagnosed(status)["problems"])
     return (("problems", [code, rule.level], found[code]) for code, rule in RULES.items() if rule.local or _agreed(status))
@@ -254,6 +263,7 @@ def _cluster(status: Status) -> Iterator[Sample]:
 
 def _nodes(status: Status, names: Mapping[int, str]) -> Iterator[Sample]:
     health, unproven = status["health"], {each["node"] for each in status["owed"] if each["proof"] is None}
+    unproven.difference_update(hold_text.held(status))
     failures = {
         "node_ring_links_down": Counter(node for each in health["links"] for node in (each["node"], each["other"])),
         "node_uplinks_down": Counter(each["node"] for each in health["uplinks"]),
@@ -294,7 +304,8 @@ def _vms(snapshot: Snapshot) -> Iterator[Sample]:
     ages = snapshot.statistics["waiting_ms"] if snapshot.statistics is not None else {}
     waiting = defaultdict[str, list[int]](list, {reason: [] for reason in REASONS})
     for vm in filter(waits, snapshot.vms.values()):
-        waiting[vm["why"] or vm_text.state(vm)].append(ages.get(vm["name"], 0))
+        if vm["state"] != "held":
+            waiting[vm["why"] or vm_text.state(vm)].append(ages.get(vm["name"], 0))
     for reason, waited_ms in waiting.items():
         yield "vms_waiting", [reason], len(waited_ms)
         yield "vms_waiting_longest_seconds", [reason], max(waited_ms, default=0) / 1000

@@ -83,7 +83,9 @@ class Picture:
                 bar = self._bar(0, proof["ms"], render.duration(max(0, proof["ms"]) + 50))
                 lanes.append(Lane(vm_text.called(self._names, node), [bar], "until the proof", node=True))
             else:
-                lanes.append(Lane(vm_text.called(self._names, node), [self._bar(0, None, "lost")], node=True))
+                held = any(each["code"] == "node-held" and each["fields"]["node"] == str(node) for each in report["timeline"])
+                bar = self._bar(0, None, "held" if held else "lost")
+                lanes.append(Lane(vm_text.called(self._names, node), [bar], node=True))
         return lanes
 
     def _manager(self, periods: list[Downtime]) -> list[Lane]:

@@ -165,6 +165,7 @@ GAPS = {
     "not-known-yet": "it is not known yet whether the VMs could start on NODES",
     "panic": "no VM would be restarted, because the cluster is in a panic",
     "no-master": "the service would stay down, because no node that is left (NODES) could run it as master",
+    "hold-ends": "the hold of NODES would end, and a watchdog would stop the VMs there too",
 }
 """What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
 GAP_REMEDIES = {
@@ -191,6 +192,7 @@ GAP_REMEDIES = {
     "not-known-yet": "ask again in a few seconds",
     "panic": "run `corolistener recover`",
     "no-master": "`corolistener status` says why",
+    "hold-ends": "repair the daemon on NODES first",
 }
 CLOSED = {
     "left": "it is not here",

@@ -6,7 +6,7 @@ from corolistener.answers.status import Node
 from corolistener.answers.vms import Balance, Carrier, Gap, Placement, Plan, Refusal, Vm, VmList
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import explained
-from corolistener.text import render
+from corolistener.text import hold_text, render
 from corolistener.wire.control.arguments import one_line
 
 LABEL = 14
@@ -83,6 +83,8 @@ MOVES = {
 
 def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     """Yield a description of each problem of a VM. If the VM is moving to another node, describe that too."""
+    if vm["state"] == "held":
+        yield hold_text.OF_VM
     if pause := vm["pause"]:
         yield f"suspended: {PAUSES.get(pause, pause)}"
     if problem := vm["storage_problem"]:

@@ -7,11 +7,13 @@ from corolistener.answers.vms import Candidate, Plan, Vm
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
 from corolistener.history.overview import NodeFacts
-from corolistener.text import render, vm_text
+from corolistener.text import hold_text, render, vm_text
 
 
 def missing(node: Node) -> str:
     """Return the reason why this node is not a member; '' for a member."""
+    if node.get("held"):
+        return hold_text.HELD
     if node["status"] != "joined":
         return "is not in corosync's ring: it is off, cut off, or its corosync does not run"
     return "" if node["member"] else "is in corosync's ring, but its corolistener does not run"

@@ -18,6 +18,7 @@ ARBITER = {"why": "the disk hangs", "holders": [], "without": []}
 PANIC = {"reason": "a drill", "evidence": "", "at": "2026-01-01T00:00:00Z"}
 DEBT = {"node": 3, "vms": 1, "proof": None, "agent_waits_ms": 1000, "proof_ms": 2000, "agent_said": "no route"}
 FINDING = {"node": 3, "subject": "web", "text": "/srv/vms/web.qcow2: it cannot be opened"}
+HELD = {"nodes.2.member": False, "nodes.2.held": True}
 AWAY = {"nodes.2.member": False, "nodes.2.status": "left"}
 
 
@@ -41,6 +42,9 @@ def vms(kind, **keys):
 
 EXAMPLES = {
     "daemon-broken": {"mode": "broken"},
+    "node-held": HELD,
+    "on-hold": HELD | {"hold": "holds", "lease.valid": False},
+    "hold-unconfirmed": {"hold": "unconfirmed"},
     "panic": {"panic": PANIC},
     "disarmed": {"panic": PANIC | {"disarmed_by": "root"}},
     "no-quorum": {"quorate": False},

@@ -27,7 +27,7 @@ from corolistener.settings.schema import Settings
 from .examples import EXAMPLES, answers
 
 INFORMATION = {
-    "": "version protocol uptime_ms cluster role phase acting ring epoch config file service locks watchdog",
+    "": "version protocol uptime_ms cluster role phase acting ring epoch config file service locks watchdog last_reset",
     "node": "name address",
     "lease": "ms_left duration_ms",
     "nodes": "ip role priority replication config_version eligible fences watchdog_ms disk_beat_ms",

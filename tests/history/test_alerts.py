@@ -290,3 +290,12 @@ def test_old_incidents_are_sent_neither_after_a_long_stop_nor_to_a_new_receiver(
     _, box = alone(lambda now: due, 5)
     box.configure(["mail", "webhook"], ["1.0"])
     assert list(box.tick(due, 9000)) == []
+
+
+def test_a_held_node_is_sent_as_a_problem_and_its_vms_do_not_wait(cluster):
+    assert notices.VMS_WAIT not in cluster.run("daemon-kill n1", "advance 120s")
+    assert [job.subjects for _, _, job in cluster.sent if job.topic == notices.PROBLEM] == [("node-held 1 n1",)]
+
+
+def test_the_last_daemon_sends_without_a_lease(cluster):
+    assert cluster.run("daemon-kill n1", "daemon-kill n2", "advance 120s") == [notices.NO_QUORUM]

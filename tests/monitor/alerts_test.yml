@@ -33,6 +33,23 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples: []
 
+  - name: a node is held, and then too few daemons are left for a lease
+    interval: 1m
+    input_series:
+      - {values: 0 1x9, series: 'corolistener_node_held{job="corolistener", instance="a", cluster="c", node="n3"}'}
+      - {values: 1 0x3 stale, series: 'corolistener_node_member{job="corolistener", instance="a", cluster="c", node="n3"}'}
+      - {values: 1x4 0x5, series: 'corolistener_lease_valid{job="corolistener", instance="a", cluster="c", node="n1"}'}
+      - {values: 0x4 1x5, series: 'corolistener_problems{job="corolistener", instance="a", cluster="c", code="on-hold", level="error"}'}
+    promql_expr_test:
+      - eval_time: 3m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="CorolistenerNodeHeld", alertstate="firing", severity="critical", cluster="c", node="n3"}'}
+      - eval_time: 9m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="CorolistenerNodeHeld", alertstate="firing", severity="critical", cluster="c", node="n3"}'}
+
   - name: a node is cut off, and Prometheus still reaches it
     interval: 1m
     input_series:

@@ -17,7 +17,7 @@ from corolistener.core.protocol import commands
 from corolistener.errors import ConfigError, RequestRefused
 from corolistener.settings import last_good, schema, words
 from corolistener.settings.schema import Settings
-from corolistener.text import render, vm_text
+from corolistener.text import hold_text, render, vm_text
 from corolistener.wire.control import older
 from corolistener.wire.control.frames import CLIENT, DIGITS_MOST
 
@@ -158,9 +158,11 @@ def _session(config: str | None, open_session: Callable[[str], Client]) -> Clien
 
 
 def tell_panic(status: Status) -> None:
-    """Print a line on stderr if the cluster is in panic mode, or disarmed."""
+    """Print a line on stderr if the cluster is in panic mode or disarmed, and one for each held node."""
     if status["panic"]:
         complain(render.panic(status["panic"]))
+    for node in hold_text.held(status):
+        complain(f"{vm_text.names_of(status['nodes'])[node]} {hold_text.HELD}; {hold_text.REPAIR}")
 
 
 def head_listing(config: str | None) -> None:

@@ -3,6 +3,7 @@
 The other nodes are asked for their events, so the answer is the same on every node."""
 
 import argparse
+import heapq
 import json
 import re
 from collections.abc import Iterator, Sequence
@@ -29,7 +30,7 @@ from corolistener.history.incidents import (
     key_of,
     timeline,
 )
-from corolistener.text import incident_text, render, vm_text
+from corolistener.text import hold_text, incident_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
 
 SPARE_MS = 5000
@@ -169,9 +170,11 @@ def _report(stores: Stores, every: list[Incident], at: int) -> answers.Report:
     ]
     lost = _transactions(stores, incident, every)
     missing += _unknown(incident, steps, lost, stores.names)
+    holds = [(ms, f"{vm_text.called(stores.names, node)} {hold_text.HELD}") for node, ms in _held(steps).items()]
+    summary = heapq.merge(_summary(incident, steps, stores.names), sorted(holds), key=lambda each: each[0])
     return {
         **_heading(every, at),
-        "summary": [{"ms": ms, "text": text} for ms, text in _summary(incident, steps, stores.names)],
+        "summary": [{"ms": ms, "text": text} for ms, text in summary],
         "vms": [
             {
                 "vm": it.vm,
@@ -196,12 +199,17 @@ def _report(stores: Stores, every: list[Incident], at: int) -> answers.Report:
     }
 
 
+def _held(steps: list[Step]) -> dict[int, int]:
+    """Return the held nodes, each with the time at which a member first logged that."""
+    return {int(row["fields"]["node"]): ms for ms, row in reversed(steps) if row["code"] == "node-held"}
+
+
 def _unknown(incident: Incident, steps: list[Step], lost: costs.Transactions | None, names: dict[int, str]) -> Iterator[str]:
     """Yield what the events do not show, although all stores may have answered."""
     silent = {node for each in incident.witnesses if each.kind == NODES for node in each.nodes}
     for node in sorted(silent - {each.by for each in incident.marks} - {each["node"] for each in incident.words}):
         yield f"{vm_text.called(names, node)} has no record of its own failure, so the cause is not known"
-    for node in sorted(costs.unattended(steps) & silent) if incident.ms is None else ():
+    for node in sorted((costs.unattended(steps) & silent) - _held(steps).keys()) if incident.ms is None else ():
         yield f"{vm_text.called(names, node)} is up without a daemon, so it is not known whether its VMs run"
     if lost is not None:
         least = f"; other nodes have counted {lost.counted}" * bool(lost.counted)

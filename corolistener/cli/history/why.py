@@ -18,7 +18,7 @@ from corolistener.cli.history.stores import Stores
 from corolistener.core.protocol import commands
 from corolistener.errors import RequestRefused
 from corolistener.history.overview import ClusterFacts, NodeFacts, overview
-from corolistener.text import database_text, health_text, render, vm_text, why_text
+from corolistener.text import database_text, health_text, hold_text, render, vm_text, why_text
 from corolistener.text.history_text import when
 from corolistener.wire.control import older
 from corolistener.wire.control.arguments import one_line
@@ -122,6 +122,8 @@ def _vm(args: argparse.Namespace, facts: Facts) -> Iterator[str]:
         yield from why_past.last_placement(args.config, args.at, found)
         return
     yield vm_text.standing(found, names)
+    if found["state"] == "held":
+        yield hold_text.remedy(commands.node_word(found["node"], names))
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
     elif args.at is None:
@@ -185,10 +187,13 @@ def _failures(facts: Facts, node: int) -> Iterator[str]:
 
 
 def _absence(facts: Facts, node: NodeFacts) -> Iterator[str]:
+    names = vm_text.names_of(facts.nodes)
+    if node.get("held"):
+        yield hold_text.remedy(commands.node_word(node["id"], names))
+        return
     if not facts.cluster["quorate"]:
         yield render.NO_QUORUM
         return
-    names = vm_text.names_of(facts.nodes)
     yield from why_text.proof(node, names)
     if node["owed"] and not node["proof"] and not facts.alone:  # that line has the time, or the command that helps
         yield why_text.confirm(node["id"], names)

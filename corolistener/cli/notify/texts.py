@@ -18,7 +18,7 @@ from corolistener.diagnosis.problems import diagnosed, sentence
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import started
-from corolistener.text import database_text, render, vm_text
+from corolistener.text import database_text, hold_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
 from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, PROBLEM, PROBLEM_OVER, REPLICATION, VMS_WAIT, Job
 from corolistener.wire.pull import TEXT_MOST
@@ -114,10 +114,14 @@ def _quorum(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
         status = daemon.status()
     names, me = vm_text.names_of(status["nodes"]), status["node"]["id"]
     here = [names[each["id"]] for each in status["nodes"] if each["member"] or each["id"] == me]
-    yield f"no quorum on {vm_text.enumerated(here, 5)}"
-    stopped = "the service does" if render.disarmed(status) else "the service and the managed VMs do"
+    if held := [names[node] for node in hold_text.held(status)]:
+        yield f"error: no working daemon on {vm_text.enumerated(held, 5)}; {hold_text.REPAIR}"
+    else:
+        yield f"no quorum on {vm_text.enumerated(here, 5)}"
+    vms_run = render.disarmed(status) or status.get("hold") == "holds"
+    stopped = "the service does" if vms_run else "the service and the managed VMs do"
     yield f"No quorum or no lease on {vm_text.enumerated(here)}: {stopped} not run there."
-    if len(here) < len(names):
+    if len(here) < len(names) and not held:
         yield "If the other nodes have a quorum, they go on."
 
 

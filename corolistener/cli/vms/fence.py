@@ -10,14 +10,14 @@ from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.text import render, vm_text
+from corolistener.text import hold_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
 
 
 def arguments(parser: Parser) -> None:
     """Add the arguments NODE, --confirm, --test, --yes."""
     one = parser.add_mutually_exclusive_group(required=True)
-    one.add_argument("node", metavar="NODE", nargs="?", help="id or name of the lost node to switch off with its fence agents")
+    one.add_argument("node", metavar="NODE", nargs="?", help="the lost node to switch off, or the held node to give up")
     confirm = one.add_argument(
         "--confirm", metavar="NODE", help="confirm that this node is off or was reset; to stop its VMs is not enough"
     )
@@ -112,8 +112,13 @@ def _test(config: str | None, node: str) -> int:
 
 def _fence(args: argparse.Namespace, node: int) -> int:
     name = vm_text.called(session.node_names(args.config), node)
+    with session.reader(args.config) as daemon:
+        held = node in hold_text.held(daemon.status())
     session.request(args.config, "fence", {"node": node})
-    print(f"the fence agents of {name} are being tried", flush=True)
+    if held:
+        print(f"the hold of {name} is being ended: its fence agent or its watchdog stops the host", flush=True)
+    else:
+        print(f"the fence agents of {name} are being tried", flush=True)
 
     def look(daemon: Client) -> Seen:
         status = daemon.status()

@@ -1,6 +1,6 @@
 """The sentences about a verdict, for the log, for refusals and for `status`. Only a lasting state gets an advice."""
 
-from corolistener.core.fencing import side
+from corolistener.core.fencing import holds, side
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
 from corolistener.core.membership import presence, votes
@@ -46,6 +46,8 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
     absent = [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
     overrule = f"`corolistener recover --without {presence.argument(s, *sorted({*absent, *found.nodes}))}`"
     unknown = f"{names} may have gone on alone; start it, or if it is off and stays off, run {overrule}"
+    if held := [node for node in absent if holds.may_go_on(s, node) or holds.is_held(s, node, s.pace.last_step)]:
+        unknown = f"the VMs of {presence.listed(s, held)} may run without a daemon; repair the daemon, do not reboot"
     unvoted = s.quorum.exclusive and not s.quorum.device
     return {
         Need.COROSYNC: "corosync does not run with this cluster's corosync.conf; run `corolistener check`",

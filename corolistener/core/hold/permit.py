@@ -60,6 +60,8 @@ def proceed(s: MastershipScope, now: Instant) -> None:
         serves_until=_serves_until(s),
         watchdog_ms=0 if s.watchdog.stopped else s.watchdog.timeout_ms,
     )
+    if granted and (hold.permit is None or not hold.permit.granted):
+        hold.granted_at = now
     if permit != hold.permit:
         hold.permit = permit
         s.out.do_first(SetPermit(permit))

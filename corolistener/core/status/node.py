@@ -3,6 +3,7 @@
 import corolistener
 from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
 from corolistener.core.fencing import agents, drill_results, proofs, schedule, side, side_text, start_grace, vm_witness
+from corolistener.core.hold import shown
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
 from corolistener.core.membership import cluster_identity, waiver
@@ -75,6 +76,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
     }
     if (arbiter := disk.arbiter_of(s, now)) is not None:
         status["arbiter"] = arbiter
+    shown.describe(s, status, now)
     describe_isolation(s, status, now)
     return status
 

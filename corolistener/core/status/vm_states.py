@@ -4,6 +4,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from corolistener.answers.vms import Lack
+from corolistener.core.hold.shown import held_nodes
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
 from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
@@ -31,6 +32,7 @@ class MemberReports:
     carriers: int = 0
     lacks: dict[NodeId, frozenset[str]] = field(default_factory=dict)
     present: frozenset[NodeId] = frozenset()
+    held: frozenset[NodeId] = frozenset()
     refused: dict[VmName, tuple[Refusal, ...]] | None = None
 
 
@@ -144,7 +146,7 @@ def bound_by(row: Placed, members: MemberReports, lacks: list[Lack]) -> str:
 
 
 def reports_about(s: StatusScope, names: set[VmName]) -> MemberReports:
-    members = MemberReports(present=frozenset(s.group.present))
+    members = MemberReports(present=frozenset(s.group.present), held=held_nodes(s))
     for node in sorted(members.present):
         peer = s.group.peers[node]
         for report in peer.inventory.instances:
@@ -173,6 +175,8 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     states = [report.state for report in reports]
     if VmState.RUNNING in states:
         return VmState.RUNNING.value
+    if row.on and row.node in members.held:
+        return IN_DOUBT if row.to else "held"
     if not present:
         return _state_without_node(s, row)
     if VmState.SUSPENDED in states:

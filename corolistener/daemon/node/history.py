@@ -10,6 +10,7 @@ from corolistener.answers.status import Status
 from corolistener.core.model.view import RingId
 from corolistener.core.protocol.actions import FeedWatchdog
 from corolistener.daemon.node.last_words import LastWords
+from corolistener.daemon.node.resets import Resets
 from corolistener.daemon.process.clock import boot_id, now
 from corolistener.daemon.process.log import Log
 from corolistener.effects.store.last_words import WordsFile, load
@@ -45,6 +46,7 @@ class History:
         intake, boot = Path(settings.paths.run, INTAKE), boot_id()
         self._recorder = Recorder(place, limits, Origin(me, boot), log.say, intake) if place is not None else None
         self._log, self._words = log, LastWords(settings.paths.state, boot, log)
+        self.resets = Resets(settings.paths.run, settings.paths.state, log)
         self.waiting: dict[str, int] = {}
         """Since when each VM that should run has not run (history/chronicle)."""
         log.keep = self._keep
@@ -67,6 +69,7 @@ class History:
             if any(isinstance(action, FeedWatchdog) and action.until is not None for action in step.actions):
                 self._words.safe()
             try:
+                self.resets.stepped(pump.core, step.now)
                 if self._needed() and chronicle.stepped(step):
                     news.set()
             except Exception as error:  # noqa: BLE001 - an exception here would reach the pump and stop the core

@@ -19,7 +19,7 @@ from corolistener.answers.changes import (
     Recovery,
 )
 from corolistener.answers.programs import XapiReply
-from corolistener.answers.status import Status, Table
+from corolistener.answers.status import LastReset, Status, Table
 from corolistener.answers.vms import Accepted, Balance, Failover, Layout, MayStart, Plan, Vms
 from corolistener.core.model.config import ConfigId, called
 from corolistener.core.model.edits import Change, RemoveNode, RevertTo
@@ -105,6 +105,7 @@ class Operators:
         self.unmanaged: Callable[[], Iterable[tuple[str, str]]] = tuple
         self.edit: Callable[[VmName, Policy], Awaitable[None]] | None = None
         self.guarded: Guarded | None = None
+        self.last_reset: Callable[[], LastReset | None] = lambda: None
         self._numbers = itertools.count(1)
         self._waiting: dict[int, tuple[asyncio.Future[Answer], Progress]] = {}
         node.answered = self._answered
@@ -119,6 +120,8 @@ class Operators:
         status["unusable"] = self.node.unusable or None
         if self.guarded is not None and self.guarded.silent is not None:
             status["hook"] = "silent" if self.guarded.silent else "called"
+        if reset := self.last_reset():
+            status["last_reset"] = reset
         return status
 
     # Questions

@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 WATCHDOGS = Path("/sys/class/watchdog")
+WDIOF_CARDRESET = 0x20
 FIRST = os.makedev(10, 130)
 """Device number of /dev/watchdog, the old name of the first watchdog."""
 
@@ -29,3 +30,9 @@ def text(path: Path) -> str | None:
         return path.read_text(encoding="ascii").strip()
     except OSError:
         return None
+
+
+def has_reset() -> bool:
+    """Return whether a driver reports that its watchdog has ended the last boot. softdog and others never do."""
+    found = (text(each) or "" for each in WATCHDOGS.glob("watchdog*/bootstatus"))
+    return any(each.isdecimal() and int(each) & WDIOF_CARDRESET for each in found)

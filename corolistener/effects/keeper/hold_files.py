@@ -11,7 +11,7 @@ import contextlib
 import json
 import os
 from functools import lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from corolistener.core.model.hold.records import NO_REPORT, HoldReport, Permit, Sighting, Voters
 from corolistener.core.model.quorum import Whole
@@ -26,10 +26,34 @@ BEATING = f"{FOLDER}/beating"
 """Locked by the one keeper that beats for this node."""
 FED = f"{FOLDER}/fed"
 """The time at which a keeper last fed the watchdog, for `files.read`."""
+FEEDING = f"{FOLDER}/feeding"
+LAST_RESET = f"{FOLDER}/last-reset"
 SLOT_BYTES = 16384
 READS_MOST = 5
 """Both slots look torn only if the reader overlaps both writes. After this number of reads, the file counts as damaged."""
 UNREADABLE = (ValueError, KeyError, TypeError, OverflowError)
+
+
+class Feeding(NamedTuple):
+    """The daemon's last feed of the watchdog. It only serves to announce and explain a reset.
+
+    - `timeout_ms`: 0 if no watchdog is armed. `rounds`: how often its timer may run out in that time.
+    - `starves`: why the daemon did not feed it at `starves_at`, or ''. `state`: the state directory.
+    """
+
+    fed_at: int
+    timeout_ms: int
+    rounds: int
+    state: str
+    starves: str = ""
+    starves_at: int = 0
+
+
+class Reset(NamedTuple):
+    """A reset by the watchdog, with the fields of `answers.status.LastReset`."""
+
+    at: str
+    why: str
 
 
 def write_permit(run: str, permit: Permit) -> None:
@@ -97,6 +121,35 @@ def write_report(run: str, report: HoldReport) -> None:
 def read_report(run: str) -> HoldReport:
     """Return the last report of a keeper of this boot, or NO_REPORT."""
     return _report(_read(run, REPORT))
+
+
+def write_feeding(run: str, feeding: Feeding) -> None:
+    """Raises OSError."""
+    _write(run, FEEDING, feeding._asdict())
+
+
+def read_feeding(run: str) -> Feeding | None:
+    """Return None as `read_permit` does."""
+    try:
+        fields = json.loads(_read(run, FEEDING))
+        feeding = Feeding(*(fields[name] for name in Feeding._fields))
+    except UNREADABLE:
+        return None
+    return None if taken_over(run) else feeding
+
+
+def write_last_reset(run: str, reset: Reset) -> None:
+    """Raises OSError."""
+    _write(run, LAST_RESET, reset._asdict())
+
+
+def read_last_reset(run: str) -> Reset | None:
+    """Return the reset that a daemon of this boot has logged."""
+    try:
+        fields = json.loads(_read(run, LAST_RESET))
+        return Reset(fields["at"], fields["why"])
+    except UNREADABLE:
+        return None
 
 
 def make_folder(run: str) -> None:

@@ -124,22 +124,24 @@ def load() -> None:
     sys.path.append("{}/lib/python{}.{}/site-packages".format(sys.executable.rpartition("/bin/")[0], *sys.version_info))
     if TOP.startswith("/usr/lib/"):
         sys.path.append("/usr/lib/python3/dist-packages")
-    for name in (".holding", ".memory", "array"):  # socket.recv_fds needs `array`, and may import it late
+    for name in (".holding", ".memory", ".resets", "array"):  # socket.recv_fds needs `array`, and may import it late
         importlib.import_module(name, __package__)
 
 
 def _start_holding(watch: Watch) -> Callable[[], bool]:
-    """Start the threads of the hold. The returned function tells whether a hold needs this keeper."""
+    """Start the threads of the hold. The returned function tells whether a hold or a coming reset needs this keeper."""
     try:
         load()
+        from corolistener.effects.keeper import resets
         from corolistener.effects.keeper.holding import Holding
 
         holding = Holding(watch.run, watch.serving)
         holding.start()
+        resets.Announcer(watch.run).start()
     except Exception as error:  # noqa: BLE001 - nothing may keep the keeper from ending the service
         say(f"cannot hold the VMs, and only keeps the service's deadline: {error!r}")
         return lambda: False
-    return lambda: files.now() < holding.needed_until
+    return lambda: files.now() < holding.needed_until or resets.may_come(watch.run)
 
 
 def _lock_memory() -> None:

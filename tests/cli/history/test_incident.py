@@ -316,3 +316,15 @@ def test_lost_transactions_are_counted_when_the_former_primary_is_back(typed: Ty
     reports = [told(typed, "show", each["id"]) for each in told(typed, "list")["incidents"]]
     assert [each["lost_transactions"] for each in reports] == [int(discarded["fields"]["transactions"]), 0]
     assert f"the database lost {discarded['fields']['transactions']} transactions" in reports[0]["text"]
+
+
+def test_a_held_node_is_an_open_incident_without_downtime(typed: Type, store: Path) -> None:
+    cluster = Chronicled(store, *SMALL)
+    cluster.play("daemon-kill n1", "advance 60s")
+    report = told(typed, "last")
+    assert (report["ms"], report["vms"]) == (None, [])
+    assert report["text"].count("node 1 is held") == 1
+    assert "not known whether its VMs run" not in report["text"]
+    cluster.play("daemon-start n1", "advance 30s")
+    report = told(typed, "last")
+    assert (report["ms"] > 60_000, report["vms"]) == (True, [])

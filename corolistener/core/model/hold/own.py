@@ -17,6 +17,7 @@ class OwnHold:
     - `recalled`: True once the ledger is read. Until then, the permit of the former process is the better one.
     - `announced`: True if this node's Hello says that it may hold.
     - `permit`: the last permit of this process. `lease_ends`: the lease from which it was made.
+    - `granted_at`: since when the permits grant the hold. Only `status` reads it.
     - `until`: until when the VMs that run here need no lease.
     """
 
@@ -24,6 +25,7 @@ class OwnHold:
     announced: bool = False
     report: HoldReport = NO_REPORT
     permit: Permit | None = None
+    granted_at: Instant = NEVER
     lease_ends: Instant | None = None
     until: Instant = NEVER
 

@@ -1,0 +1,60 @@
+"""What operators are told about holds (safety rule 49)."""
+
+from corolistener.answers.status import Status
+from corolistener.answers.vms import Gap
+from corolistener.core.fencing import holds
+from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model.levels import HOLD_SINCE
+from corolistener.ids import Instant, NodeId
+
+UNCONFIRMED_MS = 60_000
+"""How long a granted hold may lack its confirmation. After a boot or an upgrade, the keepers start at different times."""
+
+
+def held_nodes(s: MastershipScope) -> frozenset[NodeId]:
+    """Return the held nodes as of the last step. A node that was fenced a moment ago has a recent beat, and a proof."""
+    now = s.pace.last_step
+    found = {*holds.held(s, now), *_heard_lately(s, now)}
+    return frozenset(node for node in found if s.replica.ledger.proven(node) is None)
+
+
+def _heard_lately(s: MastershipScope, now: Instant) -> list[NodeId]:
+    """`holds.held` waits for a beat from after the daemon's loss. The VMs must not look lost in that second."""
+    recent = (each.node for each in s.hold.report.sightings if now < each.before + s.config.timing.lease_ms)
+    daemonless = (node for node in recent if node in s.group.ring_nodes and not s.group.includes(node))
+    return [node for node in daemonless if s.group.gone.get(node) == "lost"]
+
+
+def describe(s: MastershipScope, status: Status, now: Instant) -> None:
+    """Add this node's hold, and mark the held nodes. No timeout runs for them."""
+    if s.hold.announced:
+        status["hold"] = _own(s, now)
+    held = held_nodes(s)
+    for node in status["nodes"]:
+        if node["id"] in held:
+            node["held"] = True
+    for debt in status["owed"]:
+        if debt["node"] in held:
+            debt.pop("proof_ms", None)
+
+
+def _own(s: MastershipScope, now: Instant) -> str:
+    """Return a key of `text.hold_text.OWN`."""
+    hold = s.hold
+    if hold.covers(now):
+        return "ready" if s.lease.valid(now) else "holds"
+    if s.group.peers and s.group.level < HOLD_SINCE:
+        return "mixed"
+    if hold.permit is None or not hold.permit.granted:
+        return "none"
+    since = max(hold.granted_at, hold.report.until)
+    return "unconfirmed" if now >= since + UNCONFIRMED_MS else "waits"
+
+
+def gaps(s: MastershipScope, lost: frozenset[NodeId]) -> list[Gap]:
+    """Return the gap of the held nodes, if too few keepers would be left to confirm their holds."""
+    held = held_nodes(s) - lost
+    permit = s.hold.permit
+    if not held or permit is None or permit.voters.satisfied_by(set(s.group.ring_nodes) - lost):
+        return []
+    return [{"why": "hold-ends", "nodes": sorted(held)}]

@@ -1,0 +1,46 @@
+"""The sentences about holds and resets. `status` needs them when other modules are broken, so this one imports little."""
+
+from corolistener.answers.status import Status
+
+OWN = {
+    "ready": "ready: the VMs here would outlive this daemon",
+    "holds": "in use: the VMs here run on without a lease",
+    "waits": "the keepers have not confirmed it yet",
+    "unconfirmed": "the keepers do not confirm it",
+    "mixed": "none while a member runs a release without holds",
+    "none": "none: the VMs here depend on this daemon",
+}
+"""The text for each state of this node's hold (core/hold/shown)."""
+RESETS = {
+    "no-daemon": "no daemon worked, and the hold had ended or was off",
+    "broken": "the daemon had found a bug, and had stopped making decisions",
+    "drill": "a drill tested the reset",
+    "isolation": "the node was isolated, and had to discard the pending writes of its VMs",
+    "xapi": "the host had no lease in xapi mode, or had to fence itself",
+    "service": "the node had no lease, and could not confirm that its service had stopped",
+    "poison": "the node had not given its VMs up in time",
+    "vms": "the node had no lease, and could not confirm that its VMs had stopped",
+    "unknown": "the reason is not known; the kernel or the system disk may have hung",
+}
+"""The text for each reason of a past reset (effects/keeper/resets)."""
+HELD = "is held: its daemon does not work, and its VMs run on unattended"
+OF_VM = "its node has no working daemon; the VM runs on unattended"
+REPAIR = "repair the daemon, do not reboot"
+DANGER = "a reboot of another host or of the switch, or a restart of corosync, can reset a held host"
+
+
+def held(status: Status) -> list[int]:
+    """Return the held nodes."""
+    return [node["id"] for node in status["nodes"] if node.get("held")]
+
+
+def remedy(word: str, can_fence: bool = True) -> str:
+    """Return the advice about a held node. `word`: the node as an argument of a command."""
+    when = "" if can_fence else "once enough daemons work, "
+    return f"{REPAIR}: {DANGER}; {when}`corolistener fence {word}` gives its VMs up, and restarts them elsewhere"
+
+
+def reset(at: str, why: str) -> str:
+    """Describe the reset before this boot."""
+    when = f"at {at}" if at else "before this boot"
+    return f"the watchdog reset this host {when}: {RESETS.get(why, why)}"
