@@ -6,16 +6,28 @@ import os
 from corolistener.effects.fencing.holder_program import LOCK_USED_PAGES
 from corolistener.host import kernel
 
-USED = ("python", "libc.", "libc-", "ld-", "cpg", "libqb", "libffi")
-"""Parts of the names of the files whose code the keeper runs. libqb also maps several MB of libraries that it never calls."""
+USED = ("python", "libc.", "libc-", "libpthread", "ld-", "cpg", "libqb", "libffi")
+"""Parts of the names of the files whose code the keeper runs. Python and libqb link several MB of other libraries."""
+MADV_DONTNEED = 4
 
 
 def lock() -> None:
-    """Lock each page from its first use on, and read the rest of the code now. Raises OSError."""
+    """Lock the code that the keeper runs, and every other page from its next use on. Raises OSError."""
+    for start, length in _code(used=False):
+        kernel.call("madvise", start, length, MADV_DONTNEED)
     kernel.call("mlockall", LOCK_USED_PAGES)
+    for start, length in _code(used=True):
+        kernel.call("mlock", start, length)
+
+
+def _code(used: bool) -> list[tuple[ctypes.c_void_p, ctypes.c_size_t]]:
+    """Return the executable mappings of the files that match USED, or of the other files."""
+    found = []
     with open("/proc/self/maps", "rb") as maps:
-        mappings = [os.fsdecode(line).split() for line in maps]
-    for addresses, rights, *_, path in mappings:
-        if rights == "r-xp" and any(part in os.path.basename(path) for part in USED):
-            start, end = (int(each, 16) for each in addresses.split("-"))
-            kernel.call("mlock", ctypes.c_void_p(start), ctypes.c_size_t(end - start))
+        for line in maps:
+            addresses, rights, rest = os.fsdecode(line).split(maxsplit=2)
+            matches = any(part in os.path.basename(rest) for part in USED)
+            if rights == "r-xp" and "/" in rest and matches == used:
+                start, end = (int(each, 16) for each in addresses.split("-"))
+                found.append((ctypes.c_void_p(start), ctypes.c_size_t(end - start)))
+    return found
