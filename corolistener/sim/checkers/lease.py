@@ -31,6 +31,8 @@ class LeaseChecker(Rule):
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
             if without is None or ends is None or accounts.two_node(self.world) or self.world.machines[node].suspended:
                 continue
+            if ends <= daemon.now():
+                continue  # a stalled daemon keeps its expired lease, for which `time_of` returns the present
             (since, lease_ms), until = without, self.world.time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
                 return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
