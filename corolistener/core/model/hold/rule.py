@@ -17,6 +17,11 @@ from corolistener.core.model.hold.records import NEVER, NO_REPORT, Beat, HoldRep
 from corolistener.ids import Instant, NodeId
 
 UNCONFIRMED_MOST = 4
+MIXED_BEATS = 2
+"""An older daemon is certain after this many beats in a row. A newer daemon looks older for a moment while it exits."""
+MIXED_LEASES = 2
+"""For this many leases after that, the keeper confirms nothing, so all holds lapse. The older daemon may be stalled outside the
+ring, with its timeouts running."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +69,8 @@ class Hold:
         self._serves_until = report.serves_until
         self._around = Surroundings()
         self._beats = Listening()
+        self._mixed_beats = 0
+        self._mixed_until = NEVER
 
     def look(self, around: Surroundings) -> None:
         """Take the facts of this turn."""
@@ -100,7 +107,8 @@ class Hold:
         if permit is None or due is None or now < due:
             return None
         self._beats.next_at = Instant(now + permit.beat_ms)
-        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), permit.voters)
+        voters = Voters() if now < self._mixed_until else permit.voters
+        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters)
         return self._beats.in_flight
 
     def heard(self, node: NodeId, beat: Beat, now: Instant) -> None:
@@ -134,6 +142,9 @@ class Hold:
         beats = self._beats
         beats.in_flight = None
         beats.heard_upto = beat.sent_at
+        self._mixed_beats = self._mixed_beats + 1 if self._around.mixed else 0
+        if self._mixed_beats >= MIXED_BEATS:
+            self._mixed_until = Instant(now + MIXED_LEASES * self._lease_ms)
         if beat.holds and self._may_renew(now):
             beats.unconfirmed[beat.sent_at] = {}
         if len(beats.unconfirmed) > UNCONFIRMED_MOST:
@@ -152,7 +163,7 @@ class Hold:
 
     def _may_renew(self, now: Instant) -> bool:
         permit = self._around.permit
-        if permit is None or self._around.mixed or self._service_overruns(now):
+        if permit is None or self._around.mixed or now < self._mixed_until or self._service_overruns(now):
             return False
         if permit.most_ms is not None and now >= self._leased_until + permit.most_ms:
             return False

@@ -1,0 +1,108 @@
+"""The keeper's rule, as node 1 of three runs it."""
+
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.model.hold.records import Beat, Permit, Sighting, Voters
+from corolistener.core.model.hold.rule import Hold, Surroundings, confirming
+from corolistener.core.model.quorum import Whole
+
+THREE = Voters((Whole.of_votes({1: 1, 2: 1, 3: 1}, 0),))
+ONLY_3 = replace(THREE, without=(frozenset({1, 2}),))
+PERMIT = Permit(voters=THREE, lease_ms=5000, beat_ms=500, granted=True, leased_until=5000)
+RING = 8
+
+
+def beat(hold, at, confirmed_at=None, ring=RING):
+    hold.heard(1, hold.beat(at), at)
+    hold.heard(2, Beat(ring, 0, True, THREE), confirmed_at or at)
+
+
+@pytest.fixture
+def hold():
+    """A hold that lasts until 9000."""
+    made = Hold(1)
+    made.look(Surroundings(PERMIT))
+    made.new_ring(RING, 0)
+    beat(made, 4000)
+    return made
+
+
+def test_a_hold_counts_from_the_sending(hold):
+    beat(hold, 6000, confirmed_at=8000)
+    assert hold.feeds(10_999)
+    assert not hold.feeds(11_000)
+
+
+def test_a_lapsed_hold_resumes_only_by_a_lease(hold):
+    beat(hold, 8000, confirmed_at=9000)
+    beat(hold, 9500)
+    assert hold.report.until == 9000
+    hold.look(Surroundings(replace(PERMIT, leased_until=12_000)))
+    beat(hold, 10_000)
+    assert hold.report.until == 15_000
+
+
+def test_a_beat_of_another_ring_confirms_nothing(hold):
+    beat(hold, 6000, ring=4)
+    assert hold.report.until == 9000
+
+
+@pytest.mark.parametrize(
+    "around",
+    [
+        Surroundings(PERMIT, mixed=True),
+        Surroundings(replace(PERMIT, most_ms=1000)),
+        Surroundings(replace(PERMIT, serves_until=6000), serving=True),
+    ],
+)
+def test_what_prevents_a_renewal(hold, around):
+    hold.look(around)
+    beat(hold, 6000)
+    assert hold.report.until == 9000
+
+
+@pytest.mark.parametrize(("seen_at", "until"), [([4500], 11_000), ([4500, 5000], 9000)])
+def test_an_older_daemon_ends_the_hold_even_if_it_vanishes(hold, seen_at, until):
+    hold.look(Surroundings(PERMIT, mixed=True))
+    for at in seen_at:
+        beat(hold, at)
+    hold.look(Surroundings(PERMIT))
+    beat(hold, 6000)
+    assert hold.report.until == until
+
+
+def test_a_service_that_overruns_ends_the_feeds_at_once(hold):
+    hold.look(Surroundings(replace(PERMIT, serves_until=6000), serving=True))
+    assert hold.feeds(5999)
+    assert not hold.feeds(6000)
+
+
+def test_a_new_daemon_does_not_undo_a_revocation(hold):
+    hold.look(Surroundings(replace(PERMIT, granted=False)))
+    hold.look(Surroundings(replace(PERMIT, leased_until=0)))
+    beat(hold, 4500)
+    assert not hold.feeds(4500)
+
+
+def test_a_shorter_lease_shortens_the_hold(hold):
+    hold.look(Surroundings(replace(PERMIT, lease_ms=2000, leased_until=0)))
+    assert hold.feeds(5999)
+    assert not hold.feeds(6000)
+
+
+def test_a_sighting_brackets_the_making_of_a_beat(hold):
+    beat(hold, 6000, confirmed_at=6100)
+    assert hold.report.sightings == (Sighting(2, after=4000, before=6100),)
+
+
+def test_a_keeper_with_a_newer_permit_confirms_only_by_that_permit():
+    assert confirming({1: THREE, 2: ONLY_3}) == set()
+    assert confirming({1: THREE, 2: ONLY_3, 3: ONLY_3}) == {1, 2, 3}
+
+
+def test_the_vote_of_a_device_never_counts():
+    pair = Voters((Whole.of_votes({1: 1, 2: 1}, 1),))
+    assert confirming({1: pair}) == set()
+    assert confirming({1: pair, 2: pair}) == {1, 2}
