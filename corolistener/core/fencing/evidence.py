@@ -52,6 +52,7 @@ class ForeignHold:
 
     - `lease_ms`: how long a renewal lasts there.
     - `since`: the last moment at which it may have been renewed. That moves on while the hold is `renewable`.
+    - `in_ring`: the node is in this ring, and no older daemon keeps it from renewing.
     - `stalls_since`, `evict_at`: since when a move waits for the node, and when it may be evicted (core/fencing/hold_ending).
     """
 

@@ -42,11 +42,14 @@ def proceed(s: FencingScope, now: Instant) -> None:
 
 
 def _stands_still(s: FencingScope, row: Placed, held: NodeId) -> bool:
-    """Return whether a VM that moves from or to a held node may run nowhere."""
+    """Return whether a VM that moves from or to a held node may run nowhere, or keeps its source from shutting down."""
     if not row.to or not row.on or row.frozen:
         return False
     other = row.to if row.node == held else row.node
     if other not in s.group.peers:
+        return True
+    maintenance = s.replica.ledger.maintenance.get(other)
+    if other == row.node and maintenance is not None and maintenance.incarnation:
         return True
     report = member_reports.report_of(s, row.vm.name, other)
     state = None if report is None else report.state

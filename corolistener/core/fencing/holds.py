@@ -7,6 +7,7 @@ cannot renew it while this node has a lease. About a node in this ring, only thi
 from corolistener.core.fencing.evidence import ForeignHold
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
+from corolistener.core.model.config import ProofKind
 from corolistener.core.model.hold.own import may_hold
 from corolistener.core.model.hold.records import NEVER, Sighting
 from corolistener.core.model.levels import HOLD_SINCE
@@ -31,13 +32,16 @@ def follow(s: FencingScope, now: Instant) -> None:
 
 def _may_hold(s: FencingScope, node: NodeId) -> bool:
     known = s.replica.ledger.known.get(node)
-    return known is not None and may_hold(known) and s.quorum.exclusive and s.config.protocol >= HOLD_SINCE
+    if known is None or s.fencing.about(node, known.boot, (ProofKind.FAREWELL,)):
+        return False
+    return may_hold(known) and s.quorum.exclusive and s.config.protocol >= HOLD_SINCE
 
 
 def _follow(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
     """A hold that was not renewed for a lease never resumes. So a node that boots without a daemon delays no proof."""
     report = s.hold.report
-    in_ring = node in s.group.reached
+    mixed = bool(s.group.peers) and s.group.level < HOLD_SINCE
+    in_ring = node in s.group.reached and not mixed
     checked_upto = NEVER
     if hold.in_ring and not in_ring:
         hold.since = now
@@ -76,6 +80,8 @@ def is_held(s: FencingScope, node: NodeId, now: Instant) -> bool:
     If this node's keeper reports nothing, a hold cannot be ruled out, and counts too.
     """
     if presence.here(s, node) or node not in s.group.reached or not s.group.formed_once:
+        return False
+    if not _may_hold(s, node) or not (s.group.settled or node in s.fencing.gone):
         return False
     hold = s.fencing.holds.get(node)
     if hold is not None and hold.renewable and now > hold.since + 2 * (hold.lease_ms + s.config.timing.margin_ms):

@@ -26,7 +26,8 @@ def announce(s: MastershipScope) -> None:
     """Announce whether this node may hold. The hold begins only when the ledger has committed that."""
     wanted = s.config.vms.hold_ms != 0 and s.config.vms.hypervisor and s.config.xapi is None
     dropped = bool(s.group.peers) and s.group.level < DISARM_SINCE  # from the row, so that this node would never be admitted
-    announced = wanted and s.config.protocol >= HOLD_SINCE and not dropped
+    fences_itself = s.storages.fencing_since is not None  # the other nodes need not wait for the end of a hold then
+    announced = wanted and s.config.protocol >= HOLD_SINCE and not dropped and not fences_itself
     if announced != s.hold.announced:
         s.hold.announced = announced
         s.out.hello = True
@@ -88,12 +89,14 @@ def _allowed(s: MastershipScope, voters: Voters) -> bool:
         return False
     if s.group.peers and s.group.level < HOLD_SINCE:
         return False  # an older master would not wait
-    if s.drill.node == s.me or s.standing.aside or s.isolation.active:
+    if s.drill.node == s.me or s.isolation.active:
         return False  # this node may need its reset
     if s.disk.promise.since is not None:
         return False
     if not s.group.joined or s.group.ring.seq < s.hold.report.ring:
         return True  # the keeper knows the ring better than a daemon that starts, or wakes from a stall
+    if s.quorum.ring.seq >= s.group.ring.seq and not s.quorum.said and not s.quorum.without:
+        return False  # corosync may report that before the ring
     return voters.satisfied_by(s.group.reached)
 
 
