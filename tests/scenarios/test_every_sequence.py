@@ -1,11 +1,13 @@
 """Every short sequence of ordinary events ends well (testing.md#sequences). The gate plays a slice."""
 
 import pytest
-from sequences import events, memory, play, releases, sides
+from sequences import daemons, events, judge, memory, play, releases, sides
 
 DIVIDED_BY = 6
-SLICE = 1000
-"""The gate plays one of this many sequences."""
+SLICE = 2000
+"""The gate plays one of this many sequences of the soak."""
+DAEMON_SHARE = 11
+"""Of the sequences of three events that have a daemon event, the soak plays one of this many."""
 DRAWN = 400
 BATCH = 20
 ONCE_WRONG = [
@@ -33,10 +35,19 @@ ONCE_WRONG = [
 ]
 PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}
 """The endings that the manual names as worse than with an earlier release."""
+HOLD_PRICES = {daemons.SECOND_FAULT, daemons.UNATTENDED_STOP, judge.TOO_FEW_DAEMONS}
+"""Without a hold, the first reset would have moved the VMs, or ended the hang."""
 BY_CHANCE = {"pair: n1 cable-long, switch-long"}
 """With 0.2.0, n1 does not join again in time, so the switch takes nothing from n2."""
 COMPARED_SEEDS = range(500, 560)
 FIRST = [each for cluster in events.HOSTS for each in events.every(cluster, 1)]
+
+
+def soaked(cluster):
+    def is_chosen(sequence):
+        return len(sequence.events) < 3 or not sequence.has_daemon_event or events.checksum(sequence) % DAEMON_SHARE == 0
+
+    return list(filter(is_chosen, events.every(cluster, 3)))
 
 
 def wrong(endings):
@@ -50,9 +61,17 @@ def test_a_sequence_that_once_ended_badly(text):
     assert memory.SECOND_EVENT not in ending.accepted
 
 
+@pytest.mark.parametrize(
+    "text", ["pair-isolating: daemons-die, daemons-return", "three-agents: n1 daemon-hangs, n1 daemon-returns"]
+)
+def test_daemons_alone_cost_nothing(text):
+    _, ending = play.told(events.read(text), DIVIDED_BY)
+    assert not any(ending)
+
+
 @pytest.mark.parametrize("cluster", events.HOSTS)
 def test_a_slice(cluster):
-    chosen = [each for each in events.every(cluster, 3) if events.checksum(each) % SLICE == 0]
+    chosen = [each for each in soaked(cluster) if events.checksum(each) % SLICE == 0]
     endings = play.endings(chosen, DIVIDED_BY)
     assert len(endings) == len(chosen) > 0
     assert not wrong(endings)
@@ -61,7 +80,7 @@ def test_a_slice(cluster):
 @pytest.mark.long
 @pytest.mark.parametrize("first", FIRST, ids=str)
 def test_all_of_up_to_three_events(first):
-    chosen = [each for each in events.every(first.cluster, 3) if each.events[:1] == first.events]
+    chosen = [each for each in soaked(first.cluster) if each.events[:1] == first.events]
     assert not wrong(play.endings(chosen, DIVIDED_BY))
 
 
@@ -72,11 +91,20 @@ def test_longer_ones_with_the_timers_of_the_readme(seed):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("release", releases.COMPARED)
+@pytest.mark.parametrize("release", releases.WITHOUT_ISOLATION)
 @pytest.mark.parametrize("cluster", events.PLAIN)
 def test_none_ends_worse_than_with_a_release(cluster, release):
-    drawn = (events.drawn(seed, events.PLAIN) for seed in COMPARED_SEEDS)
+    drawn = (events.drawn(seed, events.PLAIN, daemons=False) for seed in COMPARED_SEEDS)
     longer = [each for each in drawn if each.cluster == cluster]
-    endings = play.endings([*events.every(cluster, 2), *longer], DIVIDED_BY)
+    short = [each for each in events.every(cluster, 2) if not each.has_daemon_event]
+    endings = play.endings([*short, *longer], DIVIDED_BY)
     worse = releases.worse(endings, release, DIVIDED_BY)
     assert {str(each) for each in worse if PRICES.isdisjoint(endings[each].accepted)} <= BY_CHANCE
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("cluster", ["pair-isolating", "three-isolating"])
+def test_no_failure_of_a_daemon_ends_worse_than_without_the_hold(cluster):
+    endings = play.endings([each for each in events.every(cluster, 2) if each.has_daemon_event], DIVIDED_BY)
+    worse = releases.worse(endings, releases.WITHOUT_HOLD, DIVIDED_BY)
+    assert not [str(each) for each in worse if HOLD_PRICES.isdisjoint(endings[each].accepted)]

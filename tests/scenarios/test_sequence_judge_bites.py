@@ -8,6 +8,9 @@ from sequences.judge import Judge
 from sequences.room import TICK_MS, Room, Timers
 
 from corolistener.core.fencing import alone, kinds, schedule
+from corolistener.core.fencing.evidence import ForeignHold
+from corolistener.core.model.hold.own import OwnHold
+from corolistener.core.model.hold.rule import Hold
 from corolistener.core.vms import departure, targets
 from corolistener.core.vms.instance import Target
 from corolistener.core.vms.isolation import stages
@@ -38,6 +41,21 @@ SABOTAGES = {
         [(targets, "target_of", _never_suspends), (kinds.ByWatchdog, "deadline_ms", lambda self, known, timing: 0)],
         "three: n2 cable-brief",
         "v2 has run twice",
+    ),
+    "a keeper that does not feed": (
+        [(Hold, "feeds", lambda hold, now: False)],
+        "pair: daemons-die",
+        "n1 was reset for a daemon",
+    ),
+    "a daemon that ignores its hold": (
+        [(OwnHold, "covers", lambda hold, now: False)],
+        "three: n1 daemon-dies, +n2 daemon-dies",
+        "v3 has stopped for a daemon",
+    ),
+    "a hold that outlasts its host": (
+        [(ForeignHold, "renewable", True)],
+        "pair: n2 daemon-dies, +n2 dies",
+        "v2 is down",
     ),
     "no block at all": (
         [(Path, "block", lambda path, blocked: None)],

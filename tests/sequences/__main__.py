@@ -52,6 +52,7 @@ def main() -> int:
     parser.add_argument("sequence", nargs="?", help="play only this one")
     parser.add_argument("--cluster", choices=events.HOSTS, action="append", help="default: all")
     parser.add_argument("--events", type=int, choices=range(5), default=3, help="play all of up to this length (default: 3)")
+    parser.add_argument("--daemons", choices=("with", "without"), help="only sequences with, or without, an event of a daemon")
     parser.add_argument("--share", type=int, choices=range(1, 1001), default=1, metavar="N", help="of three or more, one in N")
     parser.add_argument("--drawn", type=int, default=0, metavar="N", help="also play N drawn ones of four to six events")
     parser.add_argument("--from", type=int, default=0, dest="first", metavar="SEED", help="the first seed of these")
@@ -88,7 +89,10 @@ def chosen(args: argparse.Namespace) -> list[events.Sequence]:
     clusters = args.cluster or events.HOSTS
     drawn = map(events.drawn, range(args.first, args.first + args.drawn))
     every = [each for cluster in clusters for each in events.every(cluster, args.events, args.share)]
-    return every + [each for each in drawn if each.cluster in clusters]
+    found = every + [each for each in drawn if each.cluster in clusters]
+    if args.daemons:
+        return [each for each in found if each.has_daemon_event == (args.daemons == "with")]
+    return found
 
 
 sys.exit(main())

@@ -8,10 +8,14 @@ from typing import NamedTuple
 
 PLAIN = {"pair": 2, "pair-agents": 2, "three": 3, "three-agents": 3}
 HOSTS = PLAIN | {"pair-isolating": 2, "three-isolating": 3}
-"""The clusters, each with its number of hosts. `pair-isolating` is the README's. Earlier releases have only the PLAIN ones."""
+"""The clusters, each with its number of hosts. `pair-isolating` is the README's. Up to 0.3.0, only the PLAIN ones exist."""
 OF_A_HOST = ("shuts-down", "reboots", "dies", "cable-brief", "cable-long", "drained")
 """What can happen to a host that is on. A host that is off `boots`, or is `removed` together with all others that are off."""
 OF_THE_ROOM = ("switch-brief", "switch-long", "nas-brief", "nas-long")
+OF_A_DAEMON = ("daemon-dies", "daemon-hangs")
+"""A dead daemon does not start at a boot either, as after a bad update. A hang ends with the host's power."""
+FAILURES = (*OF_A_DAEMON, "daemons-die")
+RETURNS = ("daemon-returns", "daemons-return")
 
 
 class Event(NamedTuple):
@@ -26,6 +30,10 @@ class Event(NamedTuple):
         haste = "+" if self.hasty else ""
         return f"{haste}{host}{self.what}"
 
+    @property
+    def of_daemons(self) -> bool:
+        return self.what in FAILURES or self.what in RETURNS
+
 
 class Sequence(NamedTuple):
     """It reads `pair: n1 dies, +nas-brief`. The plus marks a hasty event."""
@@ -36,32 +44,56 @@ class Sequence(NamedTuple):
     def __str__(self) -> str:
         return f"{self.cluster}: {', '.join(map(str, self.events))}"
 
+    @property
+    def has_daemon_event(self) -> bool:
+        return any(event.of_daemons for event in self.events)
+
 
 @dataclass(frozen=True)
 class Intent:
-    """What the events so far have made of the hosts. It decides which event can come next."""
+    """What the events so far have made of the hosts. It decides which event can come next.
+
+    `dead`, `hung`: the hosts whose daemon has failed in that way, and has not returned.
+    """
 
     on: frozenset[int]
     off: frozenset[int] = frozenset()
     removed: frozenset[int] = frozenset()
     drained: frozenset[int] = frozenset()
     named: frozenset[int] = frozenset()
+    dead: frozenset[int] = frozenset()
+    hung: frozenset[int] = frozenset()
 
     @staticmethod
     def of(cluster: str) -> "Intent":
         return Intent(frozenset(range(1, HOSTS[cluster] + 1)))
 
+    @property
+    def failed(self) -> frozenset[int]:
+        return self.dead | self.hung
+
     def possible(self) -> list[Event]:
         """Return the events that can come next. Two slaves that no event has named yet are alike, so only n2 is taken."""
         members = self.on - self.removed
         hosts = [host for host in sorted(members) if host < 3 or self.named & {2, 3}]
-        found = [Event(what, host) for host in hosts for what in OF_A_HOST if what != "drained" or host not in self.drained]
+        undrainable = self.drained | self.failed
+        found = [Event(what, host) for host in hosts for what in OF_A_HOST if what != "drained" or host not in undrainable]
         second = self.removed if self.on & self.removed and not members else ()  # the manual forbids that
         found += [Event("boots", host) for host in sorted(self.off) if host not in second]
         if members:
             found += map(Event, OF_THE_ROOM)
-        if members and self.off - self.removed:
+        if members and self.off - self.removed and not members & self.failed:
             found.append(Event("removed"))
+        return found + self._of_daemons(hosts)
+
+    def _of_daemons(self, hosts: list[int]) -> list[Event]:
+        members = self.on - self.removed
+        found = [Event(what, host) for host in hosts if host not in self.failed for what in OF_A_DAEMON]
+        found += [Event("daemon-returns", host) for host in hosts if host in self.failed]
+        if len(members - self.failed) > 1:
+            found.append(Event("daemons-die"))
+        if len(members & self.failed) > 1:
+            found.append(Event("daemons-return"))
         return found
 
     def after(self, event: Event) -> "Intent":
@@ -69,14 +101,31 @@ class Intent:
         then = replace(self, named=self.named | host)
         match event.what:
             case "shuts-down" | "dies":
-                return replace(then, on=self.on - host, off=self.off | host)
+                return replace(then, on=self.on - host, off=self.off | host, hung=self.hung - host)
+            case "reboots":
+                return replace(then, hung=self.hung - host)
             case "boots":
                 return replace(then, on=self.on | host, off=self.off - host)
             case "removed":
                 return replace(then, removed=self.removed | self.off)
             case "drained":
                 return replace(then, drained=self.drained | host)
-        return then
+        return then._after_daemon_event(event)
+
+    def _after_daemon_event(self, event: Event) -> "Intent":
+        hosts = self.struck_by(event)
+        match event.what:
+            case "daemon-dies" | "daemons-die":
+                return replace(self, dead=self.dead | hosts, hung=self.hung - hosts)
+            case "daemon-hangs":
+                return replace(self, hung=self.hung | hosts)
+            case "daemon-returns" | "daemons-return":
+                return replace(self, dead=self.dead - hosts, hung=self.hung - hosts)
+        return self
+
+    def struck_by(self, event: Event) -> frozenset[int]:
+        """Return the hosts whose daemons a daemon event concerns."""
+        return frozenset({event.host}) if event.host else self.on
 
 
 def read(text: str) -> Sequence:
@@ -135,15 +184,17 @@ def every(cluster: str, most: int, share: int = 1) -> list[Sequence]:
     return [each for each in dict.fromkeys(found) if len(each.events) <= 2 or checksum(each) % share == 0]
 
 
-def drawn(seed: int, clusters: Iterable[str] = HOSTS) -> Sequence:
+def drawn(seed: int, clusters: Iterable[str] = HOSTS, daemons: bool = True) -> Sequence:
     """Return a sequence of four to six events. Most events switch a host off or on, because only those leave a history."""
     dice = Random(seed)
     cluster = dice.choice(sorted(clusters))
     intent = Intent.of(cluster)
     weights = {"shuts-down": 5, "dies": 3, "reboots": 2, "boots": 12, "removed": 5}
+    weights |= dict.fromkeys(RETURNS, 12)
+    weights |= dict.fromkeys(FAILURES, 2)
     events = []
     for _ in range(dice.randint(4, 6)):
-        possible = intent.possible()
+        possible = [event for event in intent.possible() if daemons or not event.of_daemons]
         events += dice.choices(possible, [weights.get(event.what, 1) for event in possible])
         intent = intent.after(events[-1])
     return Sequence(cluster, _paced(tuple(events), dice.getrandbits(6) & dice.getrandbits(6)))

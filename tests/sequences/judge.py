@@ -5,6 +5,7 @@ Each reason that it accepts is named in safety.md#what-ordinary-events-can-cost.
 
 from typing import NamedTuple
 
+from .daemons import Daemons
 from .events import Event
 from .memory import Memory
 from .room import HOST_GIB, VM_GIB, Room
@@ -12,6 +13,7 @@ from .sides import Sides
 from .writes import Writes
 
 NO_ROOM = "no host has room"
+TOO_FEW_DAEMONS = "too few daemons work"
 
 
 class Ending(NamedTuple):
@@ -36,7 +38,8 @@ class Judge:
         self.room = room
         self.executions = room.world.vm_world.executions
         self.sides = Sides(room)
-        self.memory = Memory(room, self.sides)
+        self.daemons = Daemons(room)
+        self.memory = Memory(room, self.sides, self.daemons)
         self.writes = Writes(room)
         self.twice = set()
 
@@ -49,18 +52,24 @@ class Judge:
 
     def before(self, machine, action) -> None:
         self.memory.asked(machine.id, action)
+        self.daemons.asked(machine.id, action)
+
+    def loses_power(self, host: int, _how: str) -> None:
+        self.daemons.loses_power(host)
 
     def _ignore(self, *_) -> None:
         pass
 
-    begins = after = created = decided = said = loses_power = _ignore
+    begins = after = created = decided = said = _ignore
 
     # -- what the room reports
 
     def happens(self, event: Event) -> None:
         self.sides.happens(event)
+        self.daemons.happens(event)
 
     def tick(self) -> None:
+        self.daemons.tick()
         self.memory.tick()
         self.sides.tick()
         self.writes.tick()
@@ -76,10 +85,17 @@ class Judge:
 
     def _why_down(self, name: str) -> str:
         """Return why the hosts that are on need not run this VM, or ''."""
-        on = self.sides.on()
-        if why := self.sides.why_not(on):
+        if why := self.sides.why_not(self.sides.on()):
             return why
-        return "" if any(self._has_room(host, name) for host in on) else NO_ROOM
+        working = self.sides.working()
+        if self.sides.why_not(working):
+            return TOO_FEW_DAEMONS
+        roomy = {host for host in self.sides.on() if self._has_room(host, name)}
+        if not roomy:
+            return NO_ROOM
+        if roomy & working or self.memory.instances[name]:
+            return ""
+        return TOO_FEW_DAEMONS
 
     def _has_room(self, host: int, name: str) -> bool:
         """A host keeps the VMs that it has. A drained host takes no other."""
@@ -98,5 +114,6 @@ class Judge:
         wrong += [f"{loss.name} has lost its memory on n{loss.host} for nothing" for loss in losses if not loss.reason]
         wrong += [f"n{host}: {daemon.pump.broken}" for host, daemon in room.world.daemons.items() if daemon.pump.broken]
         wrong += [f"n{host} cannot be removed" for host in sorted(room.intent.removed - room.removed)]
+        wrong += sorted(self.daemons.wrong)
         accepted = {*down.values(), *(loss.reason for loss in losses)} - {""}
         return Ending(tuple(wrong), tuple(sorted(accepted)), tuple(down), tuple(sorted(self.memory.rebooted)))

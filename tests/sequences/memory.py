@@ -5,6 +5,8 @@ from itertools import pairwise
 
 from corolistener.core.protocol.actions import MigrateVm, StopVm
 
+from .daemons import Daemons
+from .events import RETURNS
 from .room import NOTICE_MS, Room
 from .sides import Sides
 
@@ -49,9 +51,10 @@ class Memory:
     - `rebooted`: the VMs that have had any loss.
     """
 
-    def __init__(self, room: Room, sides: Sides) -> None:
+    def __init__(self, room: Room, sides: Sides, daemons: Daemons) -> None:
         self.room = room
         self.sides = sides
+        self.daemons = daemons
         self.executions = room.world.vm_world.executions
         self.instances = {f"v{host}": {} for host in room.hosts}
         self.running = set()
@@ -137,6 +140,8 @@ class Memory:
             loss.reason = RECOVERED
         elif leaving and room.now >= self.sides.quorate_at[host] + room.timers.start_grace * 1000:
             loss.reason = NO_QUORUM
+        else:
+            loss.reason = self.daemons.excuse(host)
 
     def _target_is_lost(self, name: str) -> bool:
         """Return whether the VM's last migration is not over, and its target cannot say that the VM never ran there."""
@@ -176,6 +181,6 @@ class Memory:
         own = [at for at, event in events if event.host == loss.host and at <= loss.at]
         for at, event in events if own else events[1:]:
             since = max(own, default=loss.at) if event.what == "drained" else loss.at - UNSEEN_MS
-            if event.host != loss.host and event.what not in ("boots", "removed") and at > since:
+            if event.host != loss.host and event.what not in ("boots", "removed", *RETURNS) and at > since:
                 return True
         return False

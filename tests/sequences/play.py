@@ -91,7 +91,10 @@ def _begin(room: Room, event: Event) -> None:
 
 
 def _settle(room: Room) -> None:
-    """Wait until the events are over, and the machines no longer change. A VM that is down gets the time of a failover."""
+    """Wait until the events are over, and the machines no longer change.
+
+    If a VM is down, or a host has no daemon and might be reset, the wait has the length of a failover.
+    """
     failover_ms = (room.timers.watchdog + room.timers.start_grace) * 1000 + 2 * QUIET_MS
     ends_at = room.now + PATIENCE_MS
     state = _state(room)
@@ -100,9 +103,13 @@ def _settle(room: Room) -> None:
         if room.busy or state != _state(room):
             state = _state(room)
             since = room.now
-        elif room.now >= since + (failover_ms if room.referee.down() else QUIET_MS):
+        elif room.now >= since + (failover_ms if _may_fail_over(room) else QUIET_MS):
             return
         room.advance(TICK_MS)
+
+
+def _may_fail_over(room: Room) -> bool:
+    return bool(room.referee.down()) or any(map(room.is_unattended, room.hosts))
 
 
 def _state(room: Room) -> list[object]:

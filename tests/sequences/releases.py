@@ -12,8 +12,11 @@ from released import trees
 from .events import PLAIN, Sequence
 from .judge import NO_ROOM, Ending
 
-COMPARED = ("bd7c233d", "9b847e69")
+WITHOUT_ISOLATION = ("bd7c233d", "9b847e69")
 """0.2.0 and 0.3.0."""
+WITHOUT_HOLD = "6189e54a"
+"""0.4.1."""
+COMPARED = (*WITHOUT_ISOLATION, WITHOUT_HOLD)
 
 
 def endings_of(release: str, sequences: list[Sequence], divided_by: int) -> dict[Sequence, Ending]:
@@ -38,7 +41,8 @@ def worse(endings: dict[Sequence, Ending], release: str, divided_by: int) -> lis
     A lack of room is left out: it differs only if one release has refused a drain.
     """
     costly = [sequence for sequence, ending in endings.items() if ending.wrong or set(ending.accepted) - {NO_ROOM}]
-    costly = [each for each in costly if each.cluster in PLAIN]
+    if release in WITHOUT_ISOLATION:
+        costly = [each for each in costly if each.cluster in PLAIN and not each.has_daemon_event]
     former = endings_of(release, costly, divided_by)
     safe = (each for each in costly if not any("twice" in what for what in former[each].wrong))
     return [each for each in safe if _cost(endings[each]) > _cost(former[each])]

@@ -1,6 +1,6 @@
 """A simulated machine room: hosts with one cable each, a switch, a NAS with the heartbeat file, and an operator.
 
-It also runs on the simulators of 0.2.0 and 0.3.0, so it uses only what these have.
+It also runs on the simulators of the releases since 0.2.0, so it uses only what these have.
 """
 
 import inspect
@@ -9,6 +9,7 @@ from functools import partial
 from typing import NamedTuple
 
 from corolistener.core.model.edits import RemoveNode
+from corolistener.core.protocol.events import Departure
 from corolistener.sim.faults.registry import ALL_FAULTS
 from corolistener.sim.runs.script import Teller
 
@@ -85,6 +86,15 @@ class Room:
     def is_on(self, host: int) -> bool:
         return self.world.machines[host].powered
 
+    def has_daemon(self, host: int) -> bool:
+        """Return whether the host is on, and no event keeps its daemon from working."""
+        daemon = self.world.daemons.get(host)
+        hangs = daemon is not None and daemon.paused
+        return self.is_on(host) and host not in self.intent.dead and not hangs
+
+    def is_unattended(self, host: int) -> bool:
+        return self.is_on(host) and not self.has_daemon(host)
+
     def instances(self, host: int) -> dict:
         return self.world.vm_world.nodes[host].hypervisor.instances
 
@@ -108,6 +118,8 @@ class Room:
 
     def _follow(self, host: int) -> None:
         """End a shutdown when the daemon has exited, and switch a host on that should be on."""
+        if host in self.stopping and self.is_unattended(host):
+            self.world.daemon_ends(host, Departure.PROCDOWN)  # systemd kills a daemon that hangs
         if host in self.stopping and (host not in self.world.daemons or self.now >= self.stopping[host] + STOP_MS):
             del self.stopping[host]
             self.world.stop_corosync(host)
@@ -116,7 +128,7 @@ class Room:
             return
         if self.now >= self.off_since.setdefault(host, self.now) + BOOT_MS and host in self.intent.on:
             del self.off_since[host]
-            self.world.power_on(host)
+            self.world.power_on(host, daemon=host not in self.intent.dead)
 
     def begin(self, event: Event) -> None:
         self.world.tell(event.host, f"EVENT {event.what}")
@@ -132,10 +144,22 @@ class Room:
                 self.teller.play([f"order n{event.host} maintenance n{event.host} drain"])
             case ["removed"]:
                 self._remove()
+            case ["daemon" | "daemons", _]:
+                for host in sorted(self.intent.struck_by(event)):
+                    self._set_daemon(host)
             case [thing, "brief"]:
                 self._take_away(event.host or thing, BRIEF_MS)
             case [thing, "long"]:
                 self._take_away(event.host or thing, self.timers.long_outage * 1000)
+
+    def _set_daemon(self, host: int) -> None:
+        if host in self.intent.dead:
+            self.world.daemon_ends(host, Departure.PROCDOWN)
+        elif host in self.intent.hung:
+            self.world.pause(host)
+        else:
+            self.world.go_on(host)
+            self.world.start_daemon(host)
 
     def _shut_down(self, host: int, reboots: bool) -> None:
         if not self.is_on(host) or host in self.stopping:

@@ -10,10 +10,10 @@ FORMING_MS = 3000
 
 
 class Sides:
-    """Follows the hosts that are on and connected.
+    """Follows the hosts that are on and connected, and whose daemon works.
 
     - `ahead`: for each host, the hosts without which it may have gone on alone.
-    - `apart_at`: when each host last had no network.
+    - `apart_at`: when each host last had no network, or was on without a daemon.
     - `quorate_at`: when each host last had the storage, and was with hosts that could act.
     - `leaving`: the hosts that were told to shut down, each with the number of that event.
     - `left`: the hosts that have shut down in order, and have been off since.
@@ -30,18 +30,18 @@ class Sides:
         self.handed = set()
 
     def happens(self, event: Event) -> None:
-        if event.what in ("shuts-down", "reboots"):
+        if event.what in ("shuts-down", "reboots") and not self.room.is_unattended(event.host):
             self.leaving[event.host] = len(self.room.events)
 
     def tick(self) -> None:
         for host in self.room.hosts:
             self._follow_shutdown(host)
-            if not self.room.has_network(host):
+            if not self.room.has_network(host) or self.room.is_unattended(host):
                 self.apart_at[host] = self.room.now
-        connected = set(filter(self.room.has_network, self.on()))
+        connected = set(filter(self.room.has_network, self.working()))
         if self._votes(connected - self.leaving.keys()) > 0:
             self.handed.clear()
-        for host in self.on():
+        for host in self.working():
             self._follow_company(host, connected if host in connected else {host})
 
     def _follow_shutdown(self, host: int) -> None:
@@ -54,7 +54,7 @@ class Sides:
         if (number := self.leaving.pop(host, None)) is None:
             return
         self.left.add(host)
-        staying = self.on()
+        staying = self.working()
         undisturbed = number == len(room.events) and not room.events[-1].event.hasty
         if undisturbed and self._votes(staying | {host}) > 0 and any(room.instances(each) for each in staying):
             self.handed |= staying
@@ -81,6 +81,10 @@ class Sides:
     def on(self) -> set[int]:
         """Return the hosts that are on, and are not removed."""
         return set(filter(self.room.is_on, self._members()))
+
+    def working(self) -> set[int]:
+        """Return those of them whose daemon works."""
+        return set(filter(self.room.has_daemon, self._members()))
 
     def _votes(self, hosts: set[int]) -> int:
         """Return a number that is positive for a majority, and zero for half of the members."""
