@@ -34,7 +34,7 @@ def test_what_the_cluster_owes_and_what_is_proven() -> None:
         "vm create c on n2",
         "settle",
     )
-    assert seen.keys() == {*STATUS, "verdict", "watchdog", "drills"}
+    assert seen.keys() == {*STATUS, "verdict", "watchdog", "hold", "drills"}
     assert (seen["ledger"]["placements"], seen["owed"], seen["proven"], seen["panic"]) == (3, [], [], None)
     assert seen["ledger"] == {**seen["ledger"], "open": True, "committed": True, "stored": seen["ledger"]["version"]}
     seen = told(teller, "kill n3", "advance 5s")

@@ -1,7 +1,6 @@
 """What operators are told about holds (safety rule 49)."""
 
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Gap
 from corolistener.core.fencing import holds
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.levels import HOLD_SINCE
@@ -49,12 +48,3 @@ def _own(s: MastershipScope, now: Instant) -> str:
         return "none"
     since = max(hold.granted_at, hold.report.until)
     return "unconfirmed" if now >= since + UNCONFIRMED_MS else "waits"
-
-
-def gaps(s: MastershipScope, lost: frozenset[NodeId]) -> list[Gap]:
-    """Return the gap of the held nodes, if too few keepers would be left to confirm their holds."""
-    held = held_nodes(s) - lost
-    permit = s.hold.permit
-    if not held or permit is None or permit.voters.satisfied_by(set(s.group.ring_nodes) - lost):
-        return []
-    return [{"why": "hold-ends", "nodes": sorted(held)}]

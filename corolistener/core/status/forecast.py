@@ -1,7 +1,6 @@
 """Builds the answer to `plan`: what the master would decide if nodes were lost or drained now."""
 
 from corolistener.answers.vms import Placement, Plan
-from corolistener.core.hold import shown
 from corolistener.core.model import needs
 from corolistener.core.placement import planner
 from corolistener.core.placement.inputs import what_if
@@ -30,7 +29,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
         ],
         "frozen": [{"vm": row.vm.name, "from": row.node, "why": row.frozen} for row in frozen if row.node in nodes],
         "quorate": drained or failover.keeps_quorum(s, nodes),
-        "gaps": [] if drained else shown.gaps(s, nodes) + failover.gaps(s, nodes) + starts,
+        "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps(s, nodes) + starts,
         "endurance": None if drained else outages.after_loss(s, nodes),
     }
 

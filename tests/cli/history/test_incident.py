@@ -269,7 +269,7 @@ def test_a_node_that_died_long_before_a_cold_start_reports_no_loss_of_power(type
 
 
 def test_a_vm_whose_node_has_lost_only_its_daemon_has_no_downtime(typed: Type, store: Path) -> None:
-    Chronicled(store, *SMALL).play("agent n1 fails", "daemon-kill n1", "advance 40s")
+    Chronicled(store, SMALL[0], f"{SMALL[1]} hold=off", *SMALL[2:]).play("agent n1 fails", "daemon-kill n1", "advance 40s")
     report = only(typed)
     assert (report["lost"], report["vms"]) == ([1], [])
     assert "node 1 is up without a daemon, so it is not known whether its VMs run" in report["missing"]
