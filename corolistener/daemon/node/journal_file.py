@@ -8,7 +8,7 @@ from pathlib import Path
 
 from corolistener.engine.journal import Journal
 
-ABORTED = "broken-held"
+ABORTED = "aborted"
 ABORTED_MOST = 5
 
 

@@ -36,7 +36,7 @@ class Feeder:
         while self._idle.acquire():
             try:
                 if feed(self._run, self._allowed):
-                    self._problem.say("")
+                    self._problem.clear()
             except OSError as error:
                 self._problem.say(f"cannot feed the watchdog: {error.strerror or error}")
 

@@ -12,12 +12,15 @@ def say(text: str) -> None:
 
 
 class Changes:
-    """Writes a lasting problem once. The text '' ends the problem."""
+    """Writes a lasting problem once."""
 
     def __init__(self) -> None:
         self._last = ""
 
     def say(self, text: str) -> None:
-        if text and text != self._last:
+        if text != self._last:
             say(text)
         self._last = text
+
+    def clear(self) -> None:
+        self._last = ""

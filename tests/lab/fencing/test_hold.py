@@ -145,7 +145,7 @@ def test_a_hung_keeper_harms_no_healthy_host() -> None:
         n1, _, n3 = made.cluster.nodes
         tell(*keepers(n3), signal.SIGSTOP)
         unharmed(made)
-        n1.cli("vm", "stop", "db", "--force", timeout=300)
+        n1.cli("vm", "migrate", "db", "--to", "n2", timeout=300)
         wait_for(lambda: n3.dog.told[-1] == "stopped", "the idle node's watchdog rests")
         for pid in keepers(n3):
             tell(pid, signal.SIGCONT)
@@ -160,7 +160,7 @@ def test_broken_cores_save_their_journals_and_start_again() -> None:
         whole(made)
         unharmed(made)
         for node in made.on:
-            [journal] = node.path("/var/lib/corolistener").glob("journal-broken-*")
+            [journal] = node.path("/var/lib/corolistener").glob("journal-aborted-*")
             assert journal.name in "".join(noted(node, "broken"))
 
 
