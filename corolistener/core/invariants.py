@@ -159,11 +159,15 @@ def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46
             if dangers.founding(s) or hastens:
                 continue
-            if dangers.guards_vms(s) and not (leased or s.hold.covers(now) or dangers.harmless(s, now)):
+            if not leased and _vms_need_a_lease(s, now):
                 return "the watchdog was fed without a lease, although not all VMs are confirmed suspended"
             if dangers.service_overruns(s, now):
                 return "the watchdog was fed without a lease, although the service is not confirmed stopped"
     return None
+
+
+def _vms_need_a_lease(s: State, now: Instant) -> bool:
+    return dangers.guards_vms(s) and not s.hold.covers(now) and not dangers.harmless(s, now)
 
 
 def _fences_only_the_lost(s: State, actions: list[Action], now: Instant) -> str | None:

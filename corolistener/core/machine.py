@@ -178,8 +178,6 @@ class Core(Questions):
                 delivery.deliver(s, sender, message, now)
             case TimePassed():
                 pass
-            case HoldSeen():
-                permit.seen(s, event)
             case Finished():
                 outcomes.deliver(s, event, now)
             case RingChanged() | GroupChanged() | QuorumChanged() | VotesCounted() | CorosyncLost() | CorosyncReloaded():
@@ -225,7 +223,7 @@ class Core(Questions):
                 self._asked(event, now)
             case XapiRecalled() | XapiAsked():
                 xapi.heard(s, event, now)
-            case LedgerRecalled() | DefinitionsListed():
+            case LedgerRecalled() | DefinitionsListed() | HoldSeen():
                 self._recalled(event)
             case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
@@ -243,9 +241,12 @@ class Core(Questions):
             case BelongingsChanged():
                 custody.changed(s, event)
 
-    def _recalled(self, event: LedgerRecalled | DefinitionsListed) -> None:
-        """Handle what the daemon has found on its disk."""
+    def _recalled(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
+        """Handle what the daemon has found in its files."""
         s = self.state
+        if isinstance(event, HoldSeen):
+            permit.seen(s, event)
+            return
         if isinstance(event, DefinitionsListed):
             s.definitions.recalled(event)
             return

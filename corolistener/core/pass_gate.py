@@ -17,6 +17,7 @@ from corolistener.core.protocol.events import (
     Linked,
     LinksSurveyed,
     Listed,
+    Outcome,
     Result,
     Speaking,
     TimePassed,
@@ -39,7 +40,7 @@ from corolistener.core.protocol.messages import (
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
 from corolistener.core.vms.instance import Operation
-from corolistener.ids import Instant, NodeId, VmName
+from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 BATCH_MS = 250
 """The interval of passes in a burst of new VMs."""
@@ -93,7 +94,7 @@ def changes_nothing(s: State, event: Event) -> bool:
         case TimePassed() | Speaking():
             return True
         case HoldSeen():
-            return not s.instances.held and len(s.group.peers) == len(s.group.ring_nodes)
+            return not _reads_holds(s)
         case Delivered(sender=sender, message=Heartbeat()):
             return not _awaits_store(s, sender)
         case Delivered(message=Definition() | Definitions()):
@@ -105,11 +106,18 @@ def changes_nothing(s: State, event: Event) -> bool:
         case InstanceChanged(_, observed):
             return observed is not None and observed.state is VmState.RUNNING  # `looked_at` shows whether it has changed
         case Finished(ticket, outcome):
-            awaited = s.instances.waiting or s.replica.behind
-            return ticket in (s.watchdog.feeding, s.disk.ticket) or (s.definitions.expected(ticket, outcome) and not awaited)
+            return _is_routine(s, ticket, outcome)
         case _:
-            pass
-    return False
+            return False
+
+
+def _is_routine(s: State, ticket: Ticket, outcome: Outcome) -> bool:
+    awaited = s.instances.waiting or s.replica.behind
+    return ticket in (s.watchdog.feeding, s.disk.ticket) or (s.definitions.expected(ticket, outcome) and not awaited)
+
+
+def _reads_holds(s: State) -> bool:
+    return s.instances.held or len(s.group.peers) != len(s.group.ring_nodes)
 
 
 def _written_later(s: State, rows: Rows) -> bool:

@@ -58,13 +58,17 @@ def _met_at(s: FencingScope) -> Instant:
 
 def _go_on(s: FencingScope, now: Instant) -> None:
     found = {node: _proof(s, node, now) for node in sync.missing(s)}
-    held = tuple(node for node, proof in found.items() if proof is None and _is_outvoted(s, node, now))
-    for node in [node for node, proof in found.items() if proof is None and node in s.fencing.gone]:
-        if start_grace.over(s, node, now):
+    unproven = tuple(node for node, proof in found.items() if proof is None)
+    for node in unproven:
+        if node in s.fencing.gone and start_grace.over(s, node, now):
             proofs.remind(s, node, now)
-    proven = tuple(proof for proof in found.values() if proof is not None)
+    if all(_is_outvoted(s, node, now) for node in unproven):
+        _open_term(s, tuple(proof for proof in found.values() if proof is not None), unproven)
+
+
+def _open_term(s: FencingScope, proven: tuple[Proven, ...], held: tuple[NodeId, ...]) -> None:
     idle = s.replica.opening != s.group.epoch and not s.replica.proposing
-    if len(proven) + len(held) == len(found) and idle and witnesses.has_newest(s):
+    if idle and witnesses.has_newest(s):
         for proof in proven:
             if s.replica.ledger.proven(proof.node) is None:
                 proofs.log(s, proof)

@@ -137,10 +137,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
     ready = admission.admitted(s, upto)
     abandonment.watch(s, now)
-    if may_run or s.hold.covers(now):
-        instances.since = None
-    elif instances.since is None:
-        instances.since = now
+    _note_lapse(s, may_run, now)
     if not may_run:
         instances.held = True
     elif ready:
@@ -169,6 +166,14 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
         sweeps = instances.must_sweep(may_run, instances.held, here, rows, upto, s.replica.version, s.config)
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.held, now)
+
+
+def _note_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
+    """Record since when this node has neither a lease nor a hold."""
+    if may_run or s.hold.covers(now):
+        s.instances.since = None
+    elif s.instances.since is None:
+        s.instances.since = now
 
 
 def _on_hold(s: VmsScope, now: Instant) -> bool:

@@ -254,22 +254,25 @@ class VmChecker(VmRule):
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
-            case FeedWatchdog(until=None) if self._held_until(machine.id) + SLACK_MS > self.world.heap.now:
-                pass
             case FeedWatchdog(until=None) if not self._relied_on(machine.id):
                 self.waived_at[machine.id] = self.world.heap.now
             case FeedWatchdog(until=None) if machine.id not in self.records.away:  # skip a daemon that just resumed
-                for each in self.vm_world.executions.on(machine.id):
-                    if self._needs_no_lease(each):
-                        continue
-                    told = max(
-                        each.since,
-                        self.records.back.get(machine.id, 0),
-                        self._known_by_label_since(each),
-                        self.vm_world.nodes[machine.id].hypervisor.able_at,
-                    )
-                    if machine.id not in self.records.away and self.world.heap.now > told + NEWS_MS:
-                        self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
+                self._fed_without_a_lease(machine)
+
+    def _fed_without_a_lease(self, machine: Machine) -> None:
+        if self.world.heap.now < self._held_until(machine.id) + SLACK_MS:
+            return
+        for each in self.vm_world.executions.on(machine.id):
+            if self._needs_no_lease(each):
+                continue
+            told = max(
+                each.since,
+                self.records.back.get(machine.id, 0),
+                self._known_by_label_since(each),
+                self.vm_world.nodes[machine.id].hypervisor.able_at,
+            )
+            if machine.id not in self.records.away and self.world.heap.now > told + NEWS_MS:
+                self.found(f"node {machine.id} feeds its watchdog without a lease while {each.vm} runs there")
 
     def _relied_on(self, node: NodeId) -> bool:
         """Return whether the timeout of this node's watchdog can be a proof: not with two_node, nor if its row has none."""
