@@ -17,7 +17,11 @@ from corolistener.host import files
 from corolistener.text import render
 
 NAME = re.compile(r"journal-(?P<why>[a-z]+)-[0-9T]+(?P<secrets>-secrets)?")
-WHY = {"asked": "an operator asked for it", "broken": "an invariant was violated"}
+WHY = {
+    "asked": "an operator asked for it",
+    "broken": "an invariant was violated",
+    "aborted": "an invariant was violated, and the daemon ended",
+}
 
 
 def arguments(parser: Parser) -> None:
