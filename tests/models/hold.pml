@@ -6,8 +6,10 @@
  * replaced by one of a release without holds. Any daemon or keeper may hang or die, because no process has to take a step.
  * Votes: two nodes hand theirs to the third, and get them back. Each node learns of each stage at its own time.
  * Assumed: a lease of the holder restarts the master's count (safety.md, step 1); clocks do not drift; `lease_ms` is constant.
+ * If an older master stalls, the keepers of its ring have noticed it before its count began, and are not restarted.
  */
 // holds:
+// holds: -DOLDER_STALLS -DFIXED_VOTES      an older master may miss a ring too
 // holds: -DQUORATE -DFIXED_VOTES           the next variant is wrong only because votes change
 // fails: -DQUORATE                         a node holds while corosync is quorate
 // fails: -DBESIDE_OLDER -DFIXED_VOTES      a node holds beside an older master
@@ -16,7 +18,7 @@
 // fails: -DLATE_PERMIT                     a daemon acknowledges new votes before it writes the permit
 // fails: -DDEAF -DFIXED_VOTES              a new keeper takes the time without a keeper for silence
 // fails: -DTRUSTS_PENDING -DFIXED_VOTES    the master's count goes on although a node without a daemon may have been in another ring
-// fails: -DOLDER_STALLS -DFIXED_VOTES      a gap: an older master without a lease misses a ring, and its count goes on
+// fails: -DOLDER_STALLS -DFORGETS -DFIXED_VOTES    the keepers forget an older master that has left their ring
 
 #define LEASE 2
 #define WATCHDOG 1
@@ -47,6 +49,7 @@
 byte stays;
 byte ledger[3];
 byte permit[3];
+byte barred[3];             /* `Hold._mixed_until`; one lease is enough here */
 byte together = ALL;        /* the ring of several nodes, or 0 */
 #define RING(n) (HAS(together, n) -> together : BIT(n))
 
@@ -59,6 +62,7 @@ byte heard[3] = NONE;       /* `Listening.unconfirmed` of that beat */
 /* The master. */
 byte seen = ALL;            /* the ring that it knows of */
 bit stalled;                /* that ring has ended */
+bit behind;                 /* it has missed a view of the holder, and will learn of that */
 bit older;
 bit leased = 1;             /* the lease may end at any time, or never */
 bit listens = 1;            /* its keeper lives */
@@ -66,10 +70,11 @@ byte silence;               /* since `Sighting.before` or `heard_from` */
 byte count;                 /* since `ForeignHold.since` */
 bit lapsed;
 
+#define BESIDE(n) (older && HAS(RING(n), MASTER))
 #ifdef BESIDE_OLDER
 #define MIXED false
 #else
-#define MIXED (older && HAS(RING(HOLDER), MASTER))
+#define MIXED (barred[HOLDER] || BESIDE(HOLDER))
 #endif
 
 #ifdef RESUMES
@@ -95,7 +100,7 @@ bit lapsed;
 #define QUORUM(set, n) (WITHIN(set, RING(n)) && SATISFIES(ledger, set))
 #define HOLDER_LEASES (QUORUM(1, HOLDER) || QUORUM(3, HOLDER) || QUORUM(5, HOLDER) || QUORUM(7, HOLDER))
 #define MASTER_LEASES (!stalled && (QUORUM(4, MASTER) || QUORUM(6, MASTER)))
-#define COUNTS (older -> ENOUGH(ledger[MASTER], seen) : leased)
+#define COUNTS (older -> !behind && ENOUGH(ledger[MASTER], seen) : leased)
 #define RENEWABLE (!older && HAS(seen, HOLDER) && !lapsed)
 
 inline forget_beat() { beat = 0; heard[0] = NONE; heard[1] = NONE; heard[2] = NONE }
@@ -126,6 +131,7 @@ inline master_enters_ring() {
     fi;
     seen = RING(MASTER);
     stalled = 0;
+    behind = 0;
     silence = 0
 }
 
@@ -134,6 +140,10 @@ inline partition(ring) {
     :: HAS(together | ring, HOLDER) -> forget_beat()
     :: else
     fi;
+#if defined(OLDER_STALLS) && !defined(FORGETS)
+    barred[HOLDER] = (BESIDE(HOLDER) -> LEASE : barred[HOLDER]);
+    barred[OTHER] = (BESIDE(OTHER) -> LEASE : barred[OTHER]);
+#endif
     together = ring;
     if
     :: RING(MASTER) == seen && !stalled
@@ -146,6 +156,8 @@ inline partition(ring) {
 inline tick() {
     left = MORE(left - 1, 0);
     runs = MORE(runs - 1, 0);
+    barred[HOLDER] = MORE(barred[HOLDER] - 1, 0);
+    barred[OTHER] = MORE(barred[OTHER] - 1, 0);
     count = (COUNTS -> LESS(count + 1, TIMEOUT) : 0);
     silence = LESS(silence + 1, TIMEOUT);
     if
@@ -157,7 +169,7 @@ inline tick() {
 
 #define FORMS(ring) :: d_step { together != ring -> partition(ring) }
 #define LEARNS(n, from) :: d_step { HAS(RING(n), from) && ledger[n] < ledger[from] -> store(n, ledger[from]) }
-#define ANSWERS(n) :: d_step { heard[HOLDER] != NONE && HAS(RING(HOLDER), n) && (n != MASTER || listens) -> heard[n] = permit[n] }
+#define ANSWERS(n) :: d_step { heard[HOLDER] != NONE && HAS(RING(HOLDER), n) && !barred[n] && (n != MASTER || listens) -> heard[n] = permit[n] }
 
 active proctype cluster() {
     if
@@ -182,7 +194,7 @@ active proctype cluster() {
     LEARNS(0, 1) LEARNS(0, 2) LEARNS(1, 0) LEARNS(1, 2) LEARNS(2, 0) LEARNS(2, 1)
 
     /* The holder's daemon. A lease begins a new hold. */
-    :: d_step { HOLDER_LEASES -> prolong(LEASE); restart_count() }
+    :: d_step { HOLDER_LEASES -> prolong(LEASE); restart_count(); behind = older && stalled }
 
     /* The holder's keeper beats, gets its beat back, hears the others, and renews. */
     :: d_step { MAY_RENEW -> forget_beat(); beat = LEASE }
