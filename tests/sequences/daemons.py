@@ -5,6 +5,9 @@ from corolistener.core.protocol.actions import MigrateVm
 from .events import FAILURES, Event
 from .room import NOTICE_MS, Room
 
+MOVE_MS = 60_000
+"""How long a move to a host without a daemon may hold up the shutdown of its source."""
+
 SECOND_FAULT = "a host without a daemon lost the network, or the hosts that confirm its hold"
 STUCK_MOVE = "a host lost its daemon during a move"
 UNATTENDED_STOP = "a host was shut down without a daemon"
@@ -69,6 +72,8 @@ class Daemons:
         if host not in keepers or 2 * len(keepers) <= len(room.hosts) - len(room.removed):
             return SECOND_FAULT
         if any(host in hosts and not self.executions.now.get(name) for name, (hosts, _) in self.moves.items()):
+            return STUCK_MOVE
+        if any(room.instances(other) and room.now >= since + MOVE_MS for other, since in room.stopping.items()):
             return STUCK_MOVE
         return ""
 
