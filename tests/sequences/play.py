@@ -122,4 +122,6 @@ def _end(room: Room) -> Ending:
     ends_at = room.now + PATIENCE_MS
     while room.now < ends_at and room.referee.owes():
         room.advance(QUIET_MS)
+        if not room.referee.owes():
+            _settle(room)  # a host may be off only for its reset
     return room.referee.ending()
