@@ -1,5 +1,7 @@
 """After an invariant violation, a node is "broken": it only keeps its VMs suspended (safety rule 10).
 
+A node with a hold never gets here: its daemon exits instead (engine/pump).
+
 A broken node feeds the watchdog while all VMs are confirmed suspended and the service is gone. It ignores all messages from
 members, because such a message may have caused the violation. If such a message reaches every node, all VMs are suspended and
 no node is reset.

@@ -80,11 +80,6 @@ class Questions:
         return self.state.duties.nothing_held
 
     @property
-    def held(self) -> bool:
-        """Whether this node's VMs would outlive its daemon, as of the last step."""
-        return self.state.hold.covers(self.state.pace.last_step)
-
-    @property
     def retimes(self) -> bool:
         """Whether the watchdog is about to get another timeout."""
         return self.state.lease.ends is not None and retiming.retimes(self.state)

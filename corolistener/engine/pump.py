@@ -81,6 +81,9 @@ class Pump:
         self._reported: set[str] = set()
         self.steps = 0
         self._hold_report = NO_REPORT
+        self._holds = False
+        """Whether the keeper holds, by its own report. A core may break before it has read that."""
+        self._revoked = False
         self.letting_go: list[Action] = []
         self.effects, self.deadlines_ms = effects, deadlines_ms
         self.goes_on = goes_on
@@ -113,6 +116,7 @@ class Pump:
         if (report := self.teller.hold_report()) != self._hold_report:
             self._hold_report = report
             self.events.appendleft(HoldSeen(report))
+        self._holds = now < report.until
         if self.lanes:
             for lane in self.lanes.values():
                 lane.expire(now, self.goes_on)
@@ -189,7 +193,7 @@ class Pump:
         """
         if self.broken is not None:
             return
-        if self.core.held:
+        if self._holds and not self._revoked:
             self.teller.abort(violation)
         self.broken = violation
         self.speech.forget()
@@ -217,6 +221,7 @@ class Pump:
                 self.teller.set_deadline(at)
             case SetPermit(permit):
                 self.teller.set_permit(permit)
+                self._revoked = not permit.granted
             case Leave():
                 self.teller.leave()
             case _:

@@ -4,7 +4,9 @@ import pytest
 from gate import few
 
 from corolistener.core.fencing import holds
+from corolistener.core.hold import permit
 from corolistener.core.model.hold import rule
+from corolistener.errors import InvariantViolation
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.holds import HoldingKeeper
@@ -103,6 +105,18 @@ def test_a_held_node_is_lost_and_fails_over_as_fast_as_a_dead_node_without_holds
     site.play("daemon-kill n2", "advance 30s", f"{fault} n2")
     assert site.failover_ms(2) <= control.failover_ms(2) + 100
     assert site.interrupted() == {"v2"}
+
+
+def test_a_core_that_breaks_on_its_stored_ledger_suspends_nothing(monkeypatch):
+    site = Site()
+
+    def fail(s):
+        site.world.daemons[s.me].poisoned = True
+        raise InvariantViolation("poison", "a bad update")
+
+    monkeypatch.setattr(permit, "recalled", fail)
+    site.play("daemon-kill n2", "daemon-start n2", "advance 30s")
+    site.assert_unharmed()
 
 
 def test_a_hold_outlasts_the_death_of_another_host():

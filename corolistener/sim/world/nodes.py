@@ -446,7 +446,8 @@ class Nodes(ABC):
         daemon = self.daemons[node] = Daemon(self, machine, f"run-{self._incarnations}")
         daemon.take(machine.recalled())
         daemon.take(machine.found())
-        self._daemon_started(daemon)
+        if daemon.alive:
+            self._daemon_started(daemon)
         self.connect_later(node)
 
     def daemon_ends(self, node: NodeId, reason: Departure | None, only: Daemon | None = None) -> None:
