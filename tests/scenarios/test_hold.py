@@ -119,6 +119,13 @@ def test_a_core_that_breaks_on_its_stored_ledger_suspends_nothing(monkeypatch):
     site.assert_unharmed()
 
 
+def test_a_master_that_keeps_breaking_holds_up_no_failover():
+    site = Site("nodes 5 no-cloud")
+    site.play("kill n5", *["advance 12s", "fault poisoned n1 one"] * 3)
+    assert site.runs_on("v5")
+    assert site.interrupted() == {"v5"}
+
+
 def test_a_hold_outlasts_the_death_of_another_host():
     site = Site("nodes 5 no-cloud")
     site.play("daemon-kill n2", "advance 10s", "kill n1")

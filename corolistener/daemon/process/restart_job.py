@@ -7,6 +7,8 @@ from collections.abc import Mapping
 UNIT = "corolistener.service"
 NEVER_AGAIN = ("2", "78")
 """Exit statuses after which systemd does not start the daemon again (RestartPreventExitStatus=)."""
+BROKEN = str(os.EX_SOFTWARE)
+"""The exit status of a broken core. A master that breaks again and again would restart its timeouts, and fail no VM over."""
 ALIVE_S, DEAD_S = 30.0, 2.0
 """Timeouts for systemd's answer. A running daemon can wait for a busy systemd, and must: without an answer it would leave the
 cluster and move its VMs. After the daemon's exit, the wait counts against restart_ms."""
@@ -66,7 +68,7 @@ def ended_for_good(environment: Mapping[str, str], waiting: Mapping[str, str], t
         return False
     if job == "stop" or environment.get("SERVICE_RESULT") == "start-limit-hit":
         return not (clean and took)
-    if environment.get("EXIT_CODE") == "exited" and status in NEVER_AGAIN:
+    if environment.get("EXIT_CODE") == "exited" and status in (*NEVER_AGAIN, BROKEN):
         return True
     return not (clean or took)
 

@@ -234,6 +234,7 @@ class Daemon:
         """Exit, and let systemd start the next daemon. If no fault explains the violation, the checkers end the run."""
         if self.poisoned and violation.name == "poison":
             self.world.tell(self.machine.id, "the daemon exits after an internal error")
+            self.world.heap.after(0, partial(self.world.let_go, self.machine.id))
             self.world.heap.after(RESTART_MS, partial(self.world.start_daemon, self.machine.id))
             raise Crash
 
@@ -315,6 +316,10 @@ class Nodes(ABC):
     @abstractmethod
     def set_deadline(self, node: NodeId, at: Instant) -> None:
         """Give the node's keeper a new deadline."""
+
+    @abstractmethod
+    def let_go(self, node: NodeId) -> None:
+        """Run the cleanup program, as systemd does after the exit of a broken daemon."""
 
     @abstractmethod
     def _daemon_started(self, daemon: Daemon) -> None: ...

@@ -16,8 +16,14 @@ SAYING_MS = 30
 
 def let_go(world: Nodes, node: NodeId) -> None:
     """Simulate cli/let_go after a daemon's final exit: release cloud IP, locks and service, and inform the other nodes."""
+    if world.machines[node].barred:
+        release(world, node)
+
+
+def release(world: Nodes, node: NodeId) -> None:
+    """Do the work of `let_go`, even if another daemon will follow."""
     machine = world.machines[node]
-    if not machine.powered or not machine.barred or node in world.daemons:
+    if not machine.powered or node in world.daemons:
         return
     world.tell(node, "lets go")
     machine.let_go()

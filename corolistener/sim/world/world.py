@@ -87,6 +87,9 @@ class World(Nodes):
     def set_deadline(self, node: NodeId, at: Instant) -> None:
         self.keepers[node].set(at)
 
+    def let_go(self, node: NodeId) -> None:
+        serving.release(self, node)
+
     def _daemon_started(self, daemon: Daemon) -> None:
         if daemon.machine.protocol < HOLD_SINCE:
             daemon.machine.permit = None
