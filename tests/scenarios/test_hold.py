@@ -126,6 +126,15 @@ def test_a_master_that_keeps_breaking_holds_up_no_failover():
     assert site.interrupted() == {"v5"}
 
 
+def test_the_last_working_daemon_is_stopped_for_the_repair():
+    site = Site()
+    site.play("daemon-kill n1 n2", "advance 20s", "daemon-stop n3", "advance 25s")
+    assert not site.world.daemons
+    site.each("daemon-start")
+    site.play("settle")
+    site.assert_unharmed()
+
+
 def test_a_hold_outlasts_the_death_of_another_host():
     site = Site("nodes 5 no-cloud")
     site.play("daemon-kill n2", "advance 10s", "kill n1")

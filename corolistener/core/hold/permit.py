@@ -85,7 +85,8 @@ def _voters(s: MastershipScope) -> Voters:
 
 def _allowed(s: MastershipScope, voters: Voters) -> bool:
     """Return whether this node may hold. The first match decides."""
-    if not s.hold.announced or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
+    leaves = s.mode not in (Mode.ADOPTING, Mode.RUNNING) and not s.departure.keeps_hold
+    if not s.hold.announced or leaves:
         return False
     if s.group.peers and s.group.level < HOLD_SINCE:
         return False  # an older master would not wait

@@ -334,7 +334,9 @@ def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
 
 def _blind(s: MastershipScope) -> bool:
     """Return whether this node has released all duties, but cannot vouch for its VMs: it has no hypervisor, xapi runs them, or
-    it has stood down beside an older member, which would take its farewell for a proof."""
+    it has stood down beside an older member, which would take its farewell for a proof. VMs that stay held run on too."""
+    if s.departure.keeps_hold:
+        return s.duties.nothing_held
     if s.arming.spares and s.group.level < DISARM_SINCE:
         return s.duties.nothing_held and s.watchdog.switching is None
     if s.guard.engaged:

@@ -1,6 +1,6 @@
 """Graceful leave of a node: its VMs are moved off or shut down first, if the node has a lease and enough time."""
 
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import holds, proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import admission
 from corolistener.core.model.config import OnShutdown
@@ -34,11 +34,17 @@ def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     s.departure.halting = s.departure.halting or (event.host_stops and s.arming.spares)
     s.departure.host_stops = event.host_stops
     s.departure.reboots = event.reboots
+    s.departure.keeps_hold = not event.host_stops and _only_holds(s, now)
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
         s.departure.emptying = s.departure.ask_at = now
         s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
     else:
         s.mode, s.why_not = Mode.LEAVING, Reason.LEAVING
+
+
+def _only_holds(s: VmsScope, now: Instant) -> bool:
+    """Return whether the VMs run by the hold alone, because other nodes have no daemon."""
+    return s.hold.covers(now) and not s.lease.valid(now) and bool(holds.held(s, now))
 
 
 def proceed(s: VmsScope, now: Instant) -> None:

@@ -116,6 +116,8 @@ class Leaving:
     """Until when this node delays its farewell, because the master may be adopting one of its VMs."""
     host_stops: bool = False
     reboots: bool = False
+    keeps_hold: bool = False
+    """True if the daemon exits and leaves its VMs to the keeper, because too few daemons work to move them."""
     halting: bool = False
     """True if the host is shut down while this node has stood down. Its guests cannot move, and must not lose their power."""
 
