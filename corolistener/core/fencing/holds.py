@@ -40,7 +40,7 @@ def _may_hold(s: FencingScope, node: NodeId) -> bool:
 def _follow(s: FencingScope, node: NodeId, hold: ForeignHold, now: Instant) -> None:
     """A hold that was not renewed for a lease never resumes. So a node that boots without a daemon delays no proof."""
     report = s.hold.report
-    mixed = bool(s.group.peers) and s.group.level < HOLD_SINCE
+    mixed = s.group.has_older(HOLD_SINCE)
     in_ring = node in s.group.reached and not mixed
     checked_upto = NEVER
     if hold.in_ring and not in_ring:

@@ -25,7 +25,7 @@ def seen(s: MastershipScope, event: HoldSeen) -> None:
 def announce(s: MastershipScope) -> None:
     """Announce whether this node may hold. The hold begins only when the ledger has committed that."""
     wanted = s.config.vms.hold_ms != 0 and s.config.vms.hypervisor and s.config.xapi is None
-    dropped = bool(s.group.peers) and s.group.level < DISARM_SINCE  # from the row, so that this node would never be admitted
+    dropped = s.group.has_older(DISARM_SINCE)  # from the row, so that this node would never be admitted
     fences_itself = s.storages.fencing_since is not None  # the other nodes need not wait for the end of a hold then
     announced = wanted and s.config.protocol >= HOLD_SINCE and not dropped and not fences_itself
     if announced != s.hold.announced:
@@ -88,7 +88,7 @@ def _allowed(s: MastershipScope, voters: Voters) -> bool:
     leaves = s.mode not in (Mode.ADOPTING, Mode.RUNNING) and not s.departure.keeps_hold
     if not s.hold.announced or leaves:
         return False
-    if s.group.peers and s.group.level < HOLD_SINCE:
+    if s.group.has_older(HOLD_SINCE):
         return False  # an older master would not wait
     if s.drill.node == s.me or s.isolation.active:
         return False  # this node may need its reset

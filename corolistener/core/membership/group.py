@@ -107,6 +107,10 @@ class Group:
         """
         return min((peer.protocol for peer in self.peers.values()), default=FIRST)
 
+    def has_older(self, level: int) -> bool:
+        """Return whether a member supports less than this protocol level."""
+        return bool(self.peers) and self.level < level
+
     @property
     def held_back_by(self) -> tuple[NodeId, ...]:
         """The members with the lowest protocol level, which limit the view's level; empty if all levels are equal."""

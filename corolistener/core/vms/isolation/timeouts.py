@@ -18,7 +18,7 @@ def proceed(s: VmsScope) -> None:
         return
     s.watchdog.wanted_ms = _wanted_ms(s, config)
     offer = offers.offer(not obstacle(s, config), config.shares, config.addresses, config.unwatched)
-    if s.group.peers and s.group.level < DISARM_SINCE:
+    if s.group.has_older(DISARM_SINCE):
         offer = ()  # such a master would drop it from this node's row, and the node would never be admitted
     if offer != s.watchdog.offer:
         s.watchdog.offer = offer

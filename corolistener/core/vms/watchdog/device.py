@@ -80,7 +80,7 @@ def _relied_on(s: VmsScope) -> bool:
     if s.drill.node == s.me and not s.arming.unwatched:
         return True
     duty = s.role.acting or s.me in s.holders.possible or not s.duties.nothing_held
-    older = bool(s.group.peers) and s.group.level < PAUSED_SINCE  # an older member migrates a VM here without pausing it
+    older = s.group.has_older(PAUSED_SINCE)  # an older member migrates a VM here without pausing it
     return not s.arming.unwatched and (duty or older or bool(s.replica.ledger.at.get(s.me)) or s.instances.any)
 
 
