@@ -18,7 +18,8 @@ def _daemon_broken(answers: Answers, names: Names) -> Iterator[Fault]:
 def _node_held(answers: Answers, names: Names) -> Iterator[Fault]:
     """The keeper hears a held node, so this is current without a lease too."""
     for node in hold_text.held(answers):
-        yield Fault(f"{names(node)} {hold_text.HELD}", hold_text.remedy(names.word(node), answers["lease"]["valid"]), node)
+        state = hold_text.MAY_BE_HELD if answers.get("hold") in ("waits", "unconfirmed") else hold_text.HELD
+        yield Fault(f"{names(node)} {state}", hold_text.remedy(names.word(node), answers["lease"]["valid"]), node)
 
 
 @rule("on-hold", ERROR, local=True)

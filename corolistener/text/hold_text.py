@@ -24,6 +24,7 @@ RESETS = {
 }
 """The text for each reason of a past reset (effects/keeper/resets)."""
 HELD = "is held: its daemon does not work, and its VMs run on unattended"
+MAY_BE_HELD = "has no working daemon, and this node's keeper cannot tell whether its VMs run: see `virsh list` there"
 OF_VM = "its node has no working daemon; the VM runs on unattended"
 REPAIR = "repair the daemon, do not reboot"
 DANGER = "a reboot of another host or of the switch, or a restart of corosync, can reset a held host"
