@@ -151,6 +151,7 @@ RESTART, STOP = {restart_job.UNIT: "restart"}, {restart_job.UNIT: "stop"}
         ({**CRASHED, "INVOCATION_ID": "b"}, RESTART, True),
         (UNUSABLE, {}, True),
         (UNUSABLE, RESTART, True),
+        ({**UNUSABLE, "EXIT_STATUS": "70", "INVOCATION_ID": "a"}, {}, True),
         ({**UNUSABLE, "EXIT_STATUS": "1"}, {}, True),
         ({**UNUSABLE, "EXIT_STATUS": "1", "INVOCATION_ID": "a"}, {}, False),
         (CLEAN, {}, False),

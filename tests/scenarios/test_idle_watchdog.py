@@ -53,4 +53,4 @@ def test_a_node_that_has_lost_its_ledger_is_not_taken_for_a_new_one() -> None:
     teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n2", "settle", "daemon-kill n2", "cut n2"])
     teller.play(["fault hypervisor-stopped n2", "advance 3s"])
     teller.w.machines[N2].memory.restore(Backup(Version(), Rows(), {}), "")
-    assert "n2 the watchdog bites" in teller.play(["daemon-start n2", "advance 9s"])
+    assert "n2 the watchdog bites" in teller.play(["daemon-start n2", "advance 13s"])  # the hold, and then the timeout

@@ -73,7 +73,8 @@ class RestartChecker(Rule):
     def look(self, able: dict[NodeId, State]) -> str | None:
         for node, rest in list(self.rested.items()):
             if self.world.daemons.get(node) is not rest.daemons[node]:
-                self.watched[node] = rest.ended(node, self.world.heap.now)
+                if not rest.daemons[node].poisoned:  # a broken core must hand its duties over (safety rule 10)
+                    self.watched[node] = rest.ended(node, self.world.heap.now)
                 del self.rested[node]
         for node in [node for node, each in self.watched.items() if not self._still(node, each)]:
             del self.watched[node]
