@@ -8,7 +8,7 @@
 %global _buildhost localhost
 %global use_source_date_epoch_as_buildtime 1
 %global clamp_mtime_to_source_date_epoch 1
-%global units corolistener-keeper.service corolistener.service corolistener-web.service
+%global units corolistener.service corolistener-web.service
 %global stack /usr/libexec/xapi/cluster-stack/corolistener
 
 Name: corolistener
@@ -53,13 +53,17 @@ if [ -e %{stack}/ha_query_liveset.rpmnew ]; then
 fi
 # The next process takes everything over. A stop before the upgrade would move the VMs and the master to other nodes.
 if [ -d /run/systemd/system ]; then
+    # The running keeper holds the VMs if the new daemon fails. That daemon restarts it once it has a lease.
+    if systemctl --quiet is-active corolistener-keeper.service; then
+        install -D -m 600 /dev/null /run/corolistener/keeper.outdated || :
+    fi
     systemctl try-restart %{units} || :
 fi
 
 %preun
 [ "$1" = 0 ] || exit 0
 if [ -d /run/systemd/system ]; then
-    systemctl stop %{units} || :
+    systemctl stop %{units} corolistener-keeper.service || :
 fi
 systemctl --no-reload disable corolistener.service corolistener-web.service >/dev/null 2>&1 || :
 # Without the program, libvirt's hook would refuse to start VMs.

@@ -9,8 +9,10 @@ from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
 from corolistener.core.drill import orders as drill_orders
 from corolistener.core.drill.prospect import prospect_of
+from corolistener.core.fencing import holds
+from corolistener.core.ledger import replication
 from corolistener.core.mastership import delegation, health
-from corolistener.core.membership import connectivity
+from corolistener.core.membership import admission, connectivity
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.levels import SETTINGS_SINCE
 from corolistener.core.model.lifecycle import Mode
@@ -120,6 +122,13 @@ class Questions:
     def drill(self, node: NodeId, now: Instant) -> Prospect:
         """Return whether a node may be drilled, and what this node hears of the drill."""
         return prospect_of(self.state, node, now)
+
+    def keeper_dispensable(self, now: Instant) -> bool:
+        """Return whether this node's keeper may restart. It confirms the holds of other nodes too, which must not lapse."""
+        s = self.state
+        if self.broken is not None or not s.lease.valid(now):
+            return False
+        return admission.admitted(s, replication.committed(s)) and not holds.held(s, now)
 
     def to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""

@@ -19,7 +19,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.daemon import let_go, start
 from corolistener.daemon.control.server import ControlServer
 from corolistener.daemon.control.sessions import Sessions
-from corolistener.daemon.node import conf_edits, kept_uri, old_protocol, stale_config
+from corolistener.daemon.node import conf_edits, keeper_renewal, kept_uri, old_protocol, stale_config
 from corolistener.daemon.node.history import History
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import boot_id, now
@@ -212,6 +212,7 @@ def _endless(node: Node, operators: Operators, history: History, shutdown: Shutd
         "old-protocol": old_protocol.follow(node, operators.pull),
         "reminding": _remind(node),
         "keeping": node.keeper.watch(),
+        "keeper-renewal": keeper_renewal.run(lambda: node.core.keeper_dispensable(now()), node.log),
         "probing": node.probes.run(),
         "database": node.database.run(),
         "echoing": node.addresses.uplinks.run(),

@@ -167,6 +167,11 @@ def restart_soon() -> None:
     _must("restart", "--no-block", *DAEMON)
 
 
+def restart_keeper() -> None:
+    """Restart the keeper's unit if it runs. Raises EffectError."""
+    _must("try-restart", "corolistener-keeper.service")
+
+
 def stops_corosync() -> bool:
     """Return whether systemd is stopping corosync at this moment. Raises EffectError."""
     return systemd() and _run("is-active", UNITS[0]).stdout.strip() == "deactivating"

@@ -444,6 +444,16 @@ CATALOGUE: dict[str, Entry] = {
         "Free up space in the run directory.",
         fields=("why",),
     ),
+    "keeper-replaced": Entry(
+        INFO,
+        "The updated daemon works, so it has restarted the keeper of the former package.",
+    ),
+    "keeper-outdated": Entry(
+        WARNING,
+        "The keeper of the new package cannot be started, so that of the former package runs on.",
+        "Install a package that works. Until then, do not restart the keeper or reboot the host.",
+        fields=("why",),
+    ),
     "hook-ran": Entry(
         INFO,
         "A hook has exited with the status shown. A negative number is the signal that terminated it.",

@@ -2,8 +2,6 @@
 
 import fcntl
 import os
-import re
-import subprocess
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 from typing import Any
@@ -98,18 +96,7 @@ def package(machine_can: None, tmp_path_factory: pytest.TempPathFactory, worker_
 @pytest.fixture(scope="session")
 def newer(package: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return the same package with the version NEWER."""
-    directory = tmp_path_factory.mktemp("newer")
-    content = directory / "content"
-    subprocess.run(["dpkg-deb", "--raw-extract", package, content], check=True)
-    (module,) = content.glob("usr/lib/corolistener/lib/python3/dist-packages/corolistener/__init__.py")
-    module.write_text(re.sub('__version__ = ".*"', f'__version__ = "{NEWER}"', module.read_text()))
-    control = content / "DEBIAN/control"
-    control.write_text(re.sub("(?m)^Version: .*", f"Version: {NEWER}", control.read_text()))
-    built = directory / "newer.deb"
-    subprocess.run(
-        ["dpkg-deb", "-Zgzip", "-z1", "--root-owner-group", "--build", content, built], check=True, capture_output=True
-    )
-    return built
+    return packages.repack(package, tmp_path_factory.mktemp("newer") / "newer.deb", NEWER)
 
 
 @pytest.fixture(scope="module")

@@ -1,6 +1,9 @@
 """Builds Debian packages on a host, and so on the hosts' release of Debian."""
 
+import re
 import shutil
+import subprocess
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -34,3 +37,20 @@ def build(directory: Path, release: str = "") -> Path:
     with builder(release) as made:
         built = made.run(["/root/scripts/package"], env=ENV, timeout=BUILD_LIMIT_S).stdout.strip()
         return Path(shutil.copy(made.path(built), directory))
+
+
+def repack(package: Path, target: Path, version: str, broken: str = "") -> Path:
+    """Write the package with another version to `target`, and return that. `broken`: a source file whose import then fails."""
+    with tempfile.TemporaryDirectory() as directory:
+        content = Path(directory, "content")
+        subprocess.run(["dpkg-deb", "--raw-extract", package, content], check=True)
+        source = content / "usr/lib/corolistener/lib/python3/dist-packages/corolistener"
+        module = source / "__init__.py"
+        module.write_text(re.sub('__version__ = ".*"', f'__version__ = "{version}"', module.read_text()))
+        if broken:
+            (source / broken).write_text((source / broken).read_text() + "import lost_by_the_update\n")
+        control = content / "DEBIAN/control"
+        control.write_text(re.sub("(?m)^Version: .*", f"Version: {version}", control.read_text()))
+        words = ["dpkg-deb", "-Zgzip", "-z1", "--root-owner-group", "--build", content, target]
+        subprocess.run(words, check=True, capture_output=True)
+    return target

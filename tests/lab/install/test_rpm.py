@@ -179,6 +179,8 @@ def test_the_scriptlets_start_nothing_restart_at_an_upgrade_and_stop_at_the_remo
     assert host.show(UNIT, "MainPID") == before
     scriptlet("posttrans", 1)
     assert host.show(UNIT, "MainPID") not in (before, {"MainPID": "0"})
+    wait_for(lambda: "keeper-replaced" in host.journal("-u", UNIT), "the new daemon has replaced the keeper")
+    assert host.journal("-u", "corolistener-keeper").count("]: Started ") == 2, "no scriptlet has restarted it"
     wait_for(lambda: "5410" in host.run(["ss", "-ltn"]).stdout, "the web page listens")
     scriptlet("preun", 0)
     scriptlet("postun", 0)

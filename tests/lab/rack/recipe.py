@@ -127,6 +127,23 @@ class Recipe(Rack):
         self.wait_for(lambda: self.witness.counts.starts > starts, "the guest boots again")
 
 
+class NolockRecipe(Recipe):
+    """The same cluster on NFSv3 without locks, so that only the cluster keeps a VM from running twice. No host can isolate."""
+
+    def __init__(self, package: Path) -> None:
+        super().__init__(package)
+        self.short_watchdog_ms = 30_000
+
+    def command(self, beginning: str) -> str:
+        return super().command(beginning).replace("vers=4.1", "vers=3,nolock")
+
+    def form(self) -> None:
+        example = "/usr/share/corolistener/conf/corolistener.toml"  # `init` starts from it
+        for node in self.nodes:
+            node.sh(f"sed -i 's/^#watchdog_timeout_ms = .*/watchdog_timeout_ms = {self.short_watchdog_ms}/' {example}")
+        super().form()
+
+
 class EarlierRecipe(Recipe):
     """The same cluster with 0.3.0, whose README gives the image to QEMU's user."""
 

@@ -1,0 +1,59 @@
+"""The README's pair goes from 0.4.1, which has no holds, to this package and back."""
+
+import shutil
+import time
+
+import pytest
+
+from lab import packages
+from lab.rack.rack import cannot, on_all
+from lab.rack.recipe import Recipe
+from lab.rack.test_hold import PAST_SHORT_WATCHDOG_S, lose_daemon, regain_daemon
+from lab.rack.updates import Watched, await_new_keepers, install, offer
+
+WITHOUT_HOLDS = "6189e54a"
+
+
+def in_turn(rack, name):
+    """A restart outlasts restart_ms here, so the VM may pause. install/test_package_upgrade.py demands that it does not."""
+    before = Watched(rack)
+    for node in rack.nodes:
+        install(node, name)
+        await_new_keepers(rack)
+    print(before.pauses())
+
+
+def holds(rack):
+    before = Watched(rack)
+    on_all(rack.nodes, lose_daemon)
+    time.sleep(PAST_SHORT_WATCHDOG_S)
+    on_all(rack.nodes, regain_daemon)
+    rack.settle()
+    before.assert_never_paused()
+
+
+def back_from_a_broken_package(rack):
+    """Nothing holds the VM, so it may pause. The usual timeout of the watchdog leaves the time for this."""
+    before = Watched(rack)
+    on_all(rack.nodes, lambda node: install(node, "broken"))
+    on_all(rack.nodes, lambda node: install(node, "former"))
+    rack.settle()
+    rack.await_short_watchdogs()
+    print(before.pauses())
+
+
+def test_an_upgrade_brings_the_hold_and_the_way_back_stays_open(package, tmp_path):
+    if reason := cannot():
+        pytest.skip(f"no rack here: {reason}")
+    former = packages.build(tmp_path, WITHOUT_HOLDS)
+    with Recipe(former) as rack:
+        offer(rack, package)
+        shutil.copy(former, rack.lab.directory / "former.deb")
+        rack.found()
+        rack.await_short_watchdogs()
+        in_turn(rack, "good")
+        holds(rack)
+        in_turn(rack, "former")
+        assert rack.ask("status")["version"] == "0.4.1"
+        back_from_a_broken_package(rack)
+        rack.witness.assert_no_step_back()
