@@ -63,6 +63,8 @@ class Daemons:
         for host in on:
             if cause := self._cause(host):
                 self.causes[host] = cause, room.now
+            elif host not in working and not room.instances(host) and self.excuse(host) == SECOND_FAULT:
+                self.causes[host] = SECOND_FAULT, room.now  # its hold has lapsed, but an empty host has no watchdog
 
     def _cause(self, host: int) -> str:
         room = self.room
