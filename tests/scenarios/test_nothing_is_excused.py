@@ -26,7 +26,7 @@ Tell = Callable[[str], object]
 def tell() -> Tell:
     """Return a function that plays commands in a settled cluster. Node 1 is master, and node 3 has the VM `a`."""
     teller = script.Teller()
-    teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n3", "settle"])
+    teller.play(["nodes 3", "vms hold=off", "boot", "settle", "vm create a on n3", "settle"])
     return lambda commands: teller.play(commands.split("; "))
 
 
