@@ -25,6 +25,12 @@ def test_a_commit_is_judged_by_the_votes_of_its_moment() -> None:
     passes(223, VMS, copies=True)
 
 
+@pytest.mark.long
+def test_a_master_without_a_ledger_hears_of_a_vm() -> None:
+    """Its empty version counts as stored by a member that has reported no version."""
+    passes(1_000_004, VMS)
+
+
 @pytest.mark.parametrize("place", few(range(2)))
 def test_with_a_disk(place: int) -> None:
     passes([seed for seed in range(1_000_000, 1_000_010) if draw(seed, vms=VMS).options.disk][place], VMS)

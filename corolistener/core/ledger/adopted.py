@@ -62,7 +62,7 @@ def keeps_removed(s: LedgerScope, node: NodeId, name: VmName) -> bool:
     """
     if name in s.replica.ledger.placements:
         return False
-    return not has_term(s, node) or s.replica.acks[node].index < s.replica.changed.get(name, 0)
+    return not has_term(s, node) or s.replica.acks.get(node, Version()).index < s.replica.changed.get(name, 0)
 
 
 def awaits_disk(s: LedgerScope, node: NodeId) -> bool:
