@@ -192,7 +192,10 @@ AGENT = Agent((1,), "fence_ipmilan")
 )
 def test_the_outage_that_vms_survive_and_the_failover(changes: dict[str, Any], network: str, both: str, failover: str) -> None:
     findings = ring.times(found(replace(SHARE, paths=Paths(run="/nonexistent"), **changes)))
-    survived, restarted, *exception = [each.text for each in findings if each.topic == "outage"]
+    texts = [each.text for each in findings if each.topic == "outage"]
+    if both != "any length":
+        assert "internal snapshot" in texts.pop(1)
+    survived, restarted, *exception = texts
     assert f"of the network of {network}, and of network and storage together of {both} (" in survived
     assert f"{failover} (by this node's settings)" in restarted
     assert bool(exception) == (network != "any length" and "agents" not in changes)
