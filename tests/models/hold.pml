@@ -6,7 +6,7 @@
  * replaced by one of a release without holds. Any daemon or keeper may hang or die, because no process has to take a step.
  * Votes: two nodes hand theirs to the third, and get them back. Each node learns of each stage at its own time.
  * Assumed: a lease of the holder restarts the master's count (safety.md, step 1); clocks do not drift; `lease_ms` is constant.
- * If an older master stalls, the keepers of its ring have noticed it before its count began, and are not restarted.
+ * If an older master stalls, the keepers of its ring have noticed it before its count began.
  */
 // holds:
 // holds: -DOLDER_STALLS -DFIXED_VOTES      an older master may miss a ring too
@@ -49,7 +49,7 @@
 byte stays;
 byte ledger[3];
 byte permit[3];
-byte barred[3];             /* `Hold._mixed_until`; one lease is enough here */
+byte barred[3];             /* `HoldReport.barred` */
 byte together = ALL;        /* the ring of several nodes, or 0 */
 #define RING(n) (HAS(together, n) -> together : BIT(n))
 
@@ -141,8 +141,8 @@ inline partition(ring) {
     :: else
     fi;
 #if defined(OLDER_STALLS) && !defined(FORGETS)
-    barred[HOLDER] = (BESIDE(HOLDER) -> LEASE : barred[HOLDER]);
-    barred[OTHER] = (BESIDE(OTHER) -> LEASE : barred[OTHER]);
+    barred[HOLDER] = (BESIDE(HOLDER) -> 1 : barred[HOLDER]);
+    barred[OTHER] = (BESIDE(OTHER) -> 1 : barred[OTHER]);
 #endif
     together = ring;
     if
@@ -156,8 +156,6 @@ inline partition(ring) {
 inline tick() {
     left = MORE(left - 1, 0);
     runs = MORE(runs - 1, 0);
-    barred[HOLDER] = MORE(barred[HOLDER] - 1, 0);
-    barred[OTHER] = MORE(barred[OTHER] - 1, 0);
     count = (COUNTS -> LESS(count + 1, TIMEOUT) : 0);
     silence = LESS(silence + 1, TIMEOUT);
     if
@@ -204,6 +202,8 @@ active proctype cluster() {
         silence = (listens && HAS(RING(HOLDER), MASTER) -> 0 : silence)
     }
     ANSWERS(OTHER) ANSWERS(MASTER)
+    :: d_step { together == ALL && !older -> barred[HOLDER] = 0 }
+    :: d_step { together == ALL && !older -> barred[OTHER] = 0 }
     :: d_step { MAY_RENEW && (CONFIRMS(1) || CONFIRMS(3) || CONFIRMS(5) || CONFIRMS(7)) -> prolong(beat); forget_beat() }
 
     /* The master's keeper dies, starts, and reports when its own beat is back. */

@@ -190,6 +190,12 @@ def test_beside_an_older_member_a_dead_daemon_fails_over_as_without_holds(option
     assert times[0] == times[1]
 
 
+def test_holds_begin_when_the_last_node_is_upgraded():
+    site = Site(PAIR, README)
+    site.play("install 6 n2", "advance 10s", "install 7 n2", "advance 5s", "daemon-kill n1 n2", "advance 30s")
+    site.assert_unharmed()
+
+
 def test_the_setting_limits_the_hold():
     site = Site(THREE, "hold=20s")
     site.play("daemon-kill n3", "advance 30s")

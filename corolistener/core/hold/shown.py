@@ -42,7 +42,7 @@ def _own(s: MastershipScope, now: Instant) -> str:
     hold = s.hold
     if hold.covers(now):
         return "ready" if s.lease.valid(now) else "holds"
-    if s.group.has_older(HOLD_SINCE):
+    if s.group.has_older(HOLD_SINCE) or hold.report.barred:
         return "mixed"
     if hold.permit is None or not hold.permit.granted:
         return "none"

@@ -113,6 +113,7 @@ def write_report(run: str, report: HoldReport) -> None:
         "ring": report.ring,
         "heard_from": report.heard_from,
         "heard_upto": report.heard_upto,
+        "barred": report.barred,
         "sightings": [{"node": each.node, "after": each.after, "before": each.before} for each in report.sightings],
     }
     _write(run, REPORT, fields)
@@ -194,6 +195,7 @@ def _report(text: bytes) -> HoldReport:
             heard_from=_time(fields["heard_from"]),
             heard_upto=_time(fields["heard_upto"]),
             sightings=tuple(map(_sighting, fields["sightings"])),
+            barred=fields["barred"] is True,
         )
     except UNREADABLE:
         return NO_REPORT

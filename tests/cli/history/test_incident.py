@@ -103,7 +103,9 @@ def test_a_master_that_fails_and_returns_is_one_incident(typed: Type, store: Pat
     report = told(typed, "last")
     assert 40_000 < report["ms"] < 60_000
     stopped = any(each["code"] == "vm-suspended" for each in report["timeline"])
-    assert (stopped, costs(report)) == ((False, []) if fault in ("daemon-kill", "sigstop") else (True, [("web", 1, 1, "running")]))
+    assert (stopped, costs(report)) == (
+        (False, []) if fault in ("daemon-kill", "sigstop") else (True, [("web", 1, 1, "running")])
+    )
 
 
 def test_a_graceful_stop_is_no_incident_and_mistakes_get_one_line(typed: Type, store: Path) -> None:

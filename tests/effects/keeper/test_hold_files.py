@@ -18,10 +18,18 @@ PERMIT_TEXT = (
     b'"leased_until":7,"most_ms":null,"serves_until":9,"watchdog_ms":8,"later":1}'
 )
 REPORT = HoldReport(
-    until=1, lease_ms=2, leased_until=3, serves_until=4, ring=5, heard_from=6, heard_upto=7, sightings=(Sighting(2, 8, 9),)
+    until=1,
+    lease_ms=2,
+    leased_until=3,
+    serves_until=4,
+    ring=5,
+    heard_from=6,
+    heard_upto=7,
+    sightings=(Sighting(2, 8, 9),),
+    barred=True,
 )
 REPORT_TEXT = (
-    b'{"until":1,"lease_ms":2,"leased_until":3,"serves_until":4,"ring":5,"heard_from":6,"heard_upto":7,'
+    b'{"until":1,"lease_ms":2,"leased_until":3,"serves_until":4,"ring":5,"heard_from":6,"heard_upto":7,"barred":true,'
     b'"sightings":[{"node":2,"after":8,"before":9,"later":1}],"later":1}'
 )
 

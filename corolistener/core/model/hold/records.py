@@ -68,6 +68,7 @@ class HoldReport:
     - `until`: the end of this node's hold, computed with `lease_ms`; NEVER if it has not begun, or was ended early.
     - `leased_until`, `serves_until`: the newest times of all permits.
     - `heard_from`, `heard_upto`: the keeper has heard every beat that `ring` has carried between these times.
+    - `barred`: a daemon of a release without holds may still run somewhere, so the keeper renews and confirms nothing.
     """
 
     until: Instant = NEVER
@@ -78,6 +79,7 @@ class HoldReport:
     heard_from: Instant = NEVER
     heard_upto: Instant = NEVER
     sightings: tuple[Sighting, ...] = ()
+    barred: bool = False
 
     def sighting(self, node: NodeId) -> Sighting | None:
         return next((each for each in self.sightings if each.node == node), None)

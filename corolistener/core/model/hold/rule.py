@@ -17,11 +17,8 @@ from corolistener.core.model.hold.records import NEVER, NO_REPORT, Beat, HoldRep
 from corolistener.ids import Instant, NodeId
 
 UNCONFIRMED_MOST = 4
-MIXED_BEATS = 2
-"""An older daemon is certain after this many beats in a row. A newer daemon looks older for a moment while it exits."""
-MIXED_LEASES = 2
-"""For this many leases after that, the keeper confirms nothing, so all holds lapse. The older daemon may be stalled outside the
-ring, with its timeouts running."""
+CERTAIN_BEATS = 2
+"""The bar changes after this many beats in a row. A newer daemon looks older for a moment while it exits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,6 +42,7 @@ class Listening:
     - `heard_upto`: when this node sent its last beat that has come back.
     - `unconfirmed`: for each such beat that asks to hold, the keepers that were heard from then on, with their voters.
     - `marks`: for each other keeper, `heard_upto` at its last beat. It makes its next beat only when that one is back.
+    - `contrary`: the number of this node's last beats that speak for a change of the bar.
     """
 
     ring: int = 0
@@ -55,6 +53,7 @@ class Listening:
     unconfirmed: dict[Instant, dict[NodeId, Voters]] = field(default_factory=dict)
     marks: dict[NodeId, Instant] = field(default_factory=dict)
     sightings: dict[NodeId, Sighting] = field(default_factory=dict)
+    contrary: int = 0
 
 
 class Hold:
@@ -69,8 +68,7 @@ class Hold:
         self._serves_until = report.serves_until
         self._around = Surroundings()
         self._beats = Listening()
-        self._mixed_beats = 0
-        self._mixed_until = NEVER
+        self._barred = report.barred
 
     def look(self, around: Surroundings) -> None:
         """Take the facts of this turn."""
@@ -107,7 +105,7 @@ class Hold:
         if permit is None or due is None or now < due:
             return None
         self._beats.next_at = Instant(now + permit.beat_ms)
-        voters = Voters() if now < self._mixed_until else permit.voters
+        voters = Voters() if self._barred else permit.voters
         self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters)
         return self._beats.in_flight
 
@@ -142,15 +140,35 @@ class Hold:
         beats = self._beats
         beats.in_flight = None
         beats.heard_upto = beat.sent_at
-        self._mixed_beats = self._mixed_beats + 1 if self._around.mixed else 0
-        if self._mixed_beats >= MIXED_BEATS:
-            self._mixed_until = Instant(now + MIXED_LEASES * self._lease_ms)
+        self._follow_older()
         if beat.holds and self._may_renew(now):
             beats.unconfirmed[beat.sent_at] = {}
         if len(beats.unconfirmed) > UNCONFIRMED_MOST:
             del beats.unconfirmed[min(beats.unconfirmed)]
         if list(beats.unconfirmed) != [beat.sent_at]:
             self._publish()  # otherwise the renewal does, so that the daemon reads one report for each beat
+
+    def _follow_older(self) -> None:
+        """Bar all holds after an older daemon, until the keepers of all nodes are in one ring without such a daemon.
+
+        It may be stalled outside the ring meanwhile, with its timeouts running.
+        """
+        beats = self._beats
+        changes = self._all_newer() if self._barred else self._around.mixed
+        if not changes:
+            beats.contrary = 0
+            return
+        beats.contrary += 1
+        if beats.contrary == CERTAIN_BEATS:
+            beats.contrary = 0
+            self._barred = not self._barred
+
+    def _all_newer(self) -> bool:
+        permit = self._around.permit
+        if permit is None or not permit.voters.wholes or self._around.mixed:
+            return False
+        heard = {self.me, *self._beats.marks}
+        return all(whole.nodes <= heard for whole in permit.voters.wholes)
 
     def _renew(self, now: Instant) -> None:
         unconfirmed = self._beats.unconfirmed
@@ -163,7 +181,7 @@ class Hold:
 
     def _may_renew(self, now: Instant) -> bool:
         permit = self._around.permit
-        if permit is None or self._around.mixed or now < self._mixed_until or self._service_overruns(now):
+        if permit is None or self._around.mixed or self._barred or self._service_overruns(now):
             return False
         if permit.most_ms is not None and now >= self._leased_until + permit.most_ms:
             return False
@@ -190,6 +208,7 @@ class Hold:
             heard_from=self._beats.heard_from,
             heard_upto=self._beats.heard_upto,
             sightings=tuple(self._beats.sightings.values()),
+            barred=self._barred,
         )
 
 

@@ -73,6 +73,22 @@ def test_an_older_daemon_ends_the_hold_even_if_it_vanishes(hold, seen_at, until)
     assert hold.report.until == until
 
 
+def test_the_bar_outlasts_keepers_and_leases_until_all_nodes_are_heard(hold):
+    hold.look(Surroundings(PERMIT, mixed=True))
+    beat(hold, 4500)
+    beat(hold, 5000)
+    hold = Hold(1, hold.report)
+    hold.look(Surroundings(replace(PERMIT, leased_until=95_000)))
+    hold.new_ring(RING, 90_000)
+    for at in (90_000, 90_500, 91_000):
+        beat(hold, at)
+    assert not hold.feeds(91_000)
+    hold.heard(3, Beat(RING, 0, False, Voters()), 91_000)
+    for at in (91_500, 92_000, 92_500):
+        beat(hold, at)
+    assert hold.feeds(92_500)
+
+
 def test_a_service_that_overruns_ends_the_feeds_at_once(hold):
     hold.look(Surroundings(replace(PERMIT, serves_until=6000), serving=True))
     assert hold.feeds(5999)
