@@ -128,7 +128,9 @@ class Questions:
         s = self.state
         if self.broken is not None or not s.lease.valid(now):
             return False
-        return admission.admitted(s, replication.committed(s)) and not holds.held(s, now)
+        beats = now < s.hold.report.heard_upto + s.lease.duration_ms
+        confirms = beats and bool(holds.held(s, now))
+        return admission.admitted(s, replication.committed(s)) and not confirms
 
     def to_check(self) -> dict[str, int]:
         """Return the duties that must be checked repeatedly, each with the number that `DutyChecked` must carry."""

@@ -196,6 +196,13 @@ def test_holds_begin_when_the_last_node_is_upgraded():
     site.assert_unharmed()
 
 
+def test_only_a_keeper_that_confirms_a_held_node_must_not_be_replaced():
+    site = Site("nodes 5 no-cloud")
+    site.play("hang n1 hold", "daemon-kill n3", "advance 20s")
+    dispensable = {node for node, daemon in site.world.daemons.items() if daemon.pump.core.keeper_dispensable(daemon.now())}
+    assert dispensable == {1}
+
+
 def test_the_setting_limits_the_hold():
     site = Site(THREE, "hold=20s")
     site.play("daemon-kill n3", "advance 30s")
