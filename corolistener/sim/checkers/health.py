@@ -277,7 +277,8 @@ class Health:
         known = ledger.known.get(node)
         if vm_world is None or known is None or ledger.panic is not None or not self.can_commit():
             return None
-        options, lost = vm_world.options, max(self.ready_at(), self.held_at.get(node, 0)) + self.silent_ms(node)
+        options = vm_world.options
+        lost = max(self.ready_at(), self.held_at.get(node, 0)) + self.silent_ms(node)
         if accounts.proof(ledger, node) is not None:
             return lost
         waited, found = max(lost + self.awaited_ms(node), self.online_at(self.members)), []
