@@ -132,7 +132,7 @@ def test_after_a_boot_with_the_broken_package_an_operator_starts_the_vm(real):
     real.wait_for(lambda: holder.succeeds(real.storage.reach), "the share is mounted")
     assert "last reset:" in said_status(holder)
 
-    way_out = "truncate -s 0 /var/lib/corolistener/managed"
+    way_out = "truncate -s 0 '/var/lib/corolistener/managed'"
     assert way_out in holder.sh("virsh start web", check=False)
     holder.sh(f"systemctl disable --now {DAEMON}; {way_out}; virsh start web")
     before.await_boot_of_guest()
