@@ -33,10 +33,10 @@ def holds(rack):
 
 
 def back_from_a_broken_package(rack):
-    """Nothing holds the VM, so it may pause. The usual timeout of the watchdog leaves the time for this."""
+    """Nothing holds the VM, so it may pause. The other daemon must work, or the watchdog keeps its short timeout."""
     before = Watched(rack)
-    on_all(rack.nodes, lambda node: install(node, "broken"))
-    on_all(rack.nodes, lambda node: install(node, "former"))
+    install(before.holder, "broken")
+    install(before.holder, "former")
     rack.settle()
     rack.await_short_watchdogs()
     print(before.pauses())
