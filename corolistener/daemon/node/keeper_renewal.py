@@ -9,7 +9,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from corolistener.daemon.process.log import Log
-from corolistener.effects.keeper import process
+from corolistener.effects.keeper import ending, process
 from corolistener.errors import EffectError
 from corolistener.host import programs, systemd
 from corolistener.host.threads import detached
@@ -28,7 +28,7 @@ LOAD = f"import sys; sys.path.append(sys.argv[1]); from {process.__name__} impor
 async def run(dispensable: Callable[[], bool], log: Log) -> None:
     """Replace an outdated keeper, and then wait until cancelled. `dispensable` returns whether the keeper may be away now."""
     directory = os.environ.get("RUNTIME_DIRECTORY")
-    while directory and await detached(Path(directory, OUTDATED).exists):
+    while directory is not None and await detached(Path(directory, OUTDATED).exists):
         try:
             await _replace(dispensable)
             await detached(Path(directory, OUTDATED).unlink)
@@ -44,7 +44,7 @@ async def _replace(dispensable: Callable[[], bool]) -> None:
     while True:
         await _await_calm(dispensable)
         await _try([*programs.own_command(None), "keeper", "--help"])
-        await _try([*process.PYTHON, "-c", LOAD, process.TOP])
+        await _try([*ending.PYTHON, "-c", LOAD, ending.TOP])
         if dispensable():
             await detached(systemd.restart_keeper)
             return
