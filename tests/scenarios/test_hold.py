@@ -126,13 +126,21 @@ def test_a_master_that_keeps_breaking_holds_up_no_failover():
     assert site.interrupted() == {"v5"}
 
 
-def test_the_last_working_daemon_is_stopped_for_the_repair():
+@pytest.mark.parametrize("after", few(["4s", "20s"]))
+def test_the_last_working_daemon_is_stopped_for_the_repair(after):
     site = Site()
-    site.play("daemon-kill n1 n2", "advance 20s", "daemon-stop n3", "advance 25s")
+    site.play("daemon-kill n1 n2", f"advance {after}", "daemon-stop n3", "advance 80s")
     assert not site.world.daemons
     site.each("daemon-start")
     site.play("settle")
     site.assert_unharmed()
+
+
+def test_an_empty_node_that_is_stopped_beside_held_nodes_disarms_its_watchdog():
+    site = Site()
+    site.play("order n1 move v3 n2", "settle", "daemon-kill n1 n2", "advance 15s", "daemon-stop n3", "advance 5s")
+    site.play("corosync-stop n3", "advance 25s")
+    assert not site.off()
 
 
 def test_a_hold_outlasts_the_death_of_another_host():

@@ -34,12 +34,18 @@ def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     s.departure.halting = s.departure.halting or (event.host_stops and s.arming.spares)
     s.departure.host_stops = event.host_stops
     s.departure.reboots = event.reboots
-    s.departure.keeps_hold = not event.host_stops and _only_holds(s, now)
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
         s.departure.emptying = s.departure.ask_at = now
         s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
     else:
-        s.mode, s.why_not = Mode.LEAVING, Reason.LEAVING
+        _begin_to_leave(s, now)
+
+
+def _begin_to_leave(s: VmsScope, now: Instant) -> None:
+    """A node without instances gives its hold up, so that it disarms its watchdog."""
+    s.mode = Mode.LEAVING
+    s.why_not = Reason.LEAVING
+    s.departure.keeps_hold = s.instances.any and not s.departure.host_stops and _only_holds(s, now)
 
 
 def _only_holds(s: VmsScope, now: Instant) -> bool:
@@ -52,7 +58,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
     if s.departure.emptying is None or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
     if empty(s, now) and not needed(s, now):
-        s.mode, s.why_not = Mode.LEAVING, Reason.LEAVING
+        _begin_to_leave(s, now)
         return
     if s.departure.halting:
         return
