@@ -4,6 +4,7 @@ A file has two slots with the same line: a checksum, the boot's id, and JSON. Th
 second, which needs no free space. If the first slot is torn, that write has not returned, so the second is still in force.
 
 A keeper outlives an update. So a key never changes its name or meaning, and a reader ignores the keys that it does not know.
+A key that a later release adds must be optional.
 """
 
 import binascii
@@ -96,9 +97,12 @@ def taken_over(run: str) -> bool:
 def remove_doubtful_permit(run: str) -> None:
     """For a process that starts: remove the permit if a daemon without holds may have run after it. Raises OSError.
 
-    A daemon that has left has removed held.json. Only a hold that still lasts shows that a keeper was watching meanwhile.
+    A daemon that has left has removed held.json. Only a recent beat shows that a keeper was watching meanwhile. The permit
+    must stay then, even without a hold here, because the keeper confirms the holds of other nodes.
     """
-    unwatched = not files.content(run, files.HELD) and files.now() >= read_report(run).until
+    report = read_report(run)
+    watched_until = max(report.until, report.heard_upto + report.lease_ms)
+    unwatched = not files.content(run, files.HELD) and files.now() >= watched_until
     if unwatched or taken_over(run):
         remove_permit(run)
 

@@ -90,7 +90,15 @@ def test_a_daemon_without_holds_voids_the_permit(run: str) -> None:
 
 
 @pytest.mark.parametrize(("until", "kept"), [(1, None), (2**60, PERMIT)])
-def test_after_an_unknown_daemon_has_left_only_a_lasting_hold_keeps_the_permit(run: str, until: int, kept) -> None:
+def test_after_an_unknown_daemon_has_left_a_lasting_hold_keeps_the_permit(run: str, until: int, kept) -> None:
     hold_files.write_report(run, replace(REPORT, until=until))
     hold_files.remove_doubtful_permit(run)
     assert hold_files.read_permit(run) == kept
+
+
+def test_a_permit_that_only_confirms_outlives_its_daemon_while_a_keeper_beats(tmp_path):
+    run = str(tmp_path)
+    hold_files.write_permit(run, PERMIT)
+    hold_files.write_report(run, HoldReport(lease_ms=3_600_000, heard_upto=files.now()))
+    hold_files.remove_doubtful_permit(run)
+    assert hold_files.read_permit(run) == PERMIT
