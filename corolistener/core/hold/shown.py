@@ -42,7 +42,8 @@ def _own(s: MastershipScope, now: Instant) -> str:
     hold = s.hold
     if hold.covers(now):
         return "ready" if s.lease.valid(now) else "holds"
-    if s.group.has_older(HOLD_SINCE) or hold.report.barred:
+    absent = any(entry.id not in s.group.peers for entry in s.in_force.nodes)
+    if s.group.has_older(HOLD_SINCE) or (hold.report.barred and absent):
         return "mixed"
     if hold.permit is None or not hold.permit.granted:
         return "none"
