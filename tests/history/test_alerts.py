@@ -219,7 +219,9 @@ def test_a_node_that_stays_away_is_reported_unless_an_incident_has_done_that(clu
     assert "node-absent 3 n3" in cluster.sent[1][2].subjects
 
 
-@pytest.mark.parametrize("code", sorted(RULES.keys() - {"no-quorum", "no-lease", "daemon-broken", *notices.ANNOUNCES.values()}))
+@pytest.mark.parametrize(
+    "code", sorted(RULES.keys() - {"no-quorum", "no-lease", "on-hold", "daemon-broken", *notices.ANNOUNCES.values()})
+)
 def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
     """The other codes have topics of their own."""
     lasting = Lasting(Findings(Memory()), 0)
@@ -241,8 +243,16 @@ def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
         assert [topic for _, topic in sent] == ([] if RULES[code].level == "note" else ["problem", "problem-over"])
 
 
-def test_a_broken_daemon_is_reported(cluster):
-    cluster.run("at 0ms poisoned n3 one", "advance 90s")
+def test_a_broken_daemon_that_exits_is_an_incident(cluster):
+    assert cluster.run("at 0ms poisoned n3 one", "advance 90s") == ["incident"]
+
+
+def test_the_last_working_daemon_reports_its_hold(cluster):
+    assert "no-quorum" in cluster.run("daemon-kill n1 n2", "advance 90s")
+
+
+def test_a_broken_daemon_without_a_hold_is_reported(cluster):
+    cluster.run("hang n3 hold", "advance 10s", "at 0ms poisoned n3 one", "advance 90s")
     assert (3, "no-quorum") in [(node, job.topic) for _, node, job in cluster.sent]
 
 
