@@ -198,6 +198,33 @@ def test_the_switch_fails_during_a_start(real):
     before.assert_unharmed()
 
 
+def test_the_switch_fails_during_an_internal_snapshot(real):
+    """A second VM takes it, because it would move the witness's sector. Its QEMU gets little time until the switch fails."""
+    before = Before(real)
+    host = before.holder
+    host.sh(f"""
+        virt-install --name db --memory 64 --import --osinfo generic --network none --graphics none --noautoconsole \\
+            --disk {SHARE}/db.qcow2,size=0.01,cache=none
+    """)
+    real.wait_for(lambda: before.logged("vm-placed vm=db", *real.nodes), "the VM is managed")
+    pid = host.sh("cat /run/libvirt/qemu/db.pid")
+    host.sh(f"""
+        systemd-run --unit brake timeout 200 sh -c 'while kill -STOP {pid}; do sleep 2; kill -CONT {pid}; sleep 0.01; done'
+        systemd-run virsh snapshot-create-as db nightly
+    """)
+    real.wait_for(lambda: host.sh("virsh domstate --reason db") == "paused (saving)", "the snapshot begins", every_s=0.1)
+    cut_all(real)
+    host.sh(f"systemctl stop brake; kill -CONT {pid}")
+    time.sleep(20)
+    before.await_log("isolated", host)
+    assert host.sh("virsh domstate --reason db") == "paused (saving)"
+    before.assert_unharmed()
+    real.wait_for(lambda: host.sh("virsh domstate db") == "running", "the VM goes on")
+    assert host.sh("cat /run/libvirt/qemu/db.pid") == pid
+    assert host.sh("virsh snapshot-list --name db") == "nightly"
+    host.sh(f"virsh destroy db; qemu-img check {SHARE}/db.qcow2; virsh undefine --snapshots-metadata db; rm {SHARE}/db.qcow2")
+
+
 def test_the_nas_is_slow(real):
     """Each write takes longer than the watchdog's timeout."""
     before = Before(real)
