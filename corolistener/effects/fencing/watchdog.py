@@ -216,7 +216,8 @@ class Watchdog:
 
     def _take(self, descriptor: int | None, timeout_ms: int) -> Taken:
         taken = self._device.take(descriptor, timeout_ms)
-        if taken.set_ms - taken.pretimeout_ms <= self._longer_than_ms and not taken.adopted and taken.stoppable:
+        known = taken.adopted or (self._resting is not None and taken.set_ms == self._resting.set_ms)
+        if taken.set_ms - taken.pretimeout_ms <= self._longer_than_ms and not known and taken.stoppable:
             self._device.stop()
             self._device.release()
             less = f" less a pretimeout of {taken.pretimeout_ms} ms" if taken.pretimeout_ms else ""

@@ -219,6 +219,25 @@ def test_a_timeout_shorter_than_a_restart_is_of_no_use() -> None:
     assert device.done == ["arm", "stop", "release"] * 2
 
 
+def test_it_wakes_with_a_timeout_that_later_settings_have_allowed() -> None:
+    class Settable(Drawn):
+        def retime(self, timeout_ms):
+            self._timeout_ms = timeout_ms
+            return timeout_ms
+
+    device = Settable()
+
+    async def story() -> None:
+        dog = Watchdog(Mode.REQUIRED, device, 10_000, longer_than_ms=5000)
+        await dog.open()
+        for action in (replace(FEED, timeout_ms=5000), REST, WAKE, FEED):
+            await dog.perform(action)
+        await dog.close()
+
+    asyncio.run(story())
+    assert device.done[-2:] == ["arm", "feed"]
+
+
 def test_a_watchdog_whose_descriptor_cannot_be_kept_is_not_used() -> None:
     def keep(descriptor):
         raise OSError("no holder")
