@@ -136,6 +136,17 @@ def test_the_last_working_daemon_is_stopped_for_the_repair(after):
     site.assert_unharmed()
 
 
+@pytest.mark.parametrize(("nodes", "after"), [(PAIR, "10ms"), (PAIR, "1s"), (THREE, "100ms"), (THREE, "2500ms")])
+def test_a_daemon_is_stopped_before_it_has_heard_of_the_held_nodes(nodes, after):
+    """After two seconds, the pair's daemon has a lease by the disk's vote, and shuts its VM down in order."""
+    site = Site(nodes)
+    site.each("daemon-kill")
+    site.play("advance 15s", "daemon-start n1", f"advance {after}", "daemon-stop n1", "advance 40s")
+    site.each("daemon-start")
+    site.play("settle")
+    site.assert_unharmed()
+
+
 def test_an_empty_node_that_is_stopped_beside_held_nodes_disarms_its_watchdog():
     site = Site()
     site.play("order n1 move v3 n2", "settle", "daemon-kill n1 n2", "advance 15s", "daemon-stop n3", "advance 5s")

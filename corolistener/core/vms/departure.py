@@ -1,6 +1,6 @@
 """Graceful leave of a node: its VMs are moved off or shut down first, if the node has a lease and enough time."""
 
-from corolistener.core.fencing import holds, proofs
+from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import admission
 from corolistener.core.model.config import OnShutdown
@@ -49,8 +49,10 @@ def _begin_to_leave(s: VmsScope, now: Instant) -> None:
 
 
 def _only_holds(s: VmsScope, now: Instant) -> bool:
-    """Return whether the VMs run by the hold alone, because other nodes have no daemon."""
-    return s.hold.covers(now) and not s.lease.valid(now) and bool(holds.held(s, now))
+    """Return whether the VMs run by the hold alone, because this daemon has just started, or other nodes have none."""
+    if not s.hold.covers(now) or s.lease.valid(now):
+        return False
+    return not s.group.formed_once or not all(node in s.group.peers for node in s.group.reached)
 
 
 def proceed(s: VmsScope, now: Instant) -> None:
