@@ -23,6 +23,7 @@ ONCE_WRONG = [
     "pair-agents: n2 reboots, +n1 cable-brief, +n1 reboots",
     "pair-isolating: n1 cable-long, +n1 reboots, +n2 dies",
     "pair-isolating: n1 drained, +n1 cable-long, n2 reboots",
+    "pair-isolating: n1 dies, removed, n2 daemon-dies, n1 boots",
     "three: n3 cable-brief",
     "three: n1 drained, +switch-brief",
     "three: n1 shuts-down, +n2 shuts-down, +n3 shuts-down, n1 boots, n2 boots",

@@ -76,9 +76,10 @@ def surrender(s: MastershipScope) -> None:
 
 
 def _voters(s: MastershipScope) -> Voters:
-    """Return which keepers confirm a hold. With bare two_node, the other node may act without this one."""
+    """Return which keepers confirm a hold. With bare two_node, another node may act without this one."""
     outside = votes.removed(s) or votes.missed_recovery(s) or cluster_identity.foreign(s)
-    if outside or not s.quorum.exclusive:
+    only_node = all(whole.nodes == {s.me} for whole in s.quorum.wholes)
+    if outside or not (s.quorum.exclusive or only_node):
         return Voters()
     return Voters(s.quorum.wholes, s.quorum.without)
 
