@@ -138,7 +138,7 @@ class Memory:
             loss.reason = TARGET_LOST
         elif suspended and room.events[-1].event.what == "removed":
             loss.reason = RECOVERED
-        elif leaving and room.now >= self.sides.quorate_at[host] + room.timers.start_grace * 1000:
+        elif self.sides.has_given_up(host):
             loss.reason = NO_QUORUM
         else:
             loss.reason = self.daemons.excuse(host)

@@ -62,13 +62,17 @@ class Sides:
     def _follow_company(self, host: int, company: set[int]) -> None:
         """One host goes on alone as half of a pair, or if another has shut down. A meeting shares what it did."""
         room = self.room
-        if room.has_storage(host) and not self.why_not(company):
+        if room.has_storage(host) and not self.why_not(company) and not self.has_given_up(host):
             self.quorate_at[host] = room.now
         half = self._votes(company) == 0 and room.has_storage(host)
         if len(company) == 1 and (self.left or half):
             self.ahead[host] = self._members() - company
         elif self._have_met(company):
             self.ahead[host] -= company
+
+    def has_given_up(self, host: int) -> bool:
+        """Return whether a host that shuts down got no quorum within `start_grace_s`. A later quorum changes nothing."""
+        return host in self.leaving and self.room.now >= self.quorate_at[host] + self.room.timers.start_grace * 1000
 
     def _have_met(self, company: set[int]) -> bool:
         room = self.room
