@@ -8,7 +8,8 @@ from corolistener.ids import Instant
 
 def retimes(s: VmsScope) -> bool:
     """Return True if the device has yet to get the timeout that xapi mode or the isolation wants."""
-    dog, wanted = s.watchdog, _wanted_ms(s)
+    dog = s.watchdog
+    wanted = _wanted_ms(s)
     return bool(dog.timeout_ms and wanted) and (bool(dog.coming_ms) or wanted not in (dog.timeout_ms, dog.asked_ms))
 
 

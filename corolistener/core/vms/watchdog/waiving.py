@@ -14,7 +14,8 @@ def waive(s: VmsScope) -> None:
     The settings of the other nodes may differ, or change while this node is cut off. So only this node's row binds them. Each
     step waits until the one before is committed, and is on this node's disk for the next process.
     """
-    dog, vms = s.watchdog, s.config.vms
+    dog = s.watchdog
+    vms = s.config.vms
     accepted = drill_results.trusted(s.replica.ledger, s.me, kinds.accepted(vms, vms.weak))
     timeout = endurance.deadline_ms(endurance.Means(s.config.timing, admission.limits(s), accepted))
     goal = Waiver.GRANTED if timeout is None and dog.timeout_ms and s.config.xapi is None else Waiver.NONE
