@@ -147,6 +147,13 @@ def test_a_daemon_is_stopped_before_it_has_heard_of_the_held_nodes(nodes, after)
     site.assert_unharmed()
 
 
+def test_a_daemon_is_stopped_before_libvirt_has_answered():
+    site = Site()
+    site.each("daemon-kill")
+    site.play("advance 15s", "hypervisor n1 stop", "daemon-start n1", "advance 20s", "daemon-stop n1", "advance 40s")
+    site.assert_unharmed()
+
+
 def test_an_empty_node_that_is_stopped_beside_held_nodes_disarms_its_watchdog():
     site = Site()
     site.play("order n1 move v3 n2", "settle", "daemon-kill n1 n2", "advance 15s", "daemon-stop n3", "advance 5s")

@@ -45,7 +45,8 @@ def _begin_to_leave(s: VmsScope, now: Instant) -> None:
     """A node without instances gives its hold up, so that it disarms its watchdog."""
     s.mode = Mode.LEAVING
     s.why_not = Reason.LEAVING
-    s.departure.keeps_hold = s.instances.any and not s.departure.host_stops and _only_holds(s, now)
+    unseen = not s.instances.known and bool(s.replica.ledger.at.get(s.me))
+    s.departure.keeps_hold = (s.instances.any or unseen) and not s.departure.host_stops and _only_holds(s, now)
 
 
 def _only_holds(s: VmsScope, now: Instant) -> bool:
