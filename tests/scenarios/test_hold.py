@@ -161,6 +161,16 @@ def test_an_empty_node_that_is_stopped_beside_held_nodes_disarms_its_watchdog():
     assert not site.off()
 
 
+def test_the_only_node_that_a_recovery_has_left_does_not_hold():
+    """The removed nodes would start its VMs again, because only a daemon tells them of their removal."""
+    site = Site()
+    site.play("kill n2 n3", "advance 20s", "recover n1 without n2 n3", "advance 20s")
+    site.play("remove n1 n2", "advance 20s", "remove n1 n3", "advance 20s")
+    assert site.runs_on("v2") == {1}
+    site.play("daemon-kill n1", "advance 30s")
+    assert not site.runs_on("v2")
+
+
 def test_a_hold_outlasts_the_death_of_another_host():
     site = Site("nodes 5 no-cloud")
     site.play("daemon-kill n2", "advance 10s", "kill n1")

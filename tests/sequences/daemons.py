@@ -11,6 +11,7 @@ MOVE_MS = 60_000
 SECOND_FAULT = "a host without a daemon lost the network, or the hosts that confirm its hold"
 STUCK_MOVE = "a host lost its daemon during a move"
 UNATTENDED_STOP = "a host was shut down without a daemon"
+LEFT_BY_RECOVERY = "the only host that a recovery has left lost its daemon"
 
 
 class Daemons:
@@ -40,7 +41,7 @@ class Daemons:
         room = self.room
         if event.what not in FAILURES:
             self.calm = all(begun.event.of_daemons for begun in room.events)
-        elif not event.hasty:
+        elif not event.hasty and not any(map(room.is_left_by_recovery, room.hosts)):
             self.calm = all(each.running for host in room.hosts for each in room.instances(host).values())
 
     def asked(self, host: int, action) -> None:
@@ -70,6 +71,8 @@ class Daemons:
         room = self.room
         if host in room.stopping:
             return UNATTENDED_STOP
+        if room.is_left_by_recovery(host):
+            return LEFT_BY_RECOVERY
         keepers = set(filter(room.has_network, self.permitted - room.removed))
         if host not in keepers or 2 * len(keepers) <= len(room.hosts) - len(room.removed):
             return SECOND_FAULT

@@ -190,6 +190,12 @@ class Room:
         elif not wanted and (name, host) in self._ends:
             self._ends.pop((name, host))()
 
+    def is_left_by_recovery(self, host: int) -> bool:
+        """Return whether all other hosts were removed after a recovery, which raises config_version to the Unix time."""
+        if self.removed != set(self.hosts) - {host}:
+            return False
+        return self.world.machines[host].disk.load()[0].id.version > 1_000_000_000
+
     def _remove(self) -> None:
         """Follow the manual: recover if the cluster lacks the hosts, confirm that they are off, and remove one at a time."""
         members = sorted(self.intent.on - self.intent.removed)

@@ -78,10 +78,15 @@ def surrender(s: MastershipScope) -> None:
 def _voters(s: MastershipScope) -> Voters:
     """Return which keepers confirm a hold. With bare two_node, another node may act without this one."""
     outside = votes.removed(s) or votes.missed_recovery(s) or cluster_identity.foreign(s)
-    only_node = all(whole.nodes == {s.me} for whole in s.quorum.wholes)
-    if outside or not (s.quorum.exclusive or only_node):
+    if outside or not (s.quorum.exclusive or _has_no_rival(s)):
         return Voters()
     return Voters(s.quorum.wholes, s.quorum.without)
+
+
+def _has_no_rival(s: MastershipScope) -> bool:
+    """Nodes that were removed after a recovery may still be a quorum. Only a daemon could tell them of their removal."""
+    only_node = all(whole.nodes == {s.me} for whole in s.quorum.wholes)
+    return only_node and not s.replica.version.recovery
 
 
 def _allowed(s: MastershipScope, voters: Voters) -> bool:
