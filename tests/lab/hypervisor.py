@@ -192,13 +192,17 @@ class Hypervisor:
         for file, line in USERS.items():  # replaces the links to this machine's own files
             self.node.path(file).unlink()
             self.node.path(file).write_text(line + Path(file).read_text())
-        drivers = self.node.path(DRIVERS)
-        drivers.mkdir()
-        for driver in Path("/usr/lib").glob("*/libvirt/connection-driver/libvirt_driver_qemu.so"):
-            (drivers / driver.name).symlink_to(driver)
+        self.node.path(DRIVERS).mkdir()
+        self.add_drivers("qemu")
         self.node.path(CAPABILITIES).mkdir(parents=True)
         for name, text in _capabilities.items():
             (self.node.path(CAPABILITIES) / name).write_bytes(text)
+
+    def add_drivers(self, *names: str) -> None:
+        """Let libvirtd load these drivers at its next start."""
+        for name in names:
+            for driver in Path("/usr/lib").glob(f"*/libvirt/connection-driver/libvirt_driver_{name}.so"):
+                self.node.path(DRIVERS).joinpath(driver.name).symlink_to(driver)
 
     def share_capabilities(self) -> None:
         """Keep libvirt's cache of QEMU's capabilities for later nodes, which saves each a second. libvirt validates it."""
