@@ -12,7 +12,7 @@ from pathlib import Path
 import corolistener
 from corolistener.cli.common import libvirt_defaults, session
 from corolistener.cli.common.parser import Parser
-from corolistener.cli.hooks import hook_calls, vmmanager
+from corolistener.cli.hooks import hook_calls, vmmanager, vmmanager_link
 from corolistener.effects.vm.managed_list import NAME
 from corolistener.effects.vm.settings import GIVES, PROTECTS, QEMU, kind_of
 from corolistener.errors import ConfigError, RequestRefused
@@ -21,8 +21,6 @@ from corolistener.settings.schema import PATH, Settings, shipped_hook
 
 ACTIONS = ("list", "run", "install", "status", "restore-libvirt", "node-changed", "relocate", "placed")
 DIRECTORY = "/etc/libvirt/hooks"
-VMMANAGER = "/usr/local/mgr5/sbin"
-"""The directory in which VMmanager's scripts expect the `corolistener` program."""
 MISREADS = "static_owners"
 """The text by which to tell the hook of 0.4.0, which reads qemu.conf otherwise than libvirt."""
 MARK = "# libvirt's qemu hook: a VM in the cluster's care starts where corolistener has placed it"
@@ -62,6 +60,7 @@ def run(args: argparse.Namespace) -> int:
         found = _found(place)
         print(f"{place}: {_state(found, wanted)}")
         return int(found != wanted)
+    vmmanager_link.make()
     if install(settings, directory):
         units = f"libvirtd {kind_of(settings.vms.uri).daemon}"
         print(f"libvirt looks for hooks when it starts: `systemctl try-restart {units}`; VMs keep running")
@@ -108,7 +107,6 @@ def install(settings: Settings, directory: Path) -> bool:
     """
     wanted, place = filled(settings), directory / kind_of(settings.vms.uri).hook
     found = _found(place)
-    _link(Path(VMMANAGER, "corolistener"))
     refuse_obstacles(settings.vms.uri, directory)
     if found == wanted:
         print(f"{place} is already installed")
@@ -128,22 +126,6 @@ def renew(config: str | None) -> None:
         settings = session.load(config)
         if f"{{COROLISTENER_RUN:-{shlex.quote(settings.paths.run)}}}" in found:
             _put(place, Path(DIRECTORY, ".corolistener.new"), filled(settings))
-
-
-def _link(place: Path) -> None:
-    """Create a symlink to this program at `place`, where VMmanager's scripts expect it. Never replaces another program."""
-    program = Path(sys.executable).with_name("corolistener")
-    if not place.parent.is_dir() or not program.is_file() or (place.exists() and place.samefile(program)):
-        return
-    if place.exists():
-        print(f"{place} is another program, and is left as it is", file=sys.stderr)
-        return
-    try:
-        place.unlink(missing_ok=True)  # removes a dangling symlink
-        place.symlink_to(program)
-    except OSError as error:
-        raise ConfigError(str(place), 0, error.strerror or str(error)) from None
-    print(f"linked {place} to {program}")
 
 
 def filled(settings: Settings) -> str:

@@ -14,6 +14,7 @@ from corolistener.answers.status import Status
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
+from corolistener.cli.hooks import vmmanager_link
 from corolistener.cli.setup import edits, steps
 from corolistener.client import ClientError
 from corolistener.confchange.apply import config_id
@@ -55,12 +56,14 @@ def run(args: argparse.Namespace) -> int:
         look_for_rivals()
         _refuse_vms(found)
     fresh = status is None or bool(first)
-    plan = [*(_plan(args, found, first) if fresh else ()), *_later(conf, facts, changes)]
+    plan = [*(_plan(args, found, first) if fresh else vmmanager_link.plan()), *_later(conf, facts, changes)]
     if not steps.confirmed(args, plan or ["nothing to do: corolistener runs here, and corosync.conf needs no change"]):
         return 0 if args.dry_run else 1
     if fresh:
         new = (steps.settings_file(args), Path(found.cluster.key_file), conf)
         steps.carry_out(args, lambda: _write(args, document if first else None, me), new, corosync=bool(first))
+    else:
+        steps.link_for_vmmanager()
     return _finish(args, conf, me)
 
 

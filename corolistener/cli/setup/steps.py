@@ -18,7 +18,7 @@ from corolistener.cli.checks.findings import ERROR, WARNING
 from corolistener.cli.common import modules, session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
-from corolistener.cli.hooks import hooks
+from corolistener.cli.hooks import hooks, vmmanager_link
 from corolistener.cli.setup import originals, verdict
 from corolistener.client import ClientError
 from corolistener.coroconf.facts import Facts, read_facts
@@ -199,6 +199,7 @@ def start_plan(vms: str | None, corosync: bool = True) -> list[str]:
     - `corosync`: True if corosync will be restarted along with the daemon.
     """
     lines = vms_plan() if vms else []
+    lines += vmmanager_link.plan()
     if not systemd.systemd():
         what = "corosync and corolistener" if corosync else "corolistener"
         return [*lines, f"wait until you have started {what}: systemd does not run here"]
@@ -250,6 +251,15 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
     if systemd.systemd() and new_hook and not opened:
         systemd.restart_running("libvirtd", kind_of(found.vms.uri).daemon)
         print("restarted libvirt, so that it finds its hook; VMs keep running")
+    link_for_vmmanager()
+
+
+def link_for_vmmanager() -> None:
+    """A failure is only reported, because the node works without the link."""
+    try:
+        vmmanager_link.make()
+    except ConfigError as error:
+        complain(f"{error}: VMmanager's scripts need a link to this program there")
 
 
 def _own_files(shipped_files: Iterable[Path]) -> list[Path]:

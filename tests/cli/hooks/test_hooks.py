@@ -12,7 +12,7 @@ import pytest
 from daemon.serving import Told
 
 from cli.conftest import Type
-from corolistener.cli.hooks import hooks
+from corolistener.cli.hooks import vmmanager_link
 from corolistener.cli.hooks.hooks import MARK
 from corolistener.effects.vm.domain_xml import writable
 from corolistener.effects.vm.managed_list import NAME, keep
@@ -262,7 +262,7 @@ def test_install_and_status(typed: Type, libvirt: Path) -> None:
 def test_vmmanagers_scripts_find_the_program(typed: Type, libvirt: Path, root: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """`hooks install` symlinks corolistener into VMmanager's sbin directory, but never replaces another program there."""
     place, program = root / "mgr5/sbin/corolistener", Path(sys.executable).with_name("corolistener")
-    monkeypatch.setattr(hooks, "VMMANAGER", str(place.parent))
+    monkeypatch.setattr(vmmanager_link, "PLACE", place)
     words = ("hooks", "install", "--directory", str(libvirt))
     assert "linked" not in typed(*words).out, "VMmanager is not installed"
     place.parent.mkdir(parents=True)
@@ -272,7 +272,7 @@ def test_vmmanagers_scripts_find_the_program(typed: Type, libvirt: Path, root: P
         assert subprocess.run([place, "--version"], capture_output=True, check=False).stdout.startswith(b"corolistener ")
     place.unlink()
     place.write_text("another program")
-    assert typed(*words).err == f"{place} is another program, and is left as it is\n"
+    assert typed(*words).err == f"{place} is another program, and is left as it is: `ln -sb {program} {place}` replaces it\n"
     assert place.read_text() == "another program"
 
 

@@ -64,7 +64,10 @@ def test_the_sample_of_vmmanager_is_made_to_start(make_cluster: MakeCluster) -> 
         node.corosync_conf = re.sub(r".*\b(version: 2|provider: .*)\n", "", node.corosync_conf)
         for path in (KEY, AUTHKEY):
             node.path(path).unlink(missing_ok=True)
+        node.run(["sh", "-ec", "mount -t tmpfs none /usr/local; mkdir -p /usr/local/mgr5/sbin"])
     assert n2.run(["corosync", "-t"], check=False).returncode
     take_over(n2, [n4, n8], Node.start_all)
     wait_for(lambda: status(n2)["master"] == 4, "the node with the highest priority is master")
     settled(cluster, n4)
+    for node in cluster.nodes:
+        assert node.run(["/usr/local/mgr5/sbin/corolistener", "-l"]).stdout.count("joined") == 3
