@@ -68,7 +68,7 @@ class Address(TypedDict):
     """The cloud IP."""
 
     ip: Annotated[str, "The address."]
-    prefix: Annotated[int, "Prefix length of the cloud IP, in bits."]
+    prefix: Annotated[int, "Prefix length of the cloud IP, in bits: as this node holds it, or else as configured."]
     device: Annotated[str, "The network device for the cloud IP."]
     state: Annotated[str, "Whether this node holds the cloud IP.", "text.render.STATE"]
     appeared: Annotated[

@@ -497,12 +497,14 @@ class Node:
     # Information for operators
 
     def status(self) -> Status:
-        """Return the core's status. Add any recent rollback of corosync.conf that an earlier daemon process has recorded."""
+        """Return the core's status, with the cloud IP's real prefix, and a rollback that an earlier process has recorded."""
         status, last = self.core.status(now()), self.config_file.undone
         if status["rolled_back"] is None and last is not None and last.ms_ago < REMEMBERED_MS:
             status["rolled_back"] = RolledBack(
                 version=last.version, to=last.to, lost=list(last.lost), ms_ago=last.ms_ago, done=True
             )
+        if status["address"] is not None and (prefix := self.addresses.held_prefix()):
+            status["address"]["prefix"] = prefix
         return status
 
     def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:

@@ -91,6 +91,13 @@ class Addresses:
         self._links.read()
         return bool(self._links.copies(ip_address(address.ip)))
 
+    def held_prefix(self) -> int | None:
+        """Return the prefix length with which this node holds the address, if it does. It may be 32 (see `order`)."""
+        link = self._device()
+        if self._held is None or link is None:
+            return None
+        return min(self._links.prefixes(link, ip_address(self._held.ip)), default=None)
+
     async def perform(self, action: AddressAction) -> Outcome:
         """Carry out one action of lane `address`, without waiting. Raises EffectError with the kernel's error message."""
         self._links.read()

@@ -124,6 +124,15 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
 # -- status
 
 
+def test_status_shows_the_prefix_that_the_cloud_ip_has(make_cluster) -> None:
+    """The node's own address is a /24, so a cloud IP with another mask is held alone."""
+    cloud = {"ip": "172.31.223.100", "mask": "25"}
+    (node,) = make_cluster(nodes=1, daemons=True, settings={"cloud": cloud}).nodes
+    wait_for(lambda: "on vmbr0, held here" in node.cli("status", check=False).stdout, "the address is held")
+    assert "172.31.223.100/32" in node.run(["ip", "address"]).stdout
+    assert "172.31.223.100/32 on vmbr0" in node.cli("status").stdout
+
+
 def test_status(seed: Cluster) -> None:
     """The text output agrees with the JSON output."""
     n4, n8 = seed.node(4), seed.node(8)
