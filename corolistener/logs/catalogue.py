@@ -27,6 +27,14 @@ HISTORY: dict[str, Entry] = {
         "The daemon has decided on this action, for the reason shown.",
         fields=("action", "vm", "node", "to", "former", "lock", "generation", "version", "reason"),
     ),
+    "autostart-waits": Entry(
+        INFO,
+        "A pool or network of libvirt has autostart, but cannot be started yet. The node keeps trying.",
+        fields=("kind", "name", "why"),
+    ),
+    "autostarted": Entry(
+        INFO, "The node has started a pool or network that libvirt had failed to start at boot.", fields=("kind", "name")
+    ),
     "cluster-state": Entry(
         DEBUG, "The quorum, the master or corosync.conf has changed. `why --at` uses this entry.", fields=("epoch", "answer")
     ),

@@ -38,6 +38,7 @@ from corolistener.daemon.node.async_effect import Perform
 from corolistener.daemon.node.isolating import Isolating
 from corolistener.daemon.node.slow_starts import SlowStarts
 from corolistener.daemon.node.start_guard import Guarded
+from corolistener.daemon.process.clock import boot_id
 from corolistener.daemon.process.log import Log
 from corolistener.daemon.process.sdnotify import Notifier, watchdog_store
 from corolistener.effects.fencing.agents import FenceAgents
@@ -58,6 +59,7 @@ from corolistener.ids import NeedsId, NodeId, Ticket, VmName
 from corolistener.settings.schema import Settings
 
 if TYPE_CHECKING:
+    from corolistener.effects.vm.autostart import Autostart
     from corolistener.effects.vm.copies.effect import BelongingsEffect
     from corolistener.effects.vm.guest_addresses import GuestAddresses
     from corolistener.effects.vm.hypervisor import Hypervisor
@@ -115,6 +117,7 @@ class VmEffects:
         self._addresses: GuestAddresses | None = None
         self.asking: Callable[[], Pull] | None = None
         """Returns how this node asks the others. It is set before the daemon connects to corosync."""
+        self._autostart: Autostart | None = None
         self.belongings: BelongingsEffect | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
@@ -124,6 +127,7 @@ class VmEffects:
 
     def _hypervisor(self) -> "Hypervisor":
         try:
+            from corolistener.effects.vm.autostart import Autostart
             from corolistener.effects.vm.copies.effect import BelongingsEffect
             from corolistener.effects.vm.guest_addresses import GuestAddresses
             from corolistener.effects.vm.hypervisor import Hypervisor
@@ -148,6 +152,7 @@ class VmEffects:
         self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
         hypervisor.on_capacity = self._measured
+        self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._say)
         directory = self._state / "belongings"
         self.belongings = BelongingsEffect(directory, hypervisor, self._observe, self._say, self.definitions.text, self._fetch)
         return hypervisor
@@ -160,6 +165,8 @@ class VmEffects:
         self._log.say(code, **dict(fields))
 
     def _measured(self, capacity: Capacity | None) -> None:
+        if self._autostart is not None:
+            self._autostart.measured(capacity)
         capacity = self._found = None if self._barred else capacity
         if capacity is not None and self.volumes is not None:
             capacity = self.volumes.completed(capacity, self._needs)
@@ -263,8 +270,9 @@ class VmEffects:
                 self._log.say("watchdog-weak", why=self.weak)
         except EffectError as error:
             self._bar(error)
-        if self.hypervisor is not None and self.belongings is not None:
+        if self.hypervisor is not None and self.belongings is not None and self._autostart is not None:
             await self.hypervisor.open()
+            self.hypervisor.tasks.spawn(self._autostart.run())
             self.hypervisor.tasks.spawn(self.belongings.watch())
             self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
         self.isolating.effect.open()

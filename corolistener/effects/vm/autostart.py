@@ -1,0 +1,186 @@
+"""Starts the pools and networks whose autostart has failed. libvirt tries only once in a boot, perhaps before the NAS is up.
+
+The first daemon of a boot lists them in a file. Each leaves that list when it is active, so a user can stop it for good.
+"""
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple, TypeVar
+from xml.etree import ElementTree
+
+import libvirt
+
+from corolistener.core.model.vm import Capacity
+from corolistener.effects.vm.connections import Connection, Fault, Lines, code, plainly, words
+from corolistener.effects.vm.settings import VmSettings
+from corolistener.effects.vm.storages import Disk, storage_of
+from corolistener.effects.vm.upkeep import Tell
+from corolistener.host import files
+from corolistener.host.threads import detached
+
+T = TypeVar("T")
+URGENT_S = 5
+CALM_S = 60
+"""The time between two attempts while this node lacks something that VMs need, and otherwise. libvirt logs each failure."""
+ATTEMPTS_MOST = 4
+"""A mount can hang for minutes, and takes one of libvirtd's 20 workers meanwhile."""
+UNDEFINED = (libvirt.VIR_ERR_NO_STORAGE_POOL, libvirt.VIR_ERR_NO_NETWORK)
+
+
+class Kind(NamedTuple):
+    """How to list libvirt's objects of one kind, and how to find one by its UUID."""
+
+    name: str
+    every: Callable[[Connection], list[Any]]
+    find: Callable[[Connection, str], Any]
+
+
+KINDS = (
+    Kind("pool", libvirt.virConnect.listAllStoragePools, libvirt.virConnect.storagePoolLookupByUUIDString),
+    Kind("network", libvirt.virConnect.listAllNetworks, libvirt.virConnect.networkLookupByUUIDString),
+)
+
+
+class Attempt(NamedTuple):
+    """`name` is empty if nothing was left to start. `why` is empty unless the start has failed."""
+
+    name: str = ""
+    why: str = ""
+
+
+class Autostart:
+    """`lines` returns None while libvirt does not answer. `told` receives log entries."""
+
+    def __init__(self, settings: VmSettings, boot: str, lines: Callable[[], Lines | None], told: Tell) -> None:
+        self._settings = settings
+        self._boot = boot
+        self._lines = lines
+        self._told = told
+        self._unreached: list[str] = []
+        self._urgent = False
+        self._ready = asyncio.Event()
+        self._storing = asyncio.Lock()
+        self._attempts = asyncio.Semaphore(ATTEMPTS_MOST)
+
+    def measured(self, capacity: Capacity | None) -> None:
+        """Take this node's capacity; None if it cannot run VMs now."""
+        if capacity is None:
+            self._ready.clear()
+            return
+        self._unreached = [each for each in self._settings.shared_storage if each not in capacity.storages]
+        self._urgent = bool(capacity.lacks or self._unreached)
+        self._ready.set()
+
+    async def run(self) -> None:
+        """Return when nothing is left to start."""
+        await asyncio.gather(*map(self._start_all, KINDS))
+
+    async def _start_all(self, kind: Kind) -> None:
+        file = Path(self._settings.locks, f"autostart-{kind.name}s")
+        pending = await self._list(kind, file)
+        await detached(partial(_store, file, self._boot, pending))
+
+        async def start(uuid: str) -> None:
+            await self._start(kind, uuid)
+            async with self._storing:
+                pending.remove(uuid)
+                await detached(partial(_store, file, self._boot, pending))
+
+        await asyncio.gather(*map(start, sorted(pending)))
+
+    async def _list(self, kind: Kind, file: Path) -> set[str]:
+        if (stored := await detached(partial(_stored, file, self._boot))) is not None:
+            return stored
+        while True:
+            with contextlib.suppress(Fault):
+                return await self._call(lambda lines: _failed(lines, kind))
+            await self._pause()
+
+    async def _start(self, kind: Kind, uuid: str) -> None:
+        logged = False
+        while (attempt := await self._attempt(kind, uuid)).why:
+            if attempt.name and not logged:
+                self._told("autostart-waits", {"kind": kind.name, "name": attempt.name, "why": attempt.why})
+                logged = True
+            await self._pause()
+        if attempt.name:
+            self._told("autostarted", {"kind": kind.name, "name": attempt.name})
+
+    async def _attempt(self, kind: Kind, uuid: str) -> Attempt:
+        try:
+            async with self._attempts:
+                return await self._call(lambda lines: _try(lines, kind, uuid, self._unreached))
+        except Fault as error:
+            return Attempt() if error.code in UNDEFINED else Attempt(why=str(error))
+
+    async def _call(self, work: Callable[[Lines], T]) -> T:
+        await self._ready.wait()
+        if (lines := self._lines()) is None:
+            raise Fault("libvirt does not answer")
+        return await detached(plainly(partial(work, lines)))
+
+    async def _pause(self) -> None:
+        """One more quick attempt follows the return of a share."""
+        for _ in range(CALM_S // URGENT_S):
+            was_urgent = self._urgent
+            await asyncio.sleep(URGENT_S)
+            if was_urgent:
+                return
+
+
+def _stored(file: Path, boot: str) -> set[str] | None:
+    """Return the list that an earlier daemon of this boot has left."""
+    with contextlib.suppress(OSError, ValueError):
+        written_in, *uuids = file.read_text().split()
+        if written_in == boot:
+            return set(uuids)
+    return None
+
+
+def _store(file: Path, boot: str, uuids: set[str]) -> None:
+    """After a failure, the next daemon lists them anew."""
+    text = "\n".join([boot, *sorted(uuids)])
+    with contextlib.suppress(OSError):
+        files.put(file, text.encode(), files.Owner(0o600), file.with_suffix(".new"))
+
+
+def _is_due(thing: Any) -> bool:
+    return bool(thing.autostart()) and not thing.isActive()
+
+
+def _failed(lines: Lines, kind: Kind) -> set[str]:
+    """Return the UUIDs of those that have autostart, and are not active. Blocks. Raises libvirtError."""
+    with lines.fresh() as connection:
+        try:
+            return {each.UUIDString() for each in kind.every(connection) if _is_due(each)}
+        except libvirt.libvirtError as error:
+            if code(error) != libvirt.VIR_ERR_NO_SUPPORT:
+                raise
+            return set()
+
+
+def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str]) -> Attempt:
+    """Start one, if that is still due. Blocks. Raises libvirtError if it cannot be found."""
+    with lines.fresh() as connection:
+        thing = kind.find(connection, uuid)
+        if not _is_due(thing):
+            return Attempt()
+        if storage := _awaited_storage(thing.XMLDesc(), unreached):
+            return Attempt(thing.name(), f"this node does not reach {storage}")
+        try:
+            thing.create()
+        except libvirt.libvirtError as error:
+            return Attempt(thing.name(), words(error))
+        return Attempt(thing.name())
+
+
+def _awaited_storage(xml: str, unreached: list[str]) -> str | None:
+    """libvirt locks a pool while it reads the directory. On a share that hangs, all questions about the pool would hang too."""
+    top = ElementTree.fromstring(xml)
+    if top.get("type") != "dir":
+        return None
+    shares = [each for each in unreached if each.startswith("/")]
+    return storage_of(Disk("", "dir", top.findtext("target/path", "")), shares, {})

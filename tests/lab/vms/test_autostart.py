@@ -1,0 +1,71 @@
+"""libvirt fails to start pools and a network at boot. rack/test_late_pool.py has a `netfs` pool on real NFS."""
+
+from lab.hypervisor import domain_xml
+from lab.install.test_everyday import shell
+from lab.machine import SHARED
+from lab.stories import noted
+from lab.vm_stories import vms
+from lab.vms.test_late_share import SERVER_UP, SHARE
+from lab.waiting import stays, wait_for
+
+NETWORK = "<network><name>lan</name><forward mode='open'/><bridge name='lan0'/><dns enable='no'/>{}</network>"
+ADDRESS = "<ip address='198.51.100.1' prefix='24'/>"
+CARD = "<interface type='network'><source network='lan'/><model type='e1000'/><rom enabled='no'/></interface>"
+
+
+def attach(cluster):
+    node = cluster.node(1)
+    node.hypervisor.add_drivers("storage", "network")
+    shell(node)(f"""
+        rm -f /etc/fstab
+        echo /run/export {SHARE} none bind >/etc/fstab
+        {SERVER_UP}
+        mkdir {SHARE} {SHARED}/vms {SHARED}/manual {SHARED}/disabled
+        mkdir -p /var/lib/libvirt/dnsmasq
+        mount {SHARE}
+    """)
+
+
+def define(made, node):
+    virsh = node.hypervisor.virsh
+    node.run(["mv", made.cluster.storage.create_image("web"), f"{SHARED}/vms"])
+    for pool in ("vms", "manual", "disabled"):
+        virsh(f"pool-define-as {pool} dir --target {SHARE}/{pool}; pool-start {pool}")
+    virsh("pool-autostart vms; pool-autostart disabled")
+    node.path("/tmp/lan.xml").write_text(NETWORK.format(ADDRESS))
+    virsh("net-define /tmp/lan.xml; net-autostart lan; net-start lan")
+    xml = domain_xml("web", "IMAGE").replace("<disk type='file'", "<disk type='volume'")
+    xml = xml.replace("file='IMAGE'", "pool='vms' volume='web.img'")
+    node.hypervisor.define("web", xml.replace("</devices>", f"{CARD}</devices>"))
+
+
+def restart_daemon(node):
+    connections = len(noted(node, "hypervisor-connected"))
+    node.kill_daemon()
+    wait_for(lambda: len(noted(node, "hypervisor-connected")) > connections, "the next daemon runs")
+
+
+def test_what_has_failed_at_boot_is_started_once(machine_can):
+    with vms(nodes=1, verdict=False, vms={"shared_storage": [SHARE]}, before=attach) as made:
+        made.witness.stop()
+        node = made.node(1)
+        virsh = node.hypervisor.virsh
+        define(made, node)
+        virsh("start", "web")
+        made.cared_for("web")
+
+        node.power_off()
+        node.power_on()
+        node.ip("address add 198.51.100.2/24 dev vmbr0")
+        node.start_all(pull=False)
+        wait_for(lambda: len(noted(node, "autostart-waits")) == 3, "two pools and the network wait")
+        restart_daemon(node)
+        virsh("pool-autostart disabled --disable")
+        shell(node)(SERVER_UP)
+        node.ip("address delete 198.51.100.2/24 dev vmbr0")
+        wait_for(node.hypervisor.running, "the VM runs again", every=1)
+        assert virsh("pool-list --name").split() == ["vms"]
+
+        virsh("pool-destroy vms; net-destroy lan")
+        restart_daemon(node)
+        stays(lambda: not virsh("pool-list --name; net-list --name").split(), "what the user has stopped stays so", 8, every=2)
