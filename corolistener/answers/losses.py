@@ -1,7 +1,7 @@
 """What a client computes from the answer to `layout`."""
 
 from corolistener.answers.typed import Annotated, TypedDict
-from corolistener.answers.vms import FromNode, Gap, Loss, Refusal, Unplaced
+from corolistener.answers.vms import FromNode, Gap, LocalNetwork, Loss, Refusal, Unplaced
 
 
 class Shortfall(TypedDict):
@@ -52,3 +52,4 @@ class AnyLosses(TypedDict):
     free_mib: Annotated[int, "Free memory of the remaining nodes in the worst case, in MiB."]
     waiting: Annotated[list[str], "VMs whose node is lost already."]
     pinned: Annotated[list[Pinned], "VMs that cannot fail over. They only count as load on their nodes."]
+    local_networks: Annotated[list[LocalNetwork], "The networks of VMs that end at the host. They do not change `possible`."]

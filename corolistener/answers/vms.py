@@ -51,6 +51,23 @@ class Lack(TypedDict):
     need: Annotated[str, "What the node lacks, for example: bridge vmbr1."]
 
 
+class Network(TypedDict):
+    """What a network of libvirt is on some members."""
+
+    need: Annotated[str, "How the VM names it, for example: network default."]
+    devices: Annotated[list[str], "The bridge, or the cards, through which it reaches other hosts."]
+    local: Annotated[str, "Its mode if it ends at the host, or an empty string.", "text.vm_text.LOCAL_MODES"]
+    nodes: Annotated[list[int], "Ids of these members."]
+
+
+class LocalNetwork(Network):
+    """A network of libvirt that ends at the host."""
+
+    count: Annotated[int, "Number of VMs that use it and should run."]
+    vms: Annotated[list[str], "The first 20 of them."]
+    together: Annotated[bool, "True if there is only one such VM, or if a rule keeps them on one node."]
+
+
 class Trouble(TypedDict):
     """The failures of a VM on one node."""
 
@@ -157,6 +174,7 @@ class Vm(Wishes):
     storage_problem: Annotated[str, "Which storage has failed on the VM's node, and what happens next, or an empty string."]
     advice: Annotated[str, "Which data keeps the VM from starting, and what an operator can type, or an empty string."]
     lacks: Annotated[list[Lack], "Other nodes that could not start the VM, because of an unmet requirement."]
+    networks: Annotated[list[Network], "The VM's networks of libvirt. One that differs between members has several entries."]
     unmanaged: Annotated[str, "Why the VM no longer qualifies for management on its node, or an empty string."]
     tried: Annotated[list[int], "Ids of the nodes that could not keep the VM running."]
     troubles: Annotated[list[Trouble], "What nodes report about failures of the VM."]
@@ -292,6 +310,7 @@ class Layout(TypedDict):
     bearable: Annotated[int, "Votes, proofs and standbys are enough for the loss of any members up to this number."]
     lose: Annotated[list[int], "A loss of one member more, for which they are not. Empty if the search reached its limit."]
     gaps: Annotated[list[Gap], "What would prevent or spoil the failover after that loss."]
+    local_networks: Annotated[list[LocalNetwork], "The networks of VMs that end at the host."]
 
 
 class Plan(TypedDict):
@@ -303,6 +322,7 @@ class Plan(TypedDict):
     quorate: Annotated[bool, "Whether the other nodes would have a quorum. Without one, nothing starts."]
     gaps: Annotated[list[Gap], "What would keep the other nodes from carrying out the plan by themselves."]
     endurance: Annotated[Endurance | None, "The figures for these nodes and their VMs. Null for a drain, or without a VM."]
+    local_networks: Annotated[list[LocalNetwork], "The networks that end at the host, and that a VM would leave or enter."]
 
 
 class Migration(FromNode):

@@ -208,6 +208,7 @@ class Core(Questions):
                 address.heard(s, event, now)
             case Configured(config, reloaded):
                 self._configured(config, reloaded)
+                uplink.measured(s, now)
             case (
                 LeaveAsked()
                 | ChangeAsked()

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from corolistener.answers.drill import Prospect
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Balance, Failover, Plan, Vms
+from corolistener.answers.vms import Balance, Failover, LocalNetwork, Plan, Vms
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
 from corolistener.core.drill import orders as drill_orders
@@ -19,7 +19,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.operators import lost_majority
-from corolistener.core.placement import contradictions
+from corolistener.core.placement import contradictions, networks
 from corolistener.core.placement.layout import Layout
 from corolistener.core.protocol.messages import SettingsReport
 from corolistener.core.protocol.requests import PolicyRequest
@@ -233,6 +233,10 @@ class Questions:
     def layout(self) -> tuple[Layout, Bearable, int]:
         """Return the snapshot from which a client judges any losses, and `[vms] tolerate`. Raises RequestRefused."""
         return *tolerance.snapshot_of(self.state), self.state.config.vms.tolerate
+
+    def local_networks(self) -> list[LocalNetwork]:
+        """Return the networks of VMs that end at the host."""
+        return networks.local(self.state)
 
     def recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
         """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""

@@ -2,6 +2,7 @@
 
 import contextlib
 import ipaddress
+import re
 import socket
 import time
 from collections.abc import Iterable
@@ -17,6 +18,9 @@ ARP_TABLE, ARP_COMPLETE = Path("/proc/net/arp"), 0x2
 ARP_S = 1.0
 DISCARD = 9
 """The UDP port of the discard service (RFC 863)."""
+
+GUEST_PORT = re.compile(r"(vnet|tap|vif|veth|fwpr|fwln|macvtap)")
+"""How libvirt, Xen, LXC, Docker and Proxmox begin the names of the ports that lead to guests."""
 
 
 def own_addresses() -> Found:

@@ -53,6 +53,7 @@ def judged(answer: Layout, count: int) -> AnyLosses:
         "pinned": [
             {"vm": name, "from": homes[name], "refusals": obstacles.listed(why)} for name, why in sorted(pinned.items())
         ],
+        "local_networks": answer["local_networks"],
     }
 
 
@@ -74,6 +75,7 @@ def lines(found: AnyLosses, names: dict[int, str]) -> Iterator[str]:
     yield from (f"if {_listed(found['lose'], names)} were lost, {vm_text.gap(each, names)}" for each in found["gaps"])
     if found["waiting"]:
         yield f"still on a node that is lost already: {vm_text.enumerated(found['waiting'], vm_text.NAMED_MOST)}"
+    yield from (vm_text.local_network(each, names) for each in found["local_networks"])
     yield _verdict(found)
 
 

@@ -1,9 +1,10 @@
 """Formats VMs and their nodes as human-readable text. The texts for status codes are in `render`."""
 
+import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
 from corolistener.answers.status import Node
-from corolistener.answers.vms import Balance, Carrier, Gap, Placement, Plan, Refusal, Vm, VmList
+from corolistener.answers.vms import Balance, Carrier, Gap, LocalNetwork, Network, Placement, Plan, Refusal, Vm, VmList
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import explained
 from corolistener.text import hold_text, render
@@ -79,6 +80,9 @@ MOVES = {
     "memory": "the use of memory was uneven",
 }
 """The text for each cause of a voluntary move (core/placement/board)."""
+LOCAL_MODES = {"nat": "NAT", "route": "routed", "open": "routed without a firewall", "isolated": "isolated"}
+"""The text for each mode of a libvirt network that ends at the host."""
+USE_BRIDGE = "use a bridge that connects the hosts"
 
 
 def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
@@ -194,12 +198,41 @@ def facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
         "any node" if vm["nodes"] is None else ", ".join(called(names, each) for each in vm["nodes"]) or "no node",
     )
     yield from _preferences(vm, names)
+    yield from (("network", line) for line in _networks(vm, names))
     for each in vm["lacks"]:
         yield "cannot start", f"on {called(names, each['node'])} without {each['need']}"
     for instance in vm["instances"]:
         yield "instance", f"{instance['state']} on {called(names, instance['node'])}, generation {instance['generation']}"
     if vm["definition"]:
         yield "definition", vm["definition"][:16]
+
+
+def _networks(vm: Vm, names: dict[int, str]) -> Iterator[str]:
+    for each in vm["networks"]:
+        if each["local"]:
+            remedy = f"keep its VMs on one node with `corolistener vm set --together`, or {USE_BRIDGE}"
+            yield f"{network(each, names)}: {remedy}"
+        elif each["devices"]:
+            yield network(each, names)
+
+
+def network(found: Network, names: dict[int, str]) -> str:
+    """Return what a network of libvirt is on some nodes."""
+    nodes = enumerated([called(names, each) for each in found["nodes"]], NAMED_MOST)
+    if found["local"]:
+        return f"{found['need']} ends at the host ({render.word(LOCAL_MODES, found['local'])} on {nodes})"
+    return f"{found['need']} uses {enumerated(found['devices'])} on {nodes}"
+
+
+def local_network(found: LocalNetwork, names: dict[int, str]) -> str:
+    """Return what a move costs the VMs of a network that ends at the host, and the remedy."""
+    few = found["count"] <= NAMED_MOST
+    vms = enumerated(found["vms"]) if few else f"{count(found['count'])} ({', '.join(found['vms'][:NAMED_MOST])}, ...)"
+    if found["together"]:
+        return f"{network(found, names)}, so routes and forwarded ports do not follow {vms} to another node: {USE_BRIDGE}"
+    words = shlex.join(found["vms"]) if few else "NAME..."
+    remedy = f"`corolistener vm set {words} --together GROUP`, or {USE_BRIDGE}"
+    return f"{network(found, names)}, so it connects {vms} only while they share a node: {remedy}"
 
 
 def _preferences(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
@@ -253,6 +286,7 @@ def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
     if len(rows) > 1:
         yield from render.table(rows)
     yield from (line for each in answer["placements"] for line in loses(each, names))
+    yield from (local_network(each, names) for each in answer["local_networks"])
     stay = [(each["vm"], called(names, each["from"]), refusals(each["refusals"])) for each in answer["owed"]]
     stay += [(each["vm"], called(names, each["from"]), f"frozen: it {each['why']}") for each in answer["frozen"]]
     if stay:

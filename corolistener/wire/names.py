@@ -56,9 +56,10 @@ NAMES: dict[type, str] = {
     view.Epoch: "seq step",
     view.Arrival: "seq wall_s",
     vm.Vm: "name memory_kib cpus priority start_order storages together apart nodes definition uuid later",
+    vm.Network: "need devices local",
     vm.Capacity: (
         "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib "
-        "memory_overcommit_percent? migration_address?"
+        "memory_overcommit_percent? migration_address? networks?"
     ),
     xapi.Pool: (
         "generation hosts local state_file interface heartbeat_timeout_s file_interval_s file_timeout_s heartbeat_watchdog_s "

@@ -1,4 +1,4 @@
-"""Checks of the managed VMs: their definitions, disks and volumes, and whether the VM witness can ping them."""
+"""Checks of the managed VMs: their definitions, disks, volumes and networks, and whether the VM witness can ping them."""
 
 import contextlib
 import os
@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from corolistener.answers.vms import Vm, Vms
+from corolistener.answers.vms import Layout, Vm, Vms
 from corolistener.cli.checks import drbd, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
@@ -16,7 +16,7 @@ from corolistener.core.model import findings as codes
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.settings import has_libvirt, kind_of
 from corolistener.effects.vm.storages import POOL, Disk, storage_of, written_disks
-from corolistener.errors import EffectError
+from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.local_node import node_here
 from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.vm_addresses import located
@@ -35,6 +35,7 @@ def checks(found: Found) -> list[Check]:
         *[Check("vms", _disks, "libvirt or a disk of a VM")] * (vms.uri is not None and kind_of(vms.uri).own_files),
         *[Check("locks", _locks, "libvirt or the shared storage")] * (vms.uri is not None and kind_of(vms.uri).own_files),
         Check("vms", _drbd, "libvirt"),
+        Check("networks", _networks, "the daemon"),
         *[Check("volumes", _volumes, "the daemon")] * bool(vms.volume_groups()),
         *[Check("witness", _witness, "the resolver")] * (found.settings.fencing.witness == "ping"),
     ]
@@ -119,6 +120,20 @@ def _tried(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[
             if storage is not None and storage not in done and os.path.isfile(image):
                 done.add(storage)
                 yield locks.tried(storage, image, vms[name]["node_name"] or f"node {vms[name]['node']}")
+
+
+def _networks(found: Found) -> Iterator[Finding]:
+    """Name the networks that end at the host. The findings have no code, so they cause no mail, and no `no` of `plan`."""
+    if found.status is None:
+        return
+    try:
+        with connect_to_read(found.settings.paths.run, local_s()) as daemon:
+            layout: Layout = daemon.request("layout", {})
+    except (ClientError, RequestRefused):  # other checks report a missing daemon or quorum
+        return
+    names = vm_text.names_of(found.status["nodes"])
+    for each in layout["local_networks"]:
+        yield Finding(NOTE if each["together"] else WARNING, "networks", vm_text.local_network(each, names))
 
 
 def _drbd(found: Found) -> Iterator[Finding]:

@@ -83,7 +83,8 @@ def needs(found: Found) -> Iterator[Finding]:
         )
     for need in (own["lacks"] if own else None) or ():
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
-        yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}")
+        more = " that is active and has its bridge or card" if need.startswith("network ") else ""
+        yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}{more}")
 
 
 def _own_memory(found: Found) -> Iterator[Finding]:

@@ -14,7 +14,7 @@ from corolistener.core.model.levels import ALONE_SINCE, FIRST, STAYING_SINCE
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm import Capacity, Network
 from corolistener.core.protocol.messages import Committed, Hello
 from corolistener.ids import NodeId
 
@@ -53,6 +53,15 @@ class Peer:
     leaving: bool = False
     without: tuple[tuple[NodeId, ...], ...] = ()
     abstains: bool = False
+
+    @property
+    def networks(self) -> tuple[Network, ...]:
+        return self.capacity.networks if self.capacity is not None else ()
+
+    @property
+    def cut_off(self) -> dict[str, str]:
+        """The needs of VMs that do not reach the network on this member, each with the failed device."""
+        return self.health.cut_off(self.networks)
 
 
 NOWHERE = Epoch()

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import combinations
 
+from corolistener.core.model.vm import Network
 from corolistener.core.protocol.events import RingLinksChanged
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -39,10 +40,16 @@ class Connectivity:
 
 @dataclass(slots=True)
 class Uplink:
-    """The state of this node's public link (core/membership/uplink). `back_at`: when it came back, while that matters."""
+    """The state of this node's public link (core/membership/uplink).
+
+    - `back_at`: when it came back, while that matters.
+    - `lost`, `networks`: the last reports about this node's devices and libvirt's networks. They outlast a loss of libvirt.
+    """
 
     dead: bool = False
     back_at: Instant | None = None
+    lost: tuple[tuple[str, str], ...] = ()
+    networks: tuple[Network, ...] = ()
 
 
 def hear(links: Links, one: NodeId, other: NodeId) -> bool:

@@ -6,28 +6,43 @@ doubt lasts for `Timing.doubt_ms` after the link is back, unless all nodes are h
 
 from corolistener.core.membership.scope import MembershipScope
 from corolistener.core.model import needs
-from corolistener.core.model.health import Health
+from corolistener.core.model.vm import Network
 from corolistener.core.protocol.events import UplinksChanged
 from corolistener.ids import Instant
 
 
 def changed(s: MembershipScope, event: UplinksChanged, now: Instant) -> None:
     """Record whether the public link is dead."""
-    dead = is_dead(s, event.lost)
+    s.uplink.lost = event.lost
+    _judge(s, now)
+
+
+def measured(s: MembershipScope, now: Instant) -> None:
+    """Judge the link again if libvirt's networks have changed. After a boot, they are known later than the devices."""
+    capacity = s.config.vms.capacity
+    if capacity is not None and capacity.networks != s.uplink.networks:
+        s.uplink.networks = capacity.networks
+        _judge(s, now)
+
+
+def _judge(s: MembershipScope, now: Instant) -> None:
+    dead = is_dead(s, s.uplink.lost, s.uplink.networks)
     if dead != s.uplink.dead:
         s.uplink.dead = dead
         s.uplink.back_at = None if dead else now
 
 
-def is_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...]) -> bool:
+def is_dead(s: MembershipScope, lost: tuple[tuple[str, str], ...], networks: tuple[Network, ...]) -> bool:
     """Return whether these lost links include the device of the cloud IP, or without one, all bridges of running VMs."""
     if not lost:
         return False
     if s.config.cloud is not None:
         return s.config.cloud.device in dict(lost)
     wanted = needs.of_all(row.vm for row in s.replica.ledger.placements.values() if row.on)
-    links = {need for need in wanted if need.startswith(("bridge ", "device "))}
-    return bool(links) and links <= Health(uplinks=lost).cut_off.keys()
+    wanted -= {each.need for each in networks if each.local}
+    links = {need.partition(" ")[2] for need in wanted if need.startswith(("bridge ", "device "))}
+    links |= {device for each in networks if each.need in wanted for device in each.devices}
+    return bool(links) and links <= dict(lost).keys()
 
 
 def proceed(s: MembershipScope, now: Instant) -> list[Instant]:

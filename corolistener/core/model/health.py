@@ -1,10 +1,11 @@
 """The health reports that members send to each other: the master's duties, and each member's devices and ring links."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from corolistener.core.model.findings import Findings
 from corolistener.core.model.later import OpenEnum
-from corolistener.core.model.vm import Vm
+from corolistener.core.model.vm import Network, Vm
 from corolistener.ids import NeedsId, NodeId, VmName
 
 WHY_MOST = 200
@@ -86,7 +87,13 @@ class Health:
     full: tuple[str, ...] = ()
     findings: Findings | None = None
 
-    @property
-    def cut_off(self) -> dict[str, str]:
-        """The needs of VMs (core/model/needs) that name a device in `uplinks`, each with that device."""
-        return {f"{kind} {device}": device for device, _ in self.uplinks for kind in ("bridge", "device")}
+    def cut_off(self, networks: Iterable[Network]) -> dict[str, str]:
+        """Return the needs of VMs (core/model/needs) that lead to a device in `uplinks`, each with that device.
+
+        One card of a network is enough, because libvirt chooses a card without regard to its carrier.
+        """
+        if not self.uplinks:
+            return {}
+        lost = dict(self.uplinks)
+        named = {f"{kind} {device}": device for device in lost for kind in ("bridge", "device")}
+        return named | {each.need: device for each in networks for device in each.devices if device in lost}

@@ -42,6 +42,20 @@ class Vm:
 
 
 @dataclass(frozen=True, slots=True)
+class Network:
+    """What an active network of libvirt is on one node.
+
+    - `need`: how VMs name it (core/model/needs), such as `network default`.
+    - `devices`: the bridge, or the cards, through which it reaches other hosts.
+    - `local`: its mode if it ends at the host (nat, route, open or isolated); else ''.
+    """
+
+    need: str
+    devices: tuple[str, ...] = ()
+    local: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class Capacity:
     """The capacity that a member offers to VMs.
 
@@ -51,6 +65,7 @@ class Capacity:
     - `unmanaged_kib`: the memory of the node's unmanaged VMs. A Hello has 0 here; a plan takes the value from the inventory.
     - `memory_overcommit_percent`: how much memory the node promises to VMs, as a share of the memory that is not reserved.
     - `migration_address`: the node's address in `[vms] migrate_network`, or ''.
+    - `networks`: the networks of libvirt that managed VMs use.
     """
 
     node: NodeId
@@ -64,6 +79,7 @@ class Capacity:
     unmanaged_kib: int = 0
     memory_overcommit_percent: int = 100
     migration_address: str = ""
+    networks: tuple[Network, ...] = ()
 
     @property
     def usable_kib(self) -> int:

@@ -61,7 +61,7 @@ def _cut_off(s: LedgerScope) -> dict[NodeId, frozenset[str]]:
 
     A bridge that has lost its uplink on all hypervisors is omitted, because no node is better than another.
     """
-    lost = {node: frozenset(s.group.peers[node].health.cut_off) for node in s.group.present}
+    lost = {node: frozenset(s.group.peers[node].cut_off) for node in s.group.present}
     hosts = [lost[node] for node in lost if s.group.peers[node].capacity is not None]
     everywhere = frozenset.intersection(*hosts) if hosts else NONE
     return {node: each - everywhere for node, each in lost.items()}

@@ -22,7 +22,7 @@ def watch(s: RecoveryScope, halted: bool, now: Instant) -> None:
         pacing.members.clear()
         return
     peers = map(s.group.peers.__getitem__, s.group.present)
-    health = [(each.disallowed, each.inventory.complete, each.health.storages, each.health.cut_off) for each in peers]
+    health = [(each.disallowed, each.inventory.complete, each.health.storages, each.cut_off) for each in peers]
     if pacing.members.changed(s.group.epoch, s.group.present, health, tuple(s.disk.apart)):
         pacing.calm_since, pacing.waived = now, False
 

@@ -220,8 +220,8 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
 
 def _absences(s: StatusScope, nodes: Iterable[NodeId], heir: NodeId | None, half: bool) -> list[Absence]:
     """Return the facts about those nodes that have no proof. A half with a dead public link needs the disk's vote."""
-    lost_links = s.group.peers[heir].health.uplinks if heir is not None else ()
-    spared = half and not s.arbitrated and uplink.is_dead(s, lost_links)
+    peer = s.group.peers[heir] if heir is not None else None
+    spared = half and not s.arbitrated and peer is not None and uplink.is_dead(s, peer.health.uplinks, peer.networks)
     unproven = (node for node in nodes if s.replica.ledger.proven(node) is None)
     return [replace(side.absence(s, node, heir, half, s.pace.last_step), spared=spared) for node in unproven]
 

@@ -2,7 +2,7 @@
 
 from corolistener.answers.vms import Placement, Plan
 from corolistener.core.model import needs
-from corolistener.core.placement import planner
+from corolistener.core.placement import networks, planner
 from corolistener.core.placement.inputs import what_if
 from corolistener.core.placement.obstacles import listed
 from corolistener.core.status import failover, outages
@@ -31,6 +31,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
         "quorate": drained or failover.keeps_quorum(s, nodes),
         "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps(s, nodes) + starts,
         "endurance": None if drained else outages.after_loss(s, nodes),
+        "local_networks": networks.crossed(s, plan.placements),
     }
 
 

@@ -54,7 +54,7 @@ def _failed_links(s: StatusScope) -> list[tuple[NodeId, NodeId, int]]:
 
 def _lost_uplinks(s: StatusScope, node: NodeId, most: int | None) -> list[LostUplink]:
     report, users = s.group.peers[node].health, dict[str, list[str]]()
-    cut_off = report.cut_off
+    cut_off = s.group.peers[node].cut_off
     for name, row in s.replica.ledger.placements.items() if cut_off else ():
         for device in {cut_off[need] for need in needs.needs_of(row.vm) & cut_off.keys()}:
             users.setdefault(device, []).extend([name] * (row.on and row.node == node))

@@ -15,7 +15,7 @@ from corolistener.core.model import addresses
 from corolistener.core.model.needs import LAST_DISKS, SAVED, own
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.placement import holds
+from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import listed
 from corolistener.core.status import rules, storages
@@ -68,8 +68,9 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
     page = chosen[: selection.most]
     members = reports_about(s, set(page)) if page else MemberReports()
     first, broken = selection.names is None and not selection.after, rules.broken(s)
+    known = networks.meanings(s)
     answer: Vms = {
-        "vms": [_described(s, rows[name], members, broken.get(name, ())) for name in page],
+        "vms": [_described(s, rows[name], members, broken.get(name, ()), known) for name in page],
         "more": page[-1] if 0 < len(page) < len(chosen) else None,
         "states": {},
         "owed": {},
@@ -83,7 +84,7 @@ def vms_of(s: StatusScope, selection: Selection, unmanaged: Iterable[tuple[str, 
         survey = surveyed(s)
         answer["states"] = dict(survey.states)
         answer["owed"] = {why: len(names) for why, names in survey.waiting.items()}
-        answer["notable"] = _notable(s, survey, broken)
+        answer["notable"] = _notable(s, survey, broken, known)
     if selection.explain and len(page) == 1:
         answer["candidates"] = candidates_of(s, page[0])
     return answer
@@ -93,16 +94,16 @@ def _unprotected(s: StatusScope) -> int:
     return sum(s.group.peers[node].inventory.unprotected for node in s.group.present)
 
 
-def _notable(s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]]) -> list[Notable]:
+def _notable(s: StatusScope, survey: Survey, broken: Mapping[VmName, list[Breach]], known: networks.Meanings) -> list[Notable]:
     rows, found = s.replica.ledger.placements, list[Notable]()
     for kind, names in (survey.waiting | survey.others).items():
         first = sorted((name for name in names if name in rows), key=lambda name: not survey.members.troubles[name])
-        vms = [_described(s, rows[name], survey.members, broken.get(name, ())) for name in first[:NOTABLE_MOST]]
+        vms = [_described(s, rows[name], survey.members, broken.get(name, ()), known) for name in first[:NOTABLE_MOST]]
         found.append({"kind": kind, "count": len(names), "vms": vms})
     return found
 
 
-def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach]) -> Vm:
+def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iterable[Breach], known: networks.Meanings) -> Vm:
     vm, state, entry = row.vm, state_of(s, row, members), s.entry(row.node)
     why, refusals = why_down(s, row, state, members)
     lock, troubles = _troubles(s, row, state, members)
@@ -142,6 +143,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "advice": lock or _hindrance(s, row, why, state),
         "storage_problem": storages.problem_of(s, row),
         "lacks": lacks,
+        "networks": networks.of_vm(known, vm),
         "others": [{"node": node, "uuid": uuid} for node, uuid in sorted(members.others[vm.name].items())],
         "uuid": vm.uuid,
         "troubles": troubles,

@@ -5,16 +5,14 @@ monitoring never loses its carrier. So the devices below a bridge, bond or VLAN 
 """
 
 import asyncio
-import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 
 from corolistener.core.protocol.events import UplinksChanged
 from corolistener.effects.addresses import echo
 from corolistener.effects.addresses.links import Link, Links
+from corolistener.host.local_node import GUEST_PORT
 
-GUEST = re.compile(r"(vnet|tap|vif|veth|fwpr|fwln|macvtap)")
-"""How libvirt, Xen, LXC, Docker and Proxmox begin the names of the ports that lead to guests."""
 JOINING = ("bridge", "bond", "team")
 STACKED = ("vlan", "macvlan", "ipvlan")
 DEVICES_MOST = 64
@@ -26,7 +24,7 @@ ECHO_S, ECHO_MISSES = 0.5, 5
 
 def _leads_out(port: Link) -> bool:
     """Return whether a port may lead to other machines. A veth does so only if its peer is in another namespace."""
-    if port.kind in ("tun", "dummy") or (port.kind in ("", "veth", "macvtap") and GUEST.match(port.name)):
+    if port.kind in ("tun", "dummy") or (port.kind in ("", "veth", "macvtap") and GUEST_PORT.match(port.name)):
         return False
     return port.kind != "veth" or not port.parent
 

@@ -57,13 +57,13 @@ class Fault(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Told:
-    """An event from libvirt. `name` is the name of the VM or storage pool. `kind` has one of these values:
+    """An event from libvirt. `name` is the name of the VM, storage pool or network. `kind` has one of these values:
 
     - "lifecycle": the VM's state changed.
     - "changed": the VM's metadata, devices or disks changed.
     - "missing": the disk file `path` is missing.
     - "refused": a request to the disk with the alias `path` has failed. `detail` is what QEMU has done then.
-    - "pool": the state of a storage pool changed.
+    - "pool", "network": the state of a storage pool or of a network changed.
     - "closed": the connection was closed.
 
     `id` is libvirt's id of the instance that a lifecycle event is about.
@@ -258,6 +258,9 @@ def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
     def pooled(_c: object, pool: Any, event: int, detail: int, _o: object) -> None:
         hear(Told("pool", pool.name(), event, detail))
 
+    def networked(_c: object, network: Any, event: int, detail: int, _o: object) -> None:
+        hear(Told("network", network.name(), event, detail))
+
     def closed(_c: object, reason: int, _o: object) -> None:
         hear(Told("closed", detail=reason))
 
@@ -271,6 +274,9 @@ def listen(connection: Connection, hear: Hear) -> list[Callable[[], object]]:
     with contextlib.suppress(libvirt.libvirtError):
         number = connection.storagePoolEventRegisterAny(None, libvirt.VIR_STORAGE_POOL_EVENT_ID_LIFECYCLE, pooled, None)
         ends.append(partial(connection.storagePoolEventDeregisterAny, number))
+    with contextlib.suppress(libvirt.libvirtError):
+        number = connection.networkEventRegisterAny(None, libvirt.VIR_NETWORK_EVENT_ID_LIFECYCLE, networked, None)
+        ends.append(partial(connection.networkEventDeregisterAny, number))
     with contextlib.suppress(libvirt.libvirtError):
         connection.registerCloseCallback(closed, None)
         ends.append(connection.unregisterCloseCallback)

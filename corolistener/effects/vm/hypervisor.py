@@ -250,7 +250,7 @@ class Hypervisor:
                 self._away("it is silent" if silent else "the connection ended")
                 self._lost.set()
                 return
-            case "pool":
+            case "pool" | "network":
                 self._measure_soon()
                 return
             case "refused":

@@ -10,6 +10,7 @@ from functools import partial
 from corolistener.core.model.needs import bounded
 from corolistener.core.model.vm import Capacity
 from corolistener.effects.vm.connections import Lines, within
+from corolistener.effects.vm.devices.networks import networks_for, without_device
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.needs import ON_DISK, on_disk
 from corolistener.effects.vm.needs_of_libvirt import unknown
@@ -53,6 +54,8 @@ class Room:
             return memory_kib, int(info[2]), missing
 
         memory_kib, cpus, missing = await within(ASK_S, ask)
+        networks = await within(ASK_S, partial(networks_for, lines, needs))
+        missing = missing.union(without_device(networks))
         local = [each for each in needs if each.startswith(ON_DISK)]
         there = await self._find(local, _place, on_disk)
         self.lacks = bounded([*missing, *(each for each in local if each not in there)])
@@ -67,6 +70,7 @@ class Room:
             vm_limit=self._settings.max_per_node,
             lacks=self.lacks,
             migration_address=address_in(self._settings.migrate_network),
+            networks=networks,
         )
         if (capacity, needs) == (self._told, self.examined):
             return None

@@ -1,6 +1,7 @@
 """The answer to `layout`. The snapshot is compressed, so that the VMs of a large cluster fit into one frame."""
 
 import base64
+import json
 import zlib
 
 import msgspec
@@ -27,7 +28,8 @@ def layout_frame(core: "Questions") -> answers.Layout:
         raise too_large
     layout, bearable, tolerate = core.layout()
     data = packed(layout)
-    if len(data) > DATA_MOST:
+    local = core.local_networks()
+    if len(data) + len(json.dumps(local)) > DATA_MOST:
         raise too_large
     return {
         "data": data,
@@ -35,6 +37,7 @@ def layout_frame(core: "Questions") -> answers.Layout:
         "bearable": bearable.losses,
         "lose": list(bearable.lost),
         "gaps": list(bearable.gaps),
+        "local_networks": local,
     }
 
 

@@ -27,6 +27,7 @@ TYPES = {
     "status": "status.Status",
     "vms": "vms.Vms",
     "plan": "vms.Plan",
+    "layout": "vms.Layout",
     "failover": "vms.Failover",
     "info": "members.Info",
     "nodes": "members.Members",

@@ -1,0 +1,65 @@
+"""Asks libvirt what its networks are on this node: other names for bridges or cards, or networks that end at the host."""
+
+import contextlib
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from xml.etree import ElementTree
+
+import libvirt
+
+from corolistener.core.model.vm import Network
+from corolistener.effects.vm.connections import Lines
+from corolistener.effects.vm.devices.ports import NET
+from corolistener.effects.vm.needs import on_disk
+from corolistener.host.local_node import GUEST_PORT
+
+NETWORKS_MOST = 256
+"""Maximum number of networks in a node's report."""
+OWN_BRIDGE = ("nat", "route", "open", "isolated")
+"""The modes in which libvirt makes a bridge of its own, without an uplink."""
+
+
+def networks_for(lines: Lines, needs: Collection[str]) -> tuple[Network, ...]:
+    """Return the active networks that these needs of VMs name. Blocks."""
+    if not any(each.startswith(("network ", "bridge ")) for each in needs):
+        return ()
+    found: list[Network] = []
+    with contextlib.suppress(libvirt.libvirtError), lines.fresh() as connection:  # libvirt may lack its network driver
+        for network in connection.listAllNetworks(libvirt.VIR_CONNECT_LIST_NETWORKS_ACTIVE):
+            with contextlib.suppress(libvirt.libvirtError):  # it may have ended meanwhile
+                found += [each for each in described(network.XMLDesc()) if each.need in needs]
+    return tuple(sorted(found, key=lambda each: each.need)[:NETWORKS_MOST])
+
+
+def described(xml: str) -> list[Network]:
+    """Return a network under each name by which a VM can use it. A VM may also name libvirt's own bridge, such as virbr0."""
+    top = ElementTree.fromstring(xml)
+    need = f"network {top.findtext('name')}"
+    forward = top.find("forward")
+    mode = "isolated" if forward is None else forward.get("mode", "nat")
+    bridges = tuple(each.attrib["name"] for each in top.iterfind("bridge[@name]"))
+    if mode in OWN_BRIDGE and not any(map(_has_uplink, bridges)):
+        names = [need, *(f"bridge {each}" for each in bridges)]
+        return [Network(each, local=mode) for each in names]
+    cards = top.findall("forward/pf[@dev]") or top.findall("forward/interface[@dev]")
+    return [Network(need, bridges or tuple(each.attrib["dev"] for each in cards))]
+
+
+def without_device(networks: Iterable[Network]) -> list[str]:
+    """Return the needs whose network is active, although its device does not exist.
+
+    Of several cards, libvirt takes the first with the fewest VMs. So only a missing first card fails every start.
+    """
+    return [each.need for each in networks if each.devices and not on_disk(f"device {each.devices[0]}")]
+
+
+def _has_uplink(bridge: str) -> bool:
+    """Return whether an administrator has added a card or a tunnel to the bridge."""
+    try:
+        return any(_leads_out(NET / port.name) for port in (NET / bridge / "brif").iterdir())
+    except OSError:
+        return False
+
+
+def _leads_out(port: Path) -> bool:
+    return not GUEST_PORT.match(port.name) and not (port / "tun_flags").exists() and port.exists()

@@ -1,0 +1,64 @@
+"""A network of libvirt counts as what each member reports about it. Simulated clusters."""
+
+from dataclasses import replace
+
+from corolistener.core.model.vm import Network
+from corolistener.ids import NodeId
+from corolistener.sim.runs.script import Teller
+from corolistener.text import tolerance
+from corolistener.wire.control.layout import layout_frame
+
+LAN = "network lan"
+
+
+def cluster(nodes: str) -> Teller:
+    teller = Teller()
+    teller.play([f"nodes {nodes}", "vms agents", "boot", "settle", "vm create a on n1 needs=network:lan", "settle"])
+    return teller
+
+
+def core(teller: Teller, node: int = 1):
+    return teller.w.daemons[NodeId(node)].pump.core
+
+
+def report(teller: Teller, *networks: Network) -> None:
+    """Give the first network to n1, the second to n2, and so on."""
+    for node, network in enumerate(networks, 1):
+        vms = teller.w.daemons[NodeId(node)].config.vms
+        teller.w.configure(NodeId(node), vms=replace(vms, capacity=replace(vms.capacity, networks=(network,))))
+    teller.play(["advance 1s"])
+
+
+def plan(teller: Teller, lost: int = 1) -> dict:
+    return core(teller).plan(frozenset([lost]), False)
+
+
+def test_each_node_has_its_own_devices_behind_the_name() -> None:
+    teller = cluster("3")
+    teller.play(["fault uplink-lost n2 eth2", "fault uplink-lost n3 eth2"])
+    report(teller, Network(LAN, ("br0",)), Network(LAN, ("eth1", "eth2")), Network(LAN, ("br0",)))
+    assert [each["to"] for each in plan(teller)["placements"]] == [3]
+    report(teller, Network(LAN, ("br0",)), Network(LAN, ("eth1",)), Network(LAN, ("eth2",)))
+    assert [each["to"] for each in plan(teller)["placements"]] == [2]
+
+
+def test_a_network_that_ends_at_the_target_is_named_and_forbids_nothing() -> None:
+    teller = cluster("2 two_node")
+    report(teller, Network(LAN, ("br0",)), Network(LAN, local="nat"))
+    planned = plan(teller)
+    assert (planned["gaps"], planned["owed"]) == ([], [])
+    assert [(each["nodes"], each["vms"]) for each in planned["local_networks"]] == [([2], ["a"])]
+    assert plan(teller, lost=2)["local_networks"] == []
+    *_, named, verdict = tolerance.lines(tolerance.judged(layout_frame(core(teller)), 1), {2: "n2"})
+    assert named.startswith("network lan ends at the host (NAT on n2)")
+    assert verdict.startswith("yes: ")
+
+
+def test_the_devices_are_the_public_link_even_if_libvirt_answers_late() -> None:
+    teller = cluster("2 two_node no-cloud")
+    teller.play(["fault uplink-lost n2 eth1", "advance 1s"])
+    report(teller, Network(LAN, ("eth1",)), Network(LAN, ("eth1", "eth2")))
+    assert not core(teller, 2).state.uplink.dead
+    report(teller, Network(LAN, ("eth1",)), Network(LAN, ("eth1",)))
+    assert core(teller, 2).state.uplink.dead
+    assert [each["why"] for each in plan(teller)["gaps"]] == ["link-dead"]
