@@ -40,7 +40,7 @@ def _code(kind: str, vms: list[Vm]) -> str:
 def level_of_vm(vm: Vm) -> str:
     """Return the level of the problem that includes this VM, or ''."""
     kind = vm["kind"] or vm["why"]
-    if not kind and waits(vm):  # an older daemon sends no kind
+    if not kind and waits(vm) and vm["pause"] != "busy":  # an older daemon sends no kind
         kind = vm["state"]
     if code := _code(kind, [vm]):
         return RULES[code].level

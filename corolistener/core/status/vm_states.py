@@ -98,14 +98,21 @@ def kind_of(s: StatusScope, row: Placed, state: str, members: MemberReports) -> 
 
 def _kind(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
     """Return the `Notable.kind` of a VM that is not down, or ''."""
-    reports = members.reports[row.vm.name]
     if row.on and state in ("starting", IN_DOUBT):
         return state
-    if row.on and state == VmState.SUSPENDED.value and all(each.pause != Pause.USER.value for each in reports.values()):
+    if row.on and state == VmState.SUSPENDED.value and not _is_paused_on_purpose(s, row, members):
         return state
     if _troubled(row, members):
         return "troubled"
     return "local" if row.on and unshared(s, row, members) else ""
+
+
+def _is_paused_on_purpose(s: StatusScope, row: Placed, members: MemberReports) -> bool:
+    """Return whether the VM's user has paused it, or has begun a job that nothing hinders."""
+    pauses = {each.pause for each in members.reports[row.vm.name].values()}
+    if pauses == {Pause.BUSY.value}:
+        return s.quorate and not row.to and not storage.lost(s, row.vm, row.node)
+    return Pause.USER.value in pauses
 
 
 def _troubled(row: Placed, members: MemberReports) -> bool:
