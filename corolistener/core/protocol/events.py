@@ -131,6 +131,8 @@ class Result(Enum):
     SUPERSEDED = "superseded"
 
 
+PAUSED_BY_REVERT = ("paused", "revert")
+"""The fact of a suspend that has found the instance as a user's revert has left it: paused."""
 TPM_KEPT = ("tpm", "kept")
 """The fact of a completed migration whose source still has the VM's TPM state."""
 
@@ -363,6 +365,7 @@ class ObservedInstance:
     - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
     - `migrating`: True if the hypervisor has a job that migrates the instance away.
     - `snapshots`: like `immovable`, if the instance has records of snapshots. It applies only while they are not copied.
+    - `reverted`: True if a revert to a snapshot has made the instance, and the instance has no label of its own yet.
     """
 
     vm: Vm
@@ -375,6 +378,7 @@ class ObservedInstance:
     immovable: str = ""
     migrating: bool = False
     snapshots: str = ""
+    reverted: bool = False
 
 
 @dataclass(frozen=True, slots=True)

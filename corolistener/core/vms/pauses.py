@@ -6,7 +6,7 @@ user must then pause the VM again. That is better than a VM that stays suspended
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Pause, VmState
-from corolistener.core.protocol.events import ObservedInstance
+from corolistener.core.protocol.events import PAUSED_BY_REVERT, ObservedInstance, Outcome
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.ids import Instant
 
@@ -37,7 +37,8 @@ def noticed(
     - `was`: the state of the instance before this report.
     - `steady`: True if this node has no reason to suspend its VMs.
     """
-    had, instance.labelled = instance.pause, observed.pause is Pause.USER
+    had = instance.pause
+    instance.labelled = observed.pause is Pause.USER and not observed.reverted
     seen, instance.unseen = not instance.unseen, False
     unwritten = instance.unheard and observed.pause is Pause.CALL
     if observed.generation == instance.started and instance.labelled is (had is Pause.USER) and not unwritten:
@@ -46,7 +47,7 @@ def noticed(
         instance.pause, instance.woken = Pause.OTHER, False
         instance.ours = instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures > 0)
         return
-    instance.pause = observed.pause
+    instance.pause = _reported(instance, observed)
     if instance.pause is Pause.CALL and _users(instance, was, had, steady and seen):
         instance.pause = Pause.USER
         instance.pause_unreported = had is not Pause.USER
@@ -54,6 +55,19 @@ def noticed(
         instance.pause = Pause.CALL
     if _new_failure(instance, was, had):
         _trouble(instance, now, timing)
+
+
+def _reported(instance: Instance, observed: ObservedInstance) -> Pause:
+    """Return the reported cause. If a reverted instance is paused, and not by this node, its user has asked for that."""
+    if observed.reverted and observed.pause is Pause.CALL and not instance.ours:
+        return Pause.USER
+    return observed.pause
+
+
+def concluded(instance: Instance, outcome: Outcome) -> None:
+    """Record the cause that a suspend has found. The next report would come too late to prevent a resume."""
+    if PAUSED_BY_REVERT in outcome.facts and instance.pause is Pause.CALL and not instance.woken:
+        instance.pause = Pause.USER
 
 
 def _new_failure(instance: Instance, was: VmState | None, had: Pause) -> bool:

@@ -104,12 +104,14 @@ def seen(
             rogues.listed(s, event)
             for each in observed:
                 standing.seen(s, each)
+                rogues.note_revert(s, each)
             s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
         case InstanceChanged(name, observed, by_user):
             if observed is None:
                 s.instances.gone(name, by_user, now, s.config.timing)
             else:
                 standing.seen(s, observed)
+                rogues.note_revert(s, observed)
                 s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
         case HypervisorLost():
             s.instances.lost()
@@ -416,6 +418,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
     if instance is None or instance.operation is None:
         return False
     instance.end(outcome, now, s.config.timing)
+    pauses.concluded(instance, outcome)
     image_locks.excuse(s, instance, outcome, now)
     s.instances.nudge()  # an instance with an operation in flight is not at rest
     name, code = instance.vm.name, DONE.get(instance.operation)

@@ -11,7 +11,7 @@ from corolistener.core.ledger.member_reports import complete
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.events import DefinitionSeen, Listed
+from corolistener.core.protocol.events import DefinitionSeen, Listed, ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -136,6 +136,19 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
         return row.generation if row is not None else 1
     here = row is not None and row.node == s.me and not row.frozen and row.generation == instance.fresh
     return instance.fresh if here else 0
+
+
+def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
+    """Record that the memory from a snapshot is up to date in the generation in which this node first sees the revert.
+
+    Later reports must not renew that, because another node may have run the VM meanwhile.
+    """
+    if not observed.reverted or (row := s.replica.ledger.row_of(observed.vm)) is None:
+        return
+    instance = s.instances.vms.setdefault(observed.vm.name, Instance(observed.vm))
+    if instance.generation or instance.state is not VmState.SUSPENDED:
+        instance.fresh = row.generation
+        instance.woken = False
 
 
 def by_hand(s: VmsScope, instance: Instance, row: Placed, other: Report | None) -> bool:

@@ -26,7 +26,7 @@ COPY, COPY_KEY = "urn:corolistener:copy:1", "corocopy"
 - `ending`: present if we asked the guest to shut down.
 - `definition`: the checksum of the VM's definition. A migration target needs this value, because the VM is not defined there
   yet.
-- `id`: libvirt's id of the instance that was labelled.
+- `id`, `birth`: libvirt's id of the instance that was labelled, and its `jobs.birth_of`.
 - `disks`: a fingerprint of each disk that the definition had when the instance was first labelled (see `astray`).
 """
 VM, VM_KEY = "urn:corolistener:vm:1", "corovm"
@@ -93,6 +93,7 @@ class Content:
     cpu: str = ""
     generation: int = 0
     labelled_id: str = ""
+    birth: str = ""
     definition: str = ""
     suspended: str = ""
     ending: bool = False
@@ -128,6 +129,7 @@ def content(xml: str) -> Content:
         belongings=tuple(places_of(top)),
         generation=int(mark.get("generation", "")) if NUMBER.fullmatch(mark.get("generation", "")) else 0,
         labelled_id=mark.get("id", ""),
+        birth=mark.get("birth", ""),
         definition=mark.get("definition", ""),
         suspended=mark.get("suspended", ""),
         ending=mark.get("ending") == "asked",
@@ -319,11 +321,19 @@ def rules_of(text: bytes) -> str:
 
 
 def copy_element(
-    generation: int, definition: str, suspended: str = "", ending: bool = False, number: int = -1, disks: str | None = None
+    generation: int,
+    definition: str,
+    suspended: str = "",
+    ending: bool = False,
+    number: int = -1,
+    disks: str | None = None,
+    birth: str = "",
 ) -> str:
     """Return the XML metadata element that labels an instance (see COPY). `number` is libvirt's id of the instance."""
     more = (f' suspended="{suspended}"' if suspended else "") + (' ending="asked"' if ending else "")
     more += f' id="{number}"' if number >= 0 else ""
+    if birth:
+        more += f' birth="{birth}"'
     more += f' disks="{disks}"' if disks is not None else ""
     return f'<copy generation="{generation}" definition="{definition}"{more}/>'
 

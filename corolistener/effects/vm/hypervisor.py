@@ -38,6 +38,7 @@ from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.sights import Announced, same_instance, suspended_in, written_paths
+from corolistener.effects.vm.states import reverts
 from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError
@@ -316,6 +317,7 @@ class Hypervisor:
                 sights.pop(name, None) if inspected is None else sights.update({name: inspected})
         await self._upkeep.define_again(lines, self._rules, self._sights, sights)
         lost = await self._end_lost(processes, sights)
+        sights = {name: self._followed(inspected) for name, inspected in sights.items()}
         for name, inspected in sights.items():
             self._upkeep.notice(lines, inspected, self._sights.get(name))
             if inspected.observed is not None:
@@ -352,7 +354,7 @@ class Hypervisor:
             inspected = self._sights.get(name)
             if was.observed is None or inspected is None or inspected.id >= 0:
                 continue
-            if (by_user := self._ends.remembered(name, inspected.off)) is not None:
+            if (by_user := self._ends.remembered(name, inspected.meaning)) is not None:
                 self._observe(InstanceChanged(name, None, by_user))
 
     def _look_at(self, name: VmName) -> None:
@@ -372,7 +374,7 @@ class Hypervisor:
                     reading = asyncio.wrap_future(started(plainly(read_it)))
                     reading.add_done_callback(heard)
                     await asyncio.wait({reading}, timeout=LOOK_S)
-                while not reading.done() and life == self._life and (self._stranded(name) or self._flights.starting(name)):
+                while not reading.done() and life == self._life and self._is_locked(name):
                     await asyncio.wait({reading}, timeout=LOOK_S)  # libvirt hangs only for this VM
                 if not reading.done():
                     raise TimeoutError
@@ -401,6 +403,13 @@ class Hypervisor:
             self._tell(renamed.name, renamed)
             self._look_at(renamed.name)
 
+    def _is_locked(self, name: VmName) -> bool:
+        """Return whether libvirt has a reason not to answer about this VM."""
+        return self._stranded(name) or self._flights.starting(name) or name in self._ends.reverting
+
+    def _followed(self, inspected: Inspection) -> Inspection:
+        return reverts.followed(inspected, self._sights.get(inspected.name), inspected.name in self._ends.reverting)
+
     def _stranded(self, name: VmName) -> bool:
         failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self.managed.values())
         return failed or self._devices.hangs(name)
@@ -410,6 +419,8 @@ class Hypervisor:
 
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
         was = self._sights.get(name)
+        if inspected is not None:
+            inspected = self._followed(inspected)
         by_user = self._cause(name, inspected, same_instance(inspected, was))
         if name not in self._stale or inspected is None:
             self._ends.undefined.discard(name)
@@ -431,6 +442,10 @@ class Hypervisor:
             self._observe(InstanceChanged(name, None, by_user))
 
     def _cause(self, name: VmName, inspected: Inspection | None, same: bool) -> bool | None:
+        if name in self._ends.reverting and not same:
+            self._ends.reverting.remove(name)
+            if inspected is None or inspected.observed is None:  # a VM that is gone was deleted after the revert
+                return inspected is None or self._ends.remembered(name, inspected.meaning)
         if inspected is None or inspected.observed is None:
             return self._ends.cause(name, None, same, False)
         return self._ends.cause(name, inspected.id, same, inspected.observed.state is VmState.RUNNING)

@@ -21,6 +21,7 @@ from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines
 from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
+from corolistener.effects.vm.states.meanings import GONE, Job, Meaning, meaning_of
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
 from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
@@ -28,24 +29,6 @@ from corolistener.ids import NodeId, VmName
 LOOKS_MOST = 5
 VIRTIOFS_MIGRATES = 10_005_000
 DEFINITION = libvirt.VIR_DOMAIN_XML_INACTIVE | libvirt.VIR_DOMAIN_XML_SECURE
-STILL = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_CRASHED)
-"""States in which a VM instance executes no code. pmsuspended is excluded, because the guest may wake up by itself."""
-PAUSES = {
-    libvirt.VIR_DOMAIN_PAUSED_UNKNOWN: Pause.CALL,
-    libvirt.VIR_DOMAIN_PAUSED_USER: Pause.CALL,
-    libvirt.VIR_DOMAIN_PAUSED_FROM_SNAPSHOT: Pause.CALL,
-    libvirt.VIR_DOMAIN_PAUSED_IOERROR: Pause.IO_ERROR,
-    libvirt.VIR_DOMAIN_PAUSED_WATCHDOG: Pause.WATCHDOG,
-    libvirt.VIR_DOMAIN_PAUSED_CRASHED: Pause.PANICKED,
-    libvirt.VIR_DOMAIN_PAUSED_STARTING_UP: Pause.STARTING,
-    libvirt.VIR_DOMAIN_PAUSED_SHUTTING_DOWN: Pause.BUSY,
-}
-"""Maps libvirt's pause reasons to `Pause`. Other reasons (migration, dump, save, snapshot) map to BUSY while the job runs."""
-REVERTED = (libvirt.VIR_DOMAIN_RUNNING, libvirt.VIR_DOMAIN_RUNNING_FROM_SNAPSHOT)
-UNSETTLED = {
-    (libvirt.VIR_DOMAIN_PAUSED, why) for why in (libvirt.VIR_DOMAIN_PAUSED_MIGRATION, libvirt.VIR_DOMAIN_PAUSED_STARTING_UP)
-}
-"""The states in which an instance without a definition may be migrating to this node. Otherwise such a VM is transient."""
 NOT_SHARED = "not on shared storage"
 LABELS = {each.value: each for each in (Pause.USER, Pause.NODE)}
 
@@ -89,11 +72,13 @@ class Inspection:
     - `text`: the definition. For a transient VM, libvirt derives it from the instance. Empty during an incoming migration.
     - `defined`: True if libvirt keeps the definition when the instance ends.
     - `written`: the VM as its definition describes it, if the VM has no instance.
-    - `off`: libvirt's reason for the shut-off state.
+    - `meaning`: what libvirt's state and its reason mean.
     - `own`: a description of the VM's state files that are neither on shared storage nor copied.
     - `belongings`: the places of the files that the cluster copies.
     - `saved`: the generation in the label of the VM's saved memory image, or 0 if there is no image or no label.
     - `job`: the long job that libvirt runs for the instance, or "".
+    - `labelled`: True if the label was written on this instance. A migration, a restore or a revert brings an earlier one.
+    - `reverting`: True while a revert loads the instance (states/reverts).
     """
 
     name: VmName
@@ -104,12 +89,14 @@ class Inspection:
     text: bytes
     autostart: bool
     mistakes: tuple[str, ...] = ()
-    off: int = 0
+    meaning: Meaning = GONE
     own: str = ""
     saved: int = 0
     defined: bool = False
     written: Report | None = None
     job: str = ""
+    labelled: bool = False
+    reverting: bool = False
     belongings: Mapping[Kind, Place] = field(default_factory=dict)
     parsed: Parsed | None = field(default=None, compare=False, repr=False)
 
@@ -171,11 +158,12 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     now, secure = domain.XMLDesc(0), domain.XMLDesc(DEFINITION)
     job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
     active, state, reason, number = rules.driver.standing(domain)
+    meaning = meaning_of(state, reason)
     text, defined = b"", bool(domain.isPersistent())
     try:
         parsed = _parsed(now, secure, parsed)
         live, written = parsed.live, parsed.written
-        if defined or (state, reason) not in UNSETTLED:
+        if defined or not meaning.arrives:
             text = parsed.text
         rules = _with_pools(domain, rules, (*written.disks, *live.disks))
         vm, why = judge(name, written, live, rules, digest(text) if text else live.definition)
@@ -185,13 +173,10 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     except (ElementTree.ParseError, ValueError, OverflowError) as error:
         live, written = Content(""), Content(domain.UUIDString())
         vm, why = Vm(name, 0, uuid=domain.UUIDString()), f"its definition cannot be read: {error}"
-    if (state, reason) == REVERTED and live.labelled_id != str(number):
-        # The VM was reverted to a snapshot, which restored an old label. Ignore the old generation in that label. The memory
-        # matches the disks, because the disks were reverted too.
-        live = replace(live, generation=0, suspended="", ending=False)
-    runs, released = VmState.SUSPENDED if state in STILL else VmState.RUNNING, written.policy.managed is False
+    runs = meaning.state or VmState.RUNNING
+    released = written.policy.managed is False
     pause = paused(domain, state, reason, live, rules.driver)
-    observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, "", job == jobs.MIGRATION)
+    observed = ObservedInstance(vm, runs, live.generation, why, released, pause, live.ending, "", job == Job.MIGRATION.value)
     if active:
         obstacle = immovable(domain, live, job, rules)
         observed = replace(observed, immovable=obstacle, snapshots=_snapshots(domain, rules.driver))
@@ -205,11 +190,12 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         autostart=_autostart(domain),
         mistakes=written.mistakes,
         own="" if why else _uncopied(written, live, rules),
-        off=reason if state == libvirt.VIR_DOMAIN_SHUTOFF else 0,
+        meaning=meaning,
         saved=0 if active else saved(domain),
         defined=defined,
         written=None if active else Report(vm, None, unmanaged=why, let_go=released),
         job=job,
+        labelled=(live.labelled_id, live.birth) == (str(number), jobs.birth_of(name)),
         belongings=copied_places(live, rules),
         parsed=parsed,
     )
@@ -284,12 +270,11 @@ def paused(domain: Domain, state: int, reason: int, live: Content, driver: Qemu)
     The reasons USER and NODE come from the label in the instance's metadata. The label may still contain USER after the
     instance has been resumed.
     """
-    if state == libvirt.VIR_DOMAIN_CRASHED:
-        return Pause.PANICKED
-    if state != libvirt.VIR_DOMAIN_PAUSED:
+    meaning = meaning_of(state, reason)
+    if meaning.state is not VmState.SUSPENDED:
         return Pause.USER if live.suspended == Pause.USER.value else Pause.OTHER
-    pause = PAUSES.get(reason)
-    if pause is None:
+    pause = meaning.pause
+    if pause is Pause.BUSY and meaning.goes_on:
         if working(domain, driver):
             return Pause.BUSY
         # A job may have ended since `state` was read. Its pause must not count as a failure. An event causes the next read.
@@ -313,7 +298,7 @@ def working(domain: Domain, driver: Qemu) -> bool:
     Only the source of a migration has job statistics, so an "unsupported" error from libvirt means that the VM is migrating to
     this node.
     """
-    if driver.job(VmName(domain.name())) == jobs.SNAPSHOT:
+    if driver.job(VmName(domain.name())) in (Job.SNAPSHOT.value, Job.SAVE.value, Job.DUMP.value):
         return True  # jobInfo() would wait until QEMU has written the memory, which can take minutes
     try:
         return bool(domain.jobInfo()[0] != libvirt.VIR_DOMAIN_JOB_NONE)

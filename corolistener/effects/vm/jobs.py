@@ -10,13 +10,14 @@ from pathlib import Path
 
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
+from corolistener.effects.vm.states.meanings import Job, job_named
 from corolistener.ids import VmName
 
 STATUS = "/run/libvirt/qemu"
-JOB = re.compile(r"<job [^<>]*async='(?!none|start|migration in)([^'<]+)'")
+JOB = re.compile(r"<job [^<>]*async='(?!none)([^'<]+)'")
 BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
-MIGRATION, DISK = "migration out", "disk "
-SNAPSHOT = "snapshot"
+HEAD = re.compile(r"<domstatus [^<>]*reason='(?P<reason>[^']*)' pid='(?P<pid>[0-9]+)'")
+DISK = "disk "
 
 
 def _status(name: str) -> str:
@@ -31,11 +32,36 @@ def hands_tpm_over(name: str) -> bool:
     return "can_migrate_shared_storage='yes'" in _status(name)
 
 
+def birth_of(name: str) -> str:
+    """Return a value that only this instance has, or ''. libvirt's ids repeat on other nodes, and after its restart."""
+    try:
+        return str(Path(STATUS, f"{name}.pid").stat().st_mtime_ns)
+    except OSError:
+        return ""
+
+
+def _operation(job: str, status: str) -> str:
+    """Return the key of `meanings.JOBS`. The status file calls a revert a start in libvirt 9, and a snapshot in libvirt 11."""
+    if head := HEAD.search(status):
+        if job == "snapshot" and head["reason"] == "starting up":
+            return "SNAPSHOT_REVERT"
+        if job == "start" and b"-loadvm" in _arguments(head["pid"]):
+            return "SNAPSHOT_REVERT"
+    return job.upper().replace(" ", "_")
+
+
+def _arguments(pid: str) -> list[bytes]:
+    try:
+        return Path("/proc", pid, "cmdline").read_bytes().split(b"\0")
+    except OSError:
+        return []
+
+
 def job_of(name: str) -> str:
-    """Return libvirt's name for the VM's job, or DISK and the disk of a block job. Returns '' if no job is known."""
+    """Return the name of the VM's `Job`, or DISK and the disk of a block job. Returns '' if no job is known."""
     status = _status(name).partition("<domain ")[0]
     if found := JOB.search(status):
-        return found[1]
+        return job_named(_operation(found[1], status))
     return DISK + found[1] if (found := BLOCK_JOB.search(status)) else ""
 
 
@@ -43,8 +69,9 @@ def obstacle(name: str, job: str) -> str:
     """Return why this job keeps the VM from migrating, and the command that ends the job; '' without a job."""
     if job.startswith(DISK):
         return f"its {job} has a block job: wait, or `{commands.virsh('blockjob --abort', name, job.removeprefix(DISK))}`"
-    what = "migration" if job == MIGRATION else job
-    return f"libvirt is running a {what} of it: wait, or `{commands.virsh('domjobabort', name)}`" if job else ""
+    if job == Job.REVERT.value:
+        return "libvirt is reverting it to a snapshot: wait"
+    return f"libvirt is running a {job} of it: wait, or `{commands.virsh('domjobabort', name)}`" if job else ""
 
 
 class JobFiles:

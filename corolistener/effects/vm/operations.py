@@ -15,6 +15,7 @@ import libvirt
 
 from corolistener.core.model import needs, origin
 from corolistener.core.model.migration.transfer import Counters
+from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.actions import (
     EditVm,
     MarkVm,
@@ -26,9 +27,9 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
+from corolistener.core.protocol.events import PAUSED_BY_REVERT, TPM_KEPT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -46,6 +47,7 @@ from corolistener.effects.vm.starting import (
     with_consoles,
     with_free_ports,
 )
+from corolistener.effects.vm.states.meanings import Meaning, meaning_of
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
@@ -55,15 +57,6 @@ ELEMENT = libvirt.VIR_DOMAIN_METADATA_ELEMENT
 SETTLE_S, SETTLES = 0.05, 40
 MIGRATE = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER
 COUNTERS = ("memory_processed", "memory_remaining", "memory_iteration", "auto_converge_throttle")
-GOING = (
-    libvirt.VIR_DOMAIN_PAUSED_MIGRATION,
-    libvirt.VIR_DOMAIN_PAUSED_STARTING_UP,
-    libvirt.VIR_DOMAIN_PAUSED_POSTCOPY,
-    libvirt.VIR_DOMAIN_PAUSED_SNAPSHOT,
-    libvirt.VIR_DOMAIN_PAUSED_SAVE,
-    libvirt.VIR_DOMAIN_PAUSED_DUMP,
-)
-"""Pause reasons of libvirt jobs, such as a migration or dump. The VM may resume by itself when the job ends."""
 TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
 """Matches the error messages of libvirt and QEMU for a migration that failed to set up TLS."""
 NOT_LISTENING = re.compile("Cannot assign requested address|failed to initialize spice server")
@@ -239,7 +232,8 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
     written, began = domain.XMLDesc(DEFINITION), domain_xml.content(domain.XMLDesc(0)).began
     disks = domain_xml.fingerprints(domain_xml.content(written).data) if began is None else began
     definition = domain_xml.digest(domain_xml.canonical(written))
-    element = domain_xml.copy_element(generation, definition, suspended, ending, domain.ID(), disks)
+    birth = jobs.birth_of(domain.name())
+    element = domain_xml.copy_element(generation, definition, suspended, ending, domain.ID(), disks, birth)
     domain.setMetadata(ELEMENT, element, domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
@@ -264,7 +258,7 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
             return Outcome(Result.DONE, facts=(("running", "yes"),))
         if call.driver.incoming(domain, reason):
             raise EffectError("ResumeVm", "the VM is still arriving from another node")
-        if reason in GOING and not _starts(reason) and working(domain, call.driver):
+        if meaning_of(state, reason).goes_on and not _starts(reason) and working(domain, call.driver):
             # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
         call.step("ResumeVm")
@@ -288,9 +282,10 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             call.driver.hold(domain)
         for _ in range(SETTLES):
             state, reason = call.driver.state(domain)
-            if _stays_still(state, reason, starting):
+            meaning = meaning_of(state, reason)
+            if _stays_still(meaning, starting):
                 if starting or state != libvirt.VIR_DOMAIN_PAUSED or not call.driver.occupied(domain):
-                    return _found_still(state)
+                    return _found_still(meaning)
                 time.sleep(SETTLE_S)
                 continue
             if state == libvirt.VIR_DOMAIN_PAUSED and not _starts(reason):
@@ -313,19 +308,21 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
         raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
 
 
-def _found_still(state: int) -> Outcome:
+def _found_still(meaning: Meaning) -> Outcome:
     """Return the outcome of a suspend that had nothing to do."""
-    return ABSENT if state == libvirt.VIR_DOMAIN_SHUTOFF else DONE
+    if meaning.state is None:
+        return ABSENT
+    return Outcome(Result.DONE, facts=(PAUSED_BY_REVERT,)) if meaning.reverted else DONE
 
 
-def _stays_still(state: int, reason: int, starting: bool) -> bool:
+def _stays_still(meaning: Meaning, starting: bool) -> bool:
     """Whether a VM in this libvirt state executes no code and cannot resume by itself.
 
     `starting` is True if our own call to start the VM is still in flight.
     """
-    if state == libvirt.VIR_DOMAIN_PAUSED:
-        return reason not in GOING or (starting and _starts(reason))
-    return state in (libvirt.VIR_DOMAIN_SHUTOFF, libvirt.VIR_DOMAIN_CRASHED)
+    if meaning.goes_on:
+        return starting and meaning.pause is Pause.STARTING
+    return meaning.state is not VmState.RUNNING
 
 
 def _unlabel(domain: Domain, by: str) -> None:

@@ -10,28 +10,13 @@ from collections.abc import Callable
 
 import libvirt
 
+from corolistener.effects.vm.states.meanings import Meaning, is_wilful
 from corolistener.ids import VmName
 
 STOPPED_S = 10.0
 """Maximum delay of libvirt's STOPPED event after we have destroyed an instance."""
 SHUT_DOWN_S = 900.0
 """If a guest shuts down within this time after our shutdown request, the shutdown is attributed to the request."""
-WILFUL = (
-    libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN,
-    libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED,
-    libvirt.VIR_DOMAIN_EVENT_STOPPED_SAVED,
-    libvirt.VIR_DOMAIN_EVENT_STOPPED_FROM_SNAPSHOT,
-)
-REMEMBERED = {
-    libvirt.VIR_DOMAIN_SHUTOFF_SHUTDOWN: True,
-    libvirt.VIR_DOMAIN_SHUTOFF_DESTROYED: True,
-    libvirt.VIR_DOMAIN_SHUTOFF_SAVED: True,
-    libvirt.VIR_DOMAIN_SHUTOFF_FROM_SNAPSHOT: True,
-    libvirt.VIR_DOMAIN_SHUTOFF_CRASHED: False,
-    libvirt.VIR_DOMAIN_SHUTOFF_FAILED: False,
-    libvirt.VIR_DOMAIN_SHUTOFF_MIGRATED: False,
-}
-"""Maps libvirt's shut-off reason to whether a user stopped the VM. libvirtd loses the reason when it restarts."""
 
 
 class Ends:
@@ -44,6 +29,8 @@ class Ends:
         self._ended: dict[VmName, bool] = {}
         self.undefined: set[VmName] = set()
         """The VMs that were undefined since their last read."""
+        self.reverting: set[VmName] = set()
+        """The VMs whose instance a revert has ended, until a read shows what has followed."""
 
     def ask(self, name: VmName, within_s: float = math.inf) -> None:
         """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon."""
@@ -68,7 +55,12 @@ class Ends:
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
         killed = told and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN
-        self._ended[name] = not ours and not killed and detail in WILFUL
+        wilful = is_wilful(detail)
+        if wilful is None:
+            self.reverting.add(name)
+        else:
+            self.reverting.discard(name)
+            self._ended[name] = wilful and not ours and not killed
 
     def deleted(self, name: VmName, had_instance: bool) -> bool:
         """Return whether the events since the VM's last read show that it no longer exists."""
@@ -85,12 +77,12 @@ class Ends:
         """
         return None if same else self.take(name)
 
-    def remembered(self, name: VmName, reason: int) -> bool | None:
-        """Return whether a user stopped the VM, according to libvirt's shut-off `reason`. None if the reason is unknown.
+    def remembered(self, name: VmName, meaning: Meaning) -> bool | None:
+        """Return whether a user stopped the VM, according to libvirt's shut-off reason. None if the reason is unknown.
 
-        This is the fallback for a stop event that was missed.
+        This is the fallback for a stop event that was missed, and for the end of a revert.
         """
-        by_user = REMEMBERED.get(reason)
+        by_user = meaning.by_user
         ours = self._asked.get(name, -math.inf) >= self._clock()
         return by_user and not ours if by_user is not None else None
 
@@ -99,6 +91,7 @@ class Ends:
         self._turned_off.clear()
         self._ended.clear()
         self.undefined.clear()
+        self.reverting.clear()
 
 
 class Restarts(Ends):
@@ -124,9 +117,9 @@ class Restarts(Ends):
         self._stopped[name] = number
         super().stopped(name, detail, number)
 
-    def remembered(self, name: VmName, reason: int) -> bool | None:
+    def remembered(self, name: VmName, meaning: Meaning) -> bool | None:
         failed = name in self._rebooting and self._rebooting[name] == self._last[name]
-        return False if failed else super().remembered(name, reason)
+        return False if failed else super().remembered(name, meaning)
 
     def cause(self, name: VmName, now: int | None, same: bool, runs: bool) -> bool | None:
         if now is None:

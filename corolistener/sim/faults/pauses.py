@@ -35,6 +35,12 @@ def _busy(world: World, node: NodeId, words: Sequence[str]) -> None:
             at.hypervisor.be_busy(named(world, node, words[0]), world.chance.vary(5000, 100, 50_000))
 
 
+def _reverted(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Simulate a user who reverts a VM on this node to a snapshot."""
+    if world.vm_world is not None:
+        world.vm_world.nodes[node].hypervisor.revert(named(world, node, words[0]), world.chance.vary(20_000, 100, 30_000))
+
+
 def _panics(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Simulate the crash of a guest whose definition has on_crash=preserve."""
     if world.vm_world is not None:
@@ -52,3 +58,4 @@ PAUSE_FAULTS: dict[str, Fault] = {
     "vm-busy": Fault(_busy, 2, (), vm_words),
     "vm-panics": Fault(_panics, 2, (), vm_words),
 }
+REVERT_FAULTS: dict[str, Fault] = {"vm-reverted": Fault(_reverted, 2, (), vm_words)}

@@ -435,6 +435,14 @@ class Hypervisor(StorageClient):
 
         self.heap.after(lasts, over)
 
+    def revert(self, name: VmName, lasts: int) -> None:
+        """Revert a running VM to a snapshot, which takes `lasts` ms and voids its label. libvirt runs one job at a time."""
+        instance = self.instances.get(name)
+        if instance is not None and instance.running and self.answers and not self.jobs.get(name):
+            instance.mark(0, "", self.heap.now)
+            instance.reverted = True
+            self.be_busy(name, lasts)
+
     def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
         """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
         if name in self.writing and name in self.instances:

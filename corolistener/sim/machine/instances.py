@@ -34,6 +34,7 @@ class Instance:
     - `let_go`: True if the user has made the VM unmanaged.
     - `ran`: True once the VM has executed in this instance.
     - `adopted_at`: when a call wrote the first generation on the instance.
+    - `reverted`: True from a revert to a snapshot until the next label.
     """
 
     vm: Vm
@@ -49,11 +50,13 @@ class Instance:
     ending: bool = False
     adopted_at: int = 0
     ran: bool = False
+    reverted: bool = False
 
     def mark(self, generation: int, suspended: str, now: int) -> None:
         """Write the label."""
-        if generation and not self.generation:
+        if generation and not self.generation and not self.reverted:
             self.adopted_at = now
+        self.reverted = False
         self.generation, self.labelled, self.noted = generation, suspended == Pause.USER.value, suspended == Pause.NODE.value
 
     def edit(self, policy: Policy) -> None:
@@ -76,7 +79,7 @@ class Instance:
         pause = Pause.OTHER if self.running else Pause.BUSY if self.arriving else self.pause
         labelled = self.labelled and pause in (Pause.OTHER, Pause.CALL)
         pause = Pause.USER if labelled else Pause.NODE if self.noted and pause is Pause.CALL else pause
-        return ObservedInstance(vm, state, self.generation, why, self.let_go, pause, self.ending)
+        return ObservedInstance(vm, state, self.generation, why, self.let_go, pause, self.ending, reverted=self.reverted)
 
 
 def with_tpm(vm: Vm) -> Vm:

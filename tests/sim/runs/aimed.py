@@ -130,6 +130,18 @@ def _migration(aim: Aim) -> Iterator[Entry]:
     yield from aim.pair(BEGIN_MS + dice.choice((0, 0, aim.delay() // 3)), (None, "vm-leaving", "vm-half-here", "vm-coming"))
 
 
+def _revert(aim: Aim) -> Iterator[Entry]:
+    """A user reverts a VM of the victim to a snapshot. Its new label may be late, and an operator may move it meanwhile."""
+    dice = aim.dice
+    yield _created("v1", aim.victim)
+    yield Entry(BEGIN_MS, "vm-reverted", f"n{aim.victim}", ("v1",))
+    if dice.random() < 0.3:
+        yield aim.hang(BEGIN_MS, aim.victim, dice.choice(("vm-mark", "vm-suspend", "vm-stop")))
+    if dice.random() < 0.3:
+        yield Entry(BEGIN_MS + aim.delay(), "operator-moves", "n1", ("v1", f"n{aim.other()}", dice.choice(("live", "cold"))))
+    yield from aim.pair(BEGIN_MS + aim.delay(), (None,))
+
+
 def _convergence(aim: Aim) -> Iterator[Entry]:
     """The victim is drained. Its guests may be large or too busy, transfers stall or hang, and an operator cancels."""
     dice, node, names = aim.dice, f"n{aim.victim}", ("v1", "v2", "v3")[: aim.dice.randint(1, 3)]
@@ -375,6 +387,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "belongings": _migration,
     "isolation": _storage,
     "site": lambda aim: aimed_site.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
+    "revert": _revert,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
