@@ -1,13 +1,17 @@
 """Torn, large and damaged files never take the place of a good copy."""
 
 import random
+from dataclasses import replace
+from xml.etree import ElementTree
 
 import pytest
+from hypothesis import example, given
+from odd_names import file_names
 
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import RestoreFiles, SaveCopy
-from corolistener.effects.vm.belongings import archive
-from corolistener.effects.vm.belongings.kinds import KINDS, Place
+from corolistener.effects.vm.belongings import archive, local_files
+from corolistener.effects.vm.belongings.kinds import KINDS, Place, places_of
 from corolistener.effects.vm.copies.operations import VmFiles
 from corolistener.effects.vm.copies.store import CopyStore
 from corolistener.errors import EffectError
@@ -99,3 +103,20 @@ def test_a_restore_is_not_repeated_over_what_the_guest_has_written_since(files, 
     assert state.read_bytes() == blob(b"new")
     save(files)
     assert files.store.receipt(VM.uuid) is None
+
+
+@given(file_names)
+@example("TMP-before the update")
+def test_a_record_of_any_name_is_copied_but_not_its_temporary_file(tmp_path_factory, name):
+    directory = tmp_path_factory.mktemp("records")
+    (directory / f"{name}.xml").write_bytes(b"whole")
+    (directory / f"{name}.xml.new").write_bytes(b"half")
+    places = places_of(ElementTree.fromstring("<domain><name>db</name></domain>"))
+    found = {kind.name: local_files.read(kind, replace(place, directory=str(directory))) for kind, place in places}
+    record = {f"{name}.xml": b"whole"}
+    assert archive.unpacked(archive.packed(found)) == {"snapshot": record, "checkpoint": record}
+
+
+def test_a_varstore_counts_as_the_variables():
+    top = ElementTree.fromstring("<domain><os firmware='efi'><loader type='rom'/><varstore path='/a/db.json'/></os></domain>")
+    assert [(kind.name, place.path) for kind, place in places_of(top) if kind.need] == [("nvram", "/a/db.json")]

@@ -8,14 +8,17 @@ from xml.etree.ElementTree import Element
 from corolistener.core.model import needs
 
 LIBVIRT = "/var/lib/libvirt"
+RECORD = ".xml"
+"""libvirt appends this to the name of a snapshot or checkpoint, which its user chooses freely."""
 
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """A directory. With `file`, only that file in it belongs to the VM."""
+    """A directory. With `file`, only that file in it belongs to the VM. With `suffix`, all files that end so."""
 
     directory: str
     file: str = ""
+    suffix: str = ""
 
     @property
     def path(self) -> str:
@@ -25,6 +28,8 @@ class Place:
         """Return whether a file of this name counts. Locks and the temporary files of swtpm and libvirt do not."""
         if self.file:
             return name == self.file
+        if self.suffix:
+            return name.endswith(self.suffix)
         return not name.startswith((".lock", "TMP2-", "TMP-")) and not name.endswith(".new")
 
 
@@ -50,6 +55,8 @@ def _variables(top: Element) -> Place | None:
     source = top.find("os/nvram/source")
     if source is not None:
         path = source.get("file") or source.get("dev", "")
+    elif (store := top.find("os/varstore")) is not None:
+        path = store.get("path") or f"{LIBVIRT}/qemu/varstore/{top.findtext('name')}.json"
     elif not path and top.find("os[@firmware='efi']") is not None and _is_writable(top.find("os/loader")):
         path = f"{LIBVIRT}/qemu/nvram/{top.findtext('name')}_VARS.fd"  # before 9.2, libvirt shows it only while the VM runs
     return Place(*os.path.split(path)) if path else None
@@ -85,7 +92,7 @@ def _whole_blob(name: str, data: bytes) -> bool:
 
 
 def _records(name: str) -> Kind:
-    return Kind(name, lambda top: Place(f"{LIBVIRT}/qemu/{name}/{top.findtext('name')}"))
+    return Kind(name, lambda top: Place(f"{LIBVIRT}/qemu/{name}/{top.findtext('name')}", suffix=RECORD))
 
 
 KINDS = (

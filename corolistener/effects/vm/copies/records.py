@@ -7,10 +7,8 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.effects.vm.belongings.archive import Files
-from corolistener.effects.vm.belongings.kinds import Kind
+from corolistener.effects.vm.belongings.kinds import RECORD, Kind
 from corolistener.effects.vm.connections import Domain
-
-SUFFIX = ".xml"
 
 
 def _flag(kind: Kind, name: str) -> int:
@@ -18,7 +16,7 @@ def _flag(kind: Kind, name: str) -> int:
 
 
 def _parents_first(records: Files) -> list[str]:
-    parents = {name: [ElementTree.fromstring(text).findtext("parent/name", "") + SUFFIX] for name, text in records.items()}
+    parents = {name: [ElementTree.fromstring(text).findtext("parent/name", "") + RECORD] for name, text in records.items()}
     return [name for name in TopologicalSorter(parents).static_order() if name in records]
 
 
@@ -40,5 +38,5 @@ def define(domain: Domain, kind: Kind, wanted: Files, present: Files) -> None:
 def delete(domain: Domain, kind: Kind, present: Files, names: Iterable[str]) -> None:
     """Delete these of the `present` records. Children go first, because libvirt would give them another parent."""
     for name in reversed(_parents_first({name: present[name] for name in names})):
-        record = getattr(domain, f"{kind.name}LookupByName")(name.removesuffix(SUFFIX))
+        record = getattr(domain, f"{kind.name}LookupByName")(name.removesuffix(RECORD))
         record.delete(_flag(kind, "DELETE_METADATA_ONLY"))
