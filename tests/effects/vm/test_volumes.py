@@ -5,6 +5,10 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
+from hypothesis import given
+from odd_names import escaped, file_names, printable_names
+
 from corolistener.core.model.config import NodeEntry
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
@@ -34,8 +38,8 @@ def program(directory: Path, name: str, lines: str) -> str:
     return str(directory / name)
 
 
-def release(directory: Path, *disks: str) -> int:
-    (directory / "mounts").write_text(MOUNTS)
+def release(directory: Path, *disks: str, more: bytes = b"") -> int:
+    (directory / "mounts").write_bytes(MOUNTS.encode() + more)
     places = {"COROLISTENER_MOUNTS": f"{directory}/mounts", "COROLISTENER_NFS_CLIENTS": f"{directory}/clients"}
     environment = {**places, "PATH": f"{directory}:{os.environ['PATH']}"}
     return subprocess.run([HOOK, "release", "n3", "fd00::3", *disks], env=environment, check=False).returncode
@@ -56,6 +60,20 @@ def test_only_the_lost_node_is_expired_and_only_if_it_has_the_image_open(tmp_pat
     assert release(tmp_path, "/srv/v3/web.img") == 1
     program(tmp_path, "ssh", "exit 255")
     assert release(tmp_path, "/srv/my vms/web 1.img") == 1
+
+
+@given(file_names, printable_names)
+def test_the_locks_end_on_any_share_behind_a_link(tmp_path_factory: pytest.TempPathFactory, share: str, image: str) -> None:
+    directory = tmp_path_factory.mktemp("release")
+    client = directory / "clients/1"
+    client.mkdir(parents=True)
+    (client / "info").write_text('name: "Linux NFSv4.2 n3"\n')
+    (client / "states").write_text(STATE.format("open", image))
+    point = f"{directory}/shares/{share}"
+    (directory / "link").symlink_to(point)
+    program(directory, "ssh", f"exec {HOOK} expire")
+    assert release(directory, f"{directory}/link/{image}", more=b"nas:/a " + escaped(point) + b" nfs4 rw 0 0\n") == 0
+    assert (client / "ctl").read_text() == "expire\n"
 
 
 def test_only_an_instance_on_another_host_is_blocklisted(tmp_path: Path) -> None:
