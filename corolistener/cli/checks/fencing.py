@@ -13,7 +13,7 @@ from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
 from corolistener.effects.fencing import agent_facts, holder_program, trial
 from corolistener.effects.fencing import agents as fence
-from corolistener.effects.fencing.watchdog_device import objection
+from corolistener.effects.fencing.watchdog_device import objection, preferred
 from corolistener.host.local_node import node_here
 from corolistener.host.weak_watchdog import identity, weakness
 from corolistener.settings.schema import Settings
@@ -145,7 +145,8 @@ def tested(rows: Sequence[Node], node: int, here: bool, off: bool) -> Iterator[F
 def watchdog(found: Found) -> Iterator[Finding]:
     """Check this node's watchdog. With a watchdog, the VMs of a lost node can be restarted elsewhere without an operator."""
     fencing = found.settings.fencing
-    device, required = fencing.watchdog_device, fencing.watchdog == "required"
+    device = preferred(fencing.watchdog_device, fencing.watchdog_module)
+    required = fencing.watchdog == "required"
     if fencing.watchdog == "off":
         return
     unproven = "if this node is lost, a fence agent or an operator must confirm that it is off"

@@ -26,6 +26,7 @@ from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
 from corolistener.diagnosis.problems import diagnosed
 from corolistener.effects.config import corosync_check
+from corolistener.effects.fencing import watchdog_device
 from corolistener.effects.keys import certificates, keys
 from corolistener.effects.peer import settings_files
 from corolistener.effects.vm.settings import QEMU, XEN, kind_of
@@ -332,7 +333,8 @@ def _settled(args: argparse.Namespace) -> Diagnosed:
 def tell_failover(args: argparse.Namespace) -> None:
     """Print whether the VMs of a dead node would fail over. Raises ClientError."""
     found = settings(args)
-    weak = weak_watchdog.weakness(weak_watchdog.identity(found.fencing.watchdog_device))
+    device = watchdog_device.preferred(found.fencing.watchdog_device, found.fencing.watchdog_module)
+    weak = weak_watchdog.weakness(weak_watchdog.identity(device))
     for line in verdict.lines(found, _settled(args), weak):
         print(line, flush=True)
 

@@ -37,6 +37,8 @@ IPMI = "IPMI"
 """The identity that ipmi_watchdog reports."""
 TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
 """The identities of the watchdogs that may reset the machine only when their timer has run out twice (docs/fencing.md)."""
+AMT = "iamt_wdt"
+"""The identity of mei_wdt, which only raises an alarm. Older kernels do not show that option in sysfs."""
 IDENTITIES = {"softdog": "Software Watchdog"}
 """The identities of the watchdogs for which sysfs names neither their module, nor an identity that begins like it."""
 USUAL = "/dev/watchdog"
@@ -88,8 +90,10 @@ class DeviceFile:
                 return self._adopt(kept, timeout_ms)
             if self._module is not None and not os.path.exists(self._path):
                 _load(self._module)
-            elif self._module is not None and self._path == USUAL and sysfs.attribute(sysfs.FIRST, "identity") in TWO_ROUNDS:
-                self._path = _device_of(self._module) or USUAL  # the kernel has loaded that driver unasked
+            elif self._module is not None and _is_unasked(self._path):
+                with contextlib.suppress(EffectError):
+                    _load(self._module)
+                self._path = preferred(self._path, self._module)
             self._look()
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CLOEXEC)
             try:
@@ -306,16 +310,21 @@ def _load(module: str) -> None:
         raise EffectError("take", " ".join(done.stderr.split()) or f"modprobe {module} has failed")
 
 
-def _device_of(module: str) -> str:
-    """Load a module, and return the path of its watchdog; '' if it has none."""
-    with contextlib.suppress(EffectError):
-        _load(module)
+def _is_unasked(path: str) -> bool:
+    """Return whether a slow or useless driver that the kernel loads by itself has taken the usual device."""
+    return path == USUAL and sysfs.attribute(sysfs.FIRST, "identity") in (*TWO_ROUNDS, AMT)
+
+
+def preferred(path: str, module: str | None) -> str:
+    """Return the device that the daemon uses with these settings, once the module is loaded. Opens and loads nothing."""
+    if module is None or not _is_unasked(path):
+        return path
     for each in sorted(sysfs.WATCHDOGS.glob("watchdog*")):
         driven_by = (each / "device/driver/module").resolve().name
         named = (sysfs.text(each / "identity") or "").lower().startswith(IDENTITIES.get(module, module).lower())
         if named or driven_by == module.replace("-", "_"):
             return f"/dev/{each.name}"
-    return ""
+    return path
 
 
 def objection(path: str) -> str:
@@ -329,7 +338,7 @@ def objection(path: str) -> str:
 
 def _harmless(identity: str, options: int) -> str:
     """Return why the expiry of this watchdog does not stop the machine, or ''."""
-    if options & WDIOF_ALARMONLY:
+    if options & WDIOF_ALARMONLY or identity == AMT:
         return f"{identity} only raises an alarm and does not reset the machine (WDIOF_ALARMONLY)"
     if identity == IPMI and sysfs.text(bmc.PARAMETERS / "action") == "none":
         return "ipmi_watchdog does not reset the machine (action=none): load the module with action=reset"
