@@ -4,7 +4,8 @@ import contextlib
 import os
 import re
 
-from corolistener.host.storage_probe import as_owner, followed, listed_point, mount_of
+from corolistener.host.mounts.tables import printable
+from corolistener.host.storage_probe import NOT_MOUNTED, as_owner, followed, missing_point, mount_of, reached
 
 LOCKING = re.compile(r"cifs|smb3|ceph|gfs2|ocfs2|fuse\.(ceph|ceph-fuse|glusterfs)")
 """File systems that lock a file for each write, or lease it to a client. The lock of a dead node blocks the others."""
@@ -12,10 +13,10 @@ LOCKING = re.compile(r"cifs|smb3|ceph|gfs2|ocfs2|fuse\.(ceph|ceph-fuse|glusterfs
 
 def refusal(path: str) -> str:
     """Return why a heartbeat file must not lie at this path, or ''. Blocks while the share hangs."""
-    real = os.path.realpath(path)
+    real = reached(path)
+    if missing := missing_point(real):
+        return printable(missing) + NOT_MOUNTED
     mount = mount_of(real)
-    if len(listed := listed_point(real)) > len(mount.point):
-        return f"{listed} is not mounted"
     if LOCKING.fullmatch(mount.kind):
         return f"on {mount.kind}, the lock of a dead node can stall the heartbeats of the others: use NFS or a block device"
     if "vers=4.0" in mount.options:  # only 4.1 lets a client decline a delegation, as Linux does for O_DIRECT

@@ -1,4 +1,4 @@
-"""The program that tests one shared storage for effects/vm/storage_watch. It imports nothing of this package, and never writes.
+"""The program that tests one shared storage for effects/vm/storage_watch. It imports only host/mounts, and never writes.
 
 Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
 it, and the last known mount point. The answer is why the storage has failed (or ""), the mount point, and the free
@@ -10,7 +10,6 @@ With paths as arguments, the program flushes them instead (effects/vm/late_write
 
 import contextlib
 import errno
-import glob
 import json
 import mmap
 import os
@@ -22,21 +21,25 @@ import stat
 import sys
 import time
 from collections.abc import Callable, Iterator
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
+
+if __name__ == "__main__":
+    sys.path.append(__file__.rsplit("/", 3)[0])  # the interpreter runs without site-packages
+
+from corolistener.host.mounts import tables, units
 
 T = TypeVar("T")
 BLOCK = 4096
-STEPS_MOST = 64
+STEPS_MOST = 2048
 PLENTY = 100 << 30
 """With this number of free bytes, a storage of any size counts as empty."""
 FSTAB, MOUNTS = "/etc/fstab", "/proc/self/mountinfo"
-UNITS = "/etc/systemd/system/*.*/*.mount"
-"""The mount units that are enabled."""
+UNITS = "/etc/systemd/system/*.*/*mount"
+"""The mount and automount units that are enabled."""
 NOT_MOUNTED = " is not mounted"
 QEMU_USERS = ("libvirt-qemu", "qemu")
 PROGRESS = b"."
 NFS = ("nfs", "nfs4")
-REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
 NO_SERVER, CONNECT_S = "no monitor answers", 5.0
 NO_DEVICE = "there is no such device"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
@@ -48,40 +51,15 @@ class Failed(Exception):
     """The storage has failed, for the reason given."""
 
 
-class Mount(NamedTuple):
-    """A row of the table of mounts. `point` is '' for the root."""
-
-    number: str = ""
-    point: str = ""
-    kind: str = ""
-    options: tuple[str, ...] = ()
-
-    @property
-    def remote(self) -> bool:
-        """True if a call can hang for as long as another machine is away."""
-        return bool(REMOTE.fullmatch(self.kind))
-
-
 def volume_path(path: str) -> str:
     """Return /dev/GROUP/VOLUME for a logical volume's name in /dev/mapper. Any other path is returned unchanged."""
     found = MAPPED.fullmatch(path)
     return "/".join(["/dev", *(each.replace("--", "-") for each in found.groups())]) if found else path
 
 
-def _rows(path: str) -> list[list[str]]:
-    """Return the fields of each line of a table of mounts."""
-    try:
-        with open(path, errors="surrogateescape") as file:
-            lines = [line.split() for line in file if not line.lstrip().startswith("#")]
-    except FileNotFoundError:
-        return []
-    return [[re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), each) for each in line] for line in lines]
-
-
 def _deepest(points: list[str], path: str) -> str:
     """Return the mount point that contains the path."""
-    above = (each.rstrip("/") for each in points if each.startswith("/"))
-    return max((each for each in above if (path + "/").startswith(each + "/")), key=len, default="")
+    return max((each.rstrip("/") for each in points if tables.contains(each, path)), key=len, default="")
 
 
 def names_devices(path: str) -> bool:
@@ -91,14 +69,18 @@ def names_devices(path: str) -> bool:
 
 def followed(path: str) -> str:
     """Follow the links in a path, but stop at the first remote file system. So this returns even if a share hangs."""
-    remote = {row[4] for row in _rows(MOUNTS) if REMOTE.fullmatch(row[row.index("-") + 1])}
+    return _followed(tables.mounted(MOUNTS), path)
+
+
+def _followed(mounts: list[tables.Mount], path: str) -> str:
+    remote = {each.point for each in mounts if each.remote}
     found = "/"
     parts = path.split("/")
     for _ in range(STEPS_MOST):
         if not parts:
             break
         found = os.path.normpath(os.path.join(found, parts.pop(0)))
-        if found != "/" and found in remote:
+        if found in remote and tables.holder(mounts, found).remote:
             break
         with contextlib.suppress(OSError):
             link = os.readlink(found)
@@ -107,34 +89,41 @@ def followed(path: str) -> str:
     return os.path.normpath(os.path.join(found, *parts))
 
 
-def mount_of(path: str) -> Mount:
+def mount_of(path: str) -> tables.Mount:
     """Return the mount that contains a path. Only local links are followed: the storage may hang."""
-    mounts = {row[4].rstrip("/"): row for row in _rows(MOUNTS)}
-    point = _deepest([f"{point}/" for point in mounts], followed(path))
-    if (row := mounts.get(point)) is None:
-        return Mount()
-    return Mount(row[0], point, row[row.index("-") + 1], tuple(row[-1].split(",")))
+    mounts = tables.mounted(MOUNTS)
+    return tables.holder(mounts, _followed(mounts, path))
 
 
-def source_of(mount: Mount) -> str:
-    """Return what is mounted, such as SERVER:/PATH; '' if the mount has gone."""
-    return next((row[-2] for row in _rows(MOUNTS) if row[0] == mount.number), "")
+def reached(path: str) -> str:
+    """Return a path without links, and have an idle automount on it mounted. Blocks while the share hangs."""
+    real = os.path.realpath(path)
+    if mount_of(real).idle:
+        with contextlib.suppress(OSError):
+            os.stat(f"{real}/.")  # a stat of the mount point itself mounts nothing
+    return real
 
 
 def listed_point(path: str) -> str:
-    """Return the mount point that contains a path by /etc/fstab or by a mount unit; '' for the root."""
-    points = [
-        followed(row[1]) for row in _rows(FSTAB) if len(row) > 3 and row[1][0] == "/" and "noauto" not in row[3].split(",")
-    ]
-    for unit in glob.glob(UNITS):
-        with contextlib.suppress(OSError), open(unit, errors="surrogateescape") as file:
-            points += re.findall(r"(?m)^Where *= *(.*\S)", file.read())
-    return _deepest(points, path)
+    """Return the mount point that contains a path by /etc/fstab or by a unit; '' for the root."""
+    mounts = tables.mounted(MOUNTS)
+    points = [_followed(mounts, each.point) for each in tables.listed(FSTAB) if tables.is_automatic(each)]
+    return _deepest([*points, *units.points(UNITS)], path)
+
+
+def missing_point(path: str, mounted_at: str = "") -> str:
+    """Return the point above a path without links that lacks its mount, or ''. `mounted_at`: where a mount was before."""
+    mount = mount_of(path)
+    listed = listed_point(path)
+    expected = _deepest([listed, mounted_at], path)
+    if len(expected) > len(mount.point):
+        return expected
+    return listed if mount.idle and listed == mount.point else ""
 
 
 def in_fstab(point: str) -> bool:
     """Return whether /etc/fstab describes this mount point."""
-    return any(followed(row[1]) == point for row in _rows(FSTAB) if len(row) > 2)
+    return any(followed(each.point) == point for each in tables.listed(FSTAB))
 
 
 def as_owner(path: str, call: Callable[[], T]) -> T:
@@ -272,11 +261,10 @@ class Probe:
 
     def _mount_point(self, path: str) -> str:
         """Return the mount point of a directory. Raises Failed if a mount below that point is missing."""
-        real = self._ask(os.path.realpath, path)
-        point = _deepest([row[4] for row in _rows(MOUNTS)], real)
-        if len(expected := _deepest([listed_point(real), self.mounted_at], real)) > len(point):
-            raise Failed(expected + NOT_MOUNTED)
-        return point
+        real = self._ask(reached, path)
+        if missing := missing_point(real, self.mounted_at):
+            raise Failed(missing + NOT_MOUNTED)
+        return mount_of(real).point
 
     def _directory(self, path: str, disks: list[tuple[str, bool]]) -> None:
         point = self._mount_point(path)

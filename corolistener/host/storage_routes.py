@@ -53,11 +53,13 @@ def _servers(storage: str) -> list[str] | None:
         return _pool_servers(storage.removeprefix("pool:"))
     if not storage.startswith("/"):
         return None
-    _, _, kind, options = storage_probe.mount_of(storage)
-    if storage_probe.names_devices(storage) or kind in ON_DEVICES:
+    mount = storage_probe.mount_of(storage)
+    if storage_probe.names_devices(storage) or mount.kind in ON_DEVICES:
         return _targets()
-    addresses = [each.removeprefix("addr=") for each in options if each.startswith("addr=")]
-    return addresses or (None if ON_A_NETWORK.fullmatch(kind) else [])
+    if mount.idle or storage_probe.missing_point(storage_probe.followed(storage)):
+        return None
+    addresses = [each.removeprefix("addr=") for each in mount.options if each.startswith("addr=")]
+    return addresses or (None if ON_A_NETWORK.fullmatch(mount.kind) else [])
 
 
 def _pool_servers(name: str) -> list[str] | None:

@@ -3,6 +3,7 @@
 import grp
 import ipaddress
 import re
+import tomllib
 from collections.abc import Callable
 from dataclasses import Field, fields
 from enum import Flag, auto
@@ -231,7 +232,15 @@ def _storage(value: object) -> str:
 
 
 def storages_in(text: str) -> list[str]:
-    """Split a typed list of storages. A path may contain blanks. Raises ValueError if the ends of the paths are not clear."""
+    """Split a typed list of storages. A path may contain blanks. Raises ValueError if the ends of the paths are not clear.
+
+    A list in TOML's form can also hold paths with commas, or with a blank at the end of a name.
+    """
+    if text.startswith("["):
+        try:
+            return list(_storages(tomllib.loads(f"value = {text}")["value"]))
+        except (ValueError, RecursionError):
+            raise ValueError(f"expected {STORAGES.expected}, found {text!r}") from None
     found = listed(text, lambda word: word in NETWORK_STORAGES or word.startswith(("/", "pool:")))
     if any(map(JOINED.search, found)):
         raise ValueError(f"expected paths with commas between them, found {text!r}")

@@ -25,7 +25,7 @@ def findings(path: str) -> Iterator[Finding]:
 def _devices(path: str) -> list[Path]:
     if storage_probe.names_devices(path):
         return [Path(path), *Path(path).glob("*")]
-    source = storage_probe.source_of(storage_probe.mount_of(path))
+    source = storage_probe.mount_of(path).source
     return [Path(source)] if storage_probe.names_devices(source) else []
 
 

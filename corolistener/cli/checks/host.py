@@ -15,6 +15,7 @@ from shlex import quote
 import corolistener
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import local_s
+from corolistener.host.mounts import tables
 from corolistener.host.weak_watchdog import virtual
 from corolistener.settings.schema import shipped
 
@@ -70,7 +71,7 @@ def replaceable(found: Found) -> Iterator[Finding]:
     """Check that corosync.conf can be replaced by a new file, because every configuration change replaces the file."""
     path = os.path.realpath(found.settings.cluster.corosync_conf)
     with contextlib.suppress(OSError):
-        if any(line.split()[4] == path for line in Path("/proc/thread-self/mountinfo").read_text().splitlines()):
+        if any(each.point == path for each in tables.mounted("/proc/thread-self/mountinfo")):
             yield Finding(ERROR, "room", "this file is a mount point and cannot be replaced: mount its directory", path)
     flags = array.array("L", [0])
     with contextlib.suppress(OSError), open(path, "rb") as file:  # not every file system has these flags

@@ -30,14 +30,14 @@ the image's owner, because the server may squash root."""
 
 def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
     """Judge the options of a directory on NFS, and report the server's lease."""
-    _, _, system, options = mount_of(path)
-    if system not in ("nfs", "nfs4"):
+    mount = mount_of(path)
+    if mount.kind not in ("nfs", "nfs4"):
         return
-    if soft := SOFT.intersection(options):
+    if soft := SOFT.intersection(mount.options):
         text = f"with the option {min(soft)}, an outage of the server gives the guests write errors: mount it with hard"
         yield Finding(WARNING, TOPIC, text, path)
     lock_ms = dict(lasting(kind, [path], {})).get(path)
-    if local := LOCAL_LOCKS.intersection(options):
+    if local := LOCAL_LOCKS.intersection(mount.options):
         text = f"with the option {max(local)}, {SECOND}: mount it with vers=4.1, and without that"
         yield Finding(WARNING, TOPIC, text, path, code=codes.LOCKS)
     elif lock_ms == UNTIL_BOOT:

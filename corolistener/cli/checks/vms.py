@@ -17,6 +17,7 @@ from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
 from corolistener.host import kernel, systemd
 from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
+from corolistener.host.storage_probe import reached
 from corolistener.settings.schema import Settings
 
 HOOKS = "/etc/libvirt/hooks"
@@ -67,7 +68,7 @@ def _storage(path: str, found: Found) -> Iterator[Finding]:
     """Only look for the path. The daemon reads it, because a read that hangs could keep this command from exiting."""
     if os.path.exists(path):
         yield Finding(OK, "vms", f"the shared storage {'directory' if os.path.isdir(path) else 'device'} exists", path)
-        yield from locks.of_mount(kind_of(found.settings.vms.uri), os.path.realpath(path))
+        yield from locks.of_mount(kind_of(found.settings.vms.uri), reached(path))
     else:
         yield Finding(WARNING, "vms", "no such directory or device: VMs that are stored in it cannot start on this node", path)
 

@@ -97,6 +97,7 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
     A timeout of the user's stays.
     """
     storages = wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)
+    init_options.mount_idle(storages)
     suitable = outages.could_isolate(wanted.settings.get(("vms", "uri"), found.vms.uri), storages)
     if suitable:
         try:

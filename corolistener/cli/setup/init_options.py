@@ -1,10 +1,12 @@
 """The options of `init`, and the questions that it asks on a terminal for those that are missing."""
 
 import argparse
+import contextlib
 import ipaddress
 import os
 import re
 from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,9 +15,10 @@ from corolistener.cli.common.parser import Parser, complain, some_words
 from corolistener.cli.setup import disk, steps
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.coroconf.addresses import is_loopback
+from corolistener.effects.disk.formatting import in_time
 from corolistener.effects.service.probes import exists
-from corolistener.errors import RequestRefused
-from corolistener.host import systemd, weak_watchdog
+from corolistener.errors import EffectError, RequestRefused
+from corolistener.host import storage_probe, systemd, weak_watchdog
 from corolistener.host.local_node import answered, devices_with, own_addresses
 from corolistener.host.resolver import resolved
 from corolistener.host.storage_routes import main_address
@@ -78,7 +81,9 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
 
     manager = os.path.exists(found.vmmgr.mgrctl)
     cluster = answer("name", "Name of the cluster", "cluster" if asks and not manager else CLUSTER)
-    usual = _usual(args.device or BRIDGE, storages_in(args.shared_storage or NONE) or found.vms.shared_storage)
+    storages = storages_in(args.shared_storage or NONE) or found.vms.shared_storage
+    mount_idle(storages)
+    usual = _usual(args.device or BRIDGE, storages)
     addresses = _ring(answer("address", "Ring address of this node, or a comma-separated list, one per link", usual))
     vms = _vms(args, answer, "qemu:///system" if asks and LIBVIRT.exists() else "none")
     softdog = _softdog(args, found, vms, asks)
@@ -132,6 +137,14 @@ def storages_in(text: str) -> list[str]:
         return kinds.storages_in(text)
     except ValueError as error:
         raise RequestRefused("bad-request", f"--shared-storage: {error}") from None
+
+
+def mount_idle(storages: Iterable[str]) -> None:
+    """Have the automounts among the storages mounted, because only then are their servers and options known."""
+    for path in storages:
+        if path.startswith("/") and storage_probe.mount_of(path).idle:
+            with contextlib.suppress(EffectError):  # a server that is away may return
+                in_time(path, partial(storage_probe.reached, path))
 
 
 def _softdog(

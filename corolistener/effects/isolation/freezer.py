@@ -12,6 +12,7 @@ from pathlib import Path
 
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.host import storage_probe
+from corolistener.host.mounts.tables import printable
 
 CGROUPS = Path("/sys/fs/cgroup")
 OF_A_VM = re.compile(r"^0::/(?P<group>.*(machine-qemu[^/]*\.scope(/libvirt)?|\.libvirt-qemu))(/emulator)?$", re.MULTILINE)
@@ -67,7 +68,7 @@ def refuse_other_writes(pid: int, addresses: Collection[str]) -> None:
         mount = storage_probe.mount_of(path)
         blocked = mount.kind in storage_probe.NFS and any(f"addr={each}" in mount.options for each in addresses)
         if (mount.remote and not blocked) or (storage_probe.names_devices(path) and Path(path).is_block_device()):
-            raise OSError(f"QEMU (pid {pid}) writes to {path}, which cannot be blocked")
+            raise OSError(f"QEMU (pid {pid}) writes to {printable(path)}, which cannot be blocked")
 
 
 def _written(pid: int) -> Iterator[str]:

@@ -24,6 +24,7 @@ from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storages import storage_of
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe, workers
+from corolistener.host.mounts.tables import printable
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId, VmName
 
@@ -100,7 +101,7 @@ class Worker:
         except (OSError, ValueError):
             self.close()
             return None
-        return str(why)[:WHY_MOST]
+        return str(why)
 
     async def _answer(self, connection: socket.socket) -> bytes:
         """Follow the test's requests, and return its answer. Raises TimeoutError, OSError."""
@@ -204,6 +205,7 @@ class StorageWatch:
                 await asyncio.sleep(EVERY_S)
 
     def _record(self, storage: str, why: str) -> None:
+        why = printable(why)[:WHY_MOST]
         before, self._found[storage] = self._found.get(storage), why
         self._news.set()
         if why != (before or ""):

@@ -139,10 +139,12 @@ def lasting(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> 
 
 
 def _nfs_ms(place: str) -> int:
-    _, point, system, options = mount_of(place)
-    if system not in ("nfs", "nfs4") or not LOCAL_LOCKS.isdisjoint(options):
+    mount = mount_of(place)
+    if mount.kind not in ("nfs", "nfs4") or not LOCAL_LOCKS.isdisjoint(mount.options):
         return 0
-    return _lease_ms(point) if system == "nfs4" or any(each.startswith("vers=4") for each in options) else UNTIL_BOOT
+    if mount.kind == "nfs4" or any(each.startswith("vers=4") for each in mount.options):
+        return _lease_ms(mount.point)
+    return UNTIL_BOOT
 
 
 def _lease_ms(point: str) -> int:

@@ -1,6 +1,7 @@
 """Finds out whether all writes to a path go through one known connection of NFSv4.1 or 4.2. Only local files are read."""
 
 import contextlib
+import glob
 import ipaddress
 import socket
 from collections.abc import Iterable
@@ -14,10 +15,12 @@ from corolistener.host.nfs.stats import MOUNT_STATS, granted
 
 PORT = 2049
 NEEDED = ("hard", "proto=tcp", "sec=sys")
-FORBIDDEN = ("noresvport", "max_connect", "trunkdiscovery", "xprtsec")
+FORBIDDEN = ("noresvport", "max_connect", "xprtsec")
 """With these options, the kernel uses other ports or addresses, or a protocol that our client does not speak."""
 UNIQUIFIERS = ("/sys/fs/nfs/net/nfs_client/identifier", "/sys/module/nfs/parameters/nfs4_unique_id")
 LOWEST_PORT = "/proc/sys/sunrpc/min_resvport"
+SWITCHES = "/sys/kernel/sunrpc/xprt-switches"
+"""Has a directory for each set of connections over which the kernel spreads its calls to one server."""
 
 
 class Share(NamedTuple):
@@ -41,7 +44,7 @@ def share_of(path: str) -> Share:
     server = Server(options["addr"], int(options.get("port", 0)) or PORT)
     if why := _passes_the_block(server, mount.point):
         raise OSError(f"{path}: {why}")
-    export = storage_probe.source_of(mount).partition(":")[2]
+    export = mount.source.partition(":")[2]
     below = storage_probe.followed(path).removeprefix(mount.point)
     return Share(server, export + below, _client(options["vers"]))
 
@@ -70,7 +73,20 @@ def _passes_the_block(server: Server, point: str) -> str:
         return f"sunrpc.min_resvport is below {KERNEL_PORT}"
     if granted(MOUNT_STATS, point).get("pnfs", "").startswith("LAYOUT"):
         return "with pNFS, writes go to other servers"
+    if others := _other_addresses(server):
+        return f"with trunking, writes also go to {min(others)}"
     return ""
+
+
+def _other_addresses(server: Server) -> set[str]:
+    """Return the further addresses that the kernel uses for a server. No table of mounts shows `trunkdiscovery`."""
+    found = set()
+    for switch in glob.glob(f"{SWITCHES}/switch-*"):
+        texts = map(_text, glob.glob(f"{switch}/xprt-*/dstaddr"))
+        addresses = {each.partition("\n")[0] for each in texts}  # some kernels append a NUL
+        if server.address in addresses:
+            found |= addresses
+    return found - {server.address, "", "<closed>"}
 
 
 def _client(version: str) -> str:

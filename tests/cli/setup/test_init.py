@@ -225,6 +225,7 @@ def machine(root: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         "22 1 8:1 / / rw - ext4 /dev/sda1 rw\n"
         f"40 22 0:40 / /srv/near rw - nfs4 nas:/a rw,clientaddr=127.0.0.1,addr={own_address()}\n"
         f"41 22 0:41 / /srv/far rw shared:3 - nfs4 nas:/b rw,clientaddr={own_address()},addr=127.0.0.1\n"
+        "42 22 0:42 / /srv/idle rw - autofs systemd-1 rw,direct\n"
     )
     (root / "near.xml").write_text("<pool type='dir'><target><path>/srv/near/images</path></target></pool>")
     (root / "far.xml").write_text("<pool type='rbd'><source><host name='127.0.0.1'/></source></pool>")
@@ -241,6 +242,8 @@ def machine(root: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         ("/srv/far,/srv/near", True),
         ("pool:near", True),
         ("rbd", True),
+        ("/srv/idle", True),
+        ('["/srv/near/a, b"]', True),
         ("/srv/far", False),
         ("pool:far", False),
         ("/srv/local", False),

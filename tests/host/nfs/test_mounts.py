@@ -57,3 +57,19 @@ def test_a_heartbeat_disk_may_be_elsewhere(mount):
     assert on_one_server(["/srv/vms/beats", "/srv/vms"])
     assert not on_one_server(["/srv/other/beats", "/srv/vms"])
     assert not on_one_server(["/dev/sdb", "/srv/vms"])
+
+
+def test_a_second_address_of_the_server_is_refused(mount, tmp_path, monkeypatch):
+    def connect(name, address):
+        (tmp_path / name).mkdir(parents=True)
+        (tmp_path / name / "dstaddr").write_text(f"{address}\n\0")
+
+    mount(OPTIONS)
+    monkeypatch.setattr("corolistener.host.nfs.mounts.SWITCHES", str(tmp_path))
+    connect("switch-0/xprt-0-tcp", "198.51.100.10")
+    connect("switch-0/xprt-1-tcp", "198.51.100.10")
+    connect("switch-1/xprt-2-tcp", "198.51.100.20")
+    assert on_one_server(["/srv/vms"])
+    connect("switch-0/xprt-3-tcp", "198.51.100.11")
+    with pytest.raises(OSError, match=r"also go to 198\.51\.100\.11"):
+        share_of("/srv/vms")

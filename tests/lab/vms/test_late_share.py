@@ -9,6 +9,7 @@ from lab.vm_stories import vms
 from lab.waiting import wait_for
 
 SHARE = "/var/lib/nas"
+ODD = "/var/lib/my nas-1\\ä%"
 LINK = "/var/lib/vms"
 SERVER_UP = f"ln -s {SHARED} /run/export"
 UNIT = f"""
@@ -16,7 +17,7 @@ UNIT = f"""
 AssertPathExists=/run/export
 [Mount]
 What=/run/export
-Where={SHARE}
+  Where = {ODD.replace("%", "%%")}
 Options=bind
 [Install]
 WantedBy=multi-user.target
@@ -47,13 +48,14 @@ def test_a_mount_unit_is_started_late_and_outlasts_the_daemon(rack, package):
     (host,) = rack.add_hosts(1, "vms")
     sh = shell(host)
     install(host, package)
-    host.path("/etc/systemd/system/var-lib-nas.mount").write_text(UNIT)
-    sh(f"{SERVER_UP}; systemctl enable --now var-lib-nas.mount")
-    sh(f"corolistener init --yes --vms qemu:///system --shared-storage {SHARE}")
+    unit = sh(f"systemd-escape --path --suffix=mount '{ODD}'").strip()
+    host.path(f"/etc/systemd/system/{unit}").write_text(UNIT)
+    sh(f"{SERVER_UP}; systemctl enable --now '{unit}'")
+    sh(f"corolistener init --yes --vms qemu:///system --shared-storage '{ODD}'")
     reboot(host)
     wait_for(lambda: "is not mounted" in sh("corolistener status || :"), "the missing share is shown", every=0.5)
     sh(SERVER_UP)
-    wait_for(lambda: "corolistener-storage" in sh("systemctl show -P Before var-lib-nas.mount"), "it is mounted", every=0.5)
+    wait_for(lambda: "corolistener-storage" in sh(f"systemctl show -P Before '{unit}'"), "it is mounted", every=0.5)
     reboot(host)
     journal = sh("journalctl --no-pager --boot -1")
-    assert journal.rindex("Stopped corolistener.service") < journal.rindex("Unmounting var-lib-nas.mount")
+    assert journal.rindex("Stopped corolistener.service") < journal.rindex(f"Unmounting {unit}")

@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import os
 import zlib
 
 from corolistener.errors import EffectError
@@ -58,11 +57,12 @@ class Mount:
         with contextlib.suppress(EffectError):
             if await detached(systemd.runs_this_process):
                 mount = await self._output("systemd-escape", "--path", "--suffix=mount", point)
+                quoted = mount.replace("\\", "\\\\")  # systemd-run removes one level of backslashes
                 await self._output(
                     "systemd-run",
-                    f"--unit=corolistener-storage-{zlib.crc32(os.fsencode(point)):08x}",  # so there is only one
+                    f"--unit=corolistener-storage-{zlib.crc32(mount.encode()):08x}",  # so there is only one
                     "--description=corolistener leaves before its storage is unmounted",
-                    f"--property=After={mount}",
+                    f"--property=After={quoted}",
                     "--property=Before=corolistener.service virt-guest-shutdown.target",
                     "--remain-after-exit",
                     "/bin/true",

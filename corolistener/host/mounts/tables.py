@@ -1,0 +1,113 @@
+"""Reads mountinfo and fstab as findmnt does, but without a process, and without touching a share that may hang.
+
+Both are bytes: a name may have any encoding, and any white space that the format does not escape.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+REMOTE = re.compile(r"nfs4?|cifs|smb3|ceph|gfs2|ocfs2|9p|virtiofs|autofs|fuse(\..*)?")
+ROW = re.compile(rb"(\d+) (\d+) [^ ]+ [^ ]+ ([^ ]+) .*? - ([^ ]+) ([^ ]*) (.*)")
+"""A line of mountinfo (proc(5)). The source may be empty."""
+ESCAPE = re.compile(rb"\\([0-7]{3})")
+OPTION = re.compile(rb'(?:"[^"]*"|[^,])+')
+AUTOMOUNT = frozenset({"x-systemd.automount", "comment=systemd.automount"})
+
+
+class Mount(NamedTuple):
+    """A row of a table. `point` is '' for the root. Only the kernel's rows have a `number`, and that of their `parent`."""
+
+    number: str = ""
+    point: str = ""
+    kind: str = ""
+    options: tuple[str, ...] = ()
+    source: str = ""
+    parent: str = ""
+
+    @property
+    def remote(self) -> bool:
+        """True if a call can hang for as long as another machine is away."""
+        return bool(REMOTE.fullmatch(self.kind))
+
+    @property
+    def idle(self) -> bool:
+        """True for the placeholder of an automount, which shows neither the kind nor the options of the file system."""
+        return self.kind == "autofs"
+
+
+def mounted(mountinfo: str) -> list[Mount]:
+    """Return the kernel's mounts, also the covered ones."""
+    found = []
+    for row in filter(None, map(ROW.fullmatch, _lines(mountinfo))):
+        number, parent, point, kind, source, options = row.groups()
+        found.append(Mount(_text(number), _point(point), _text(kind), _options(options), _text(source), _text(parent)))
+    return found
+
+
+def listed(fstab: str) -> Iterator[Mount]:
+    """Yield the lines of fstab that have a mount point. Bad text after the options is ignored, as by systemd."""
+    for line in _lines(fstab):
+        fields = re.findall(rb"[^ \t]+", line.removesuffix(b"\r"))
+        if len(fields) < 3 or fields[0].startswith(b"#"):
+            continue
+        source, point, kind, options, *_ = [*fields, b""]
+        if point.startswith(b"/") and kind != b"swap":
+            yield Mount(point=_point(point), kind=_text(kind), options=_options(options), source=_text(source))
+
+
+def is_automatic(line: Mount) -> bool:
+    """Return whether systemd mounts this line of fstab by itself: at boot, or at the first access."""
+    if AUTOMOUNT.intersection(line.options):
+        return True
+    switches = [each for each in line.options if each in ("auto", "noauto")]
+    return not switches or switches[-1] == "auto"
+
+
+def contains(directory: str, path: str) -> bool:
+    """Return whether a path is the directory or lies in it, by their normalized names."""
+    return f"{path}/".startswith(directory.rstrip("/") + "/")
+
+
+def holder(mounts: Iterable[Mount], path: str) -> Mount:
+    """Return the mount to which a path without links leads. A mount covers those that were below its point before."""
+    found = Mount()
+    on_the_way = {}
+    for mount in mounts:
+        if not mount.point:
+            found = mount
+        elif contains(mount.point, path):
+            on_the_way[mount.number] = mount
+    children = [each for each in on_the_way.values() if each.parent not in on_the_way]
+    while children:
+        found = min(reversed(children), key=lambda each: len(each.point))
+        children = [each for each in on_the_way.values() if each.parent == found.number]
+    return found
+
+
+def printable(text: str) -> str:
+    """Return a text with paths as one line of valid UTF-8, for messages."""
+    decoded = text.encode(errors="surrogateescape").decode(errors="backslashreplace")
+    return "".join(each if each.isprintable() else ascii(each)[1:-1] for each in decoded)
+
+
+def _lines(path: str) -> list[bytes]:
+    try:
+        with open(path, "rb") as file:
+            return file.read().split(b"\n")
+    except (FileNotFoundError, PermissionError):
+        return []
+
+
+def _text(field: bytes) -> str:
+    unescaped = ESCAPE.sub(lambda found: bytes([int(found[1], 8) & 0xFF]), field)
+    return os.fsdecode(unescaped.partition(b"\0")[0])
+
+
+def _point(field: bytes) -> str:
+    return _text(field).rstrip("/")
+
+
+def _options(field: bytes) -> tuple[str, ...]:
+    return tuple(map(_text, OPTION.findall(field)))
