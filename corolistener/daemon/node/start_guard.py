@@ -31,16 +31,23 @@ class Guarded:
     """Maintains the list of managed VMs, and tracks whether libvirt calls the hook.
 
     `text` is a blocking callback that reads a VM definition and can raise EffectError. `hooked` learns of each request
-    from the hook.
+    from the hook. `storages` are the shared storages.
     """
 
     def __init__(
-        self, state: Path, text: Callable[[VmName, str], bytes], log: Log, hooked: Callable[[VmName], None] = lambda _: None
+        self,
+        state: Path,
+        text: Callable[[VmName, str], bytes],
+        log: Log,
+        hooked: Callable[[VmName], None] = lambda _: None,
+        storages: tuple[str, ...] = (),
     ) -> None:
         self.silent: bool | None = None
         """True if the libvirt hook did not contact the daemon when the daemon last started a VM. None before the first
         start."""
         self._state, self._text, self._log, self._hooked = state, text, log, hooked
+        self._storages = storages
+        self._storages_written = False
         self._wanted: dict[VmName, Key] | None = None
         self._told: Version | None = None
         self._written: frozenset[VmName] = frozenset()
@@ -85,6 +92,9 @@ class Guarded:
         self._disks, self._users, self._unread = disks, users, unread
         try:
             managed_list.keep(str(self._state), [*wanted, *(uuid for uuid, _ in wanted.values() if uuid), *users])
+            if not self._storages_written:
+                managed_list.keep_storages(str(self._state), self._storages)
+                self._storages_written = True
             self._written, self._complained = frozenset(wanted), ""
         except EffectError as error:
             self._wanted = None  # makes the next call of tell() retry the write

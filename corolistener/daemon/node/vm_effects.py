@@ -121,7 +121,7 @@ class VmEffects:
         self.belongings: BelongingsEffect | None = None
         self.hypervisor = self._hypervisor() if settings.vms.uri else None
         hooked = (lambda _: None) if self.hypervisor is None else self.hypervisor.hooked
-        self.guarded = Guarded(self._state, self.definitions.text, log, hooked)
+        self.guarded = Guarded(self._state, self.definitions.text, log, hooked, settings.vms.shared_storage)
         self.starts = SlowStarts(self._say)
         self.isolating = Isolating(settings, lambda: self._pools)
 

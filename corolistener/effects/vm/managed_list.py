@@ -2,6 +2,7 @@
 extra line is harmless: the hook only sends an unnecessary request to the daemon. A missing line lets a VM start without a
 check."""
 
+import json
 from collections.abc import Iterable
 from pathlib import Path
 
@@ -10,14 +11,23 @@ from corolistener.host.files import Owner, put, words
 
 NAME = "managed"
 """The file in the state directory. Each line is the name or UUID of a VM, or the location of a disk."""
+STORAGES = "storages.json"
+"""Beside it: `[vms] shared_storage`. The list cannot hold that, because an empty list allows every start."""
 
 
 def keep(state: str, lines: Iterable[str]) -> None:
     """Replace the list with these lines, and sync it to disk. Blocks. Raises EffectError."""
-    path = Path(state, NAME)
-    text = "".join(f"{line}\n" for line in sorted(set(lines)))
+    _write(Path(state, NAME), "".join(f"{line}\n" for line in sorted(set(lines))))
+
+
+def keep_storages(state: str, storages: Iterable[str]) -> None:
+    """Name the storages on which the hook protects images. Blocks. Raises EffectError."""
+    _write(Path(state, STORAGES), json.dumps(list(storages)))
+
+
+def _write(path: Path, text: str) -> None:
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        put(path, text.encode(errors="surrogateescape"), Owner(0o644), path.with_name(f".{NAME}.new"))
+        put(path, text.encode(errors="surrogateescape"), Owner(0o644), path.with_name(f".{path.name}.new"))
     except OSError as error:
         raise EffectError("managed", words(error, path)) from error

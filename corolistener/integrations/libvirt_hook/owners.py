@@ -2,7 +2,8 @@
 
 When an instance ends, libvirt gives its images to root, although the VM may run on another node. An NFS server then refuses
 that guest's writes. libvirt does it between the hook's calls `stopped` and `release`, and passes over a read-only file. So each
-image of a managed VM is mounted read-only over itself for that moment.
+shared image of a managed VM is mounted read-only over itself for that moment. A local file must not be: libvirt counts its
+users in an extended attribute, and with SELinux, a count that it could not lower refuses the next start.
 
 Arguments: the hook's operation, the list of managed VMs, the record of this VM's mounts, and the directory of qemu.conf.
 """
@@ -18,6 +19,7 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import libvirt_conf
+from corolistener.integrations.libvirt_hook import sharing
 from corolistener.integrations.libvirt_hook.sources import ids_of, label_of, paths_of
 
 
@@ -30,9 +32,11 @@ def main(operation: str, managed: str, record: str, libvirt: str) -> None:
     if operation == "start" and not dynamic:
         give_devices(domain, libvirt)
     elif operation == "stopped" and dynamic and _is_managed(domain, managed):
+        shared = sharing.directories(managed, libvirt)
         for path, label in dict(_images(domain, libvirt)).items():
             with _reported(path):
-                protect(path, label, record)
+                if sharing.is_shared(path, shared):
+                    protect(path, label, record)
 
 
 def give_devices(domain: Element, libvirt: str) -> None:
@@ -72,15 +76,22 @@ def unprotect(record: str) -> None:
 
 def _images(domain: Element, libvirt: str) -> Iterator[tuple[str, str]]:
     """Yield each path that libvirt would give to root, with its label. libvirt leaves backing files alone."""
-    disks = domain.iterfind("devices/disk")
-    written = [disk for disk in disks if disk.find("readonly") is None and disk.find("shareable") is None]
+    written = filter(_is_given_back, domain.iterfind("devices/disk"))
     sources = [source for disk in written for place in ("source", "source/dataStore/source") for source in disk.iterfind(place)]
     for nvram in domain.iterfind("os/nvram"):
         sources += nvram.findall("source") or [Element("source", file=nvram.text or "")]
+    sources += [Element("source", file=each.get("path", "")) for each in domain.iterfind("os/varstore")]
     for source in sources:
         if label := label_of(domain, source):
             for path in paths_of(source, libvirt):
                 yield path, label
+
+
+def _is_given_back(disk: Element) -> bool:
+    """libvirt deletes the overlay of a transient disk instead. A mount would prevent that, and so the next start."""
+    if disk.find("transient") is not None and any(".TRANSIENT" in each.get("file", "") for each in disk.iterfind("source")):
+        return False
+    return disk.find("readonly") is None and disk.find("shareable") is None
 
 
 def _is_managed(domain: Element, managed: str) -> bool:

@@ -34,12 +34,19 @@ def paths_of(source: Element, libvirt: str) -> list[str]:
     return [path] if path else []
 
 
-def _of_volume(pool: str, volume: str, libvirt: str) -> list[str]:
-    files = (f"{directory}/storage/{pool}.xml" for directory in ("/run/libvirt", libvirt))
+def pool_of(name: str, libvirt: str) -> Element | None:
+    """Return the definition of a pool, or None if this host has no such pool."""
+    files = (f"{directory}/storage/{name}.xml" for directory in ("/run/libvirt", libvirt))
     file = next(filter(os.path.exists, files), None)
     if file is None:
+        return None
+    return next(ElementTree.parse(file).iter("pool"), None)  # <poolstate> encloses an active pool
+
+
+def _of_volume(pool: str, volume: str, libvirt: str) -> list[str]:
+    top = pool_of(pool, libvirt)
+    if top is None:
         return []
-    top = ElementTree.parse(file).getroot()
     device = top.find("source/device")
     if top.get("type") == "iscsi" and device is not None:
         target = glob.escape(device.attrib["path"])

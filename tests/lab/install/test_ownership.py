@@ -14,6 +14,7 @@ from lab.machine import SHARED
 from lab.node import Node
 from lab.stories import noted
 from lab.vm_stories import checked, vms
+from lab.vms.test_belongings import VARIABLES, furnish, with_uefi
 from lab.waiting import wait_for
 
 
@@ -63,6 +64,28 @@ def test_a_protection_that_libvirtd_has_left_behind_ends_at_the_next_start():
         assert "Read-only" in n1.run(["chown", "0", f"{SHARED}/web.img"], check=False).stderr
         n1.cli("vm", "start", "web")
         made.runs_on("web", n1)
+
+
+@pytest.mark.long
+def test_the_hook_protects_the_volumes_of_a_pool_but_no_variables_and_no_transient_overlay():
+    disks = f"""
+        <disk type='volume'><source pool='nas' volume='data.img'/><target dev='vdb'/></disk>
+        <disk type='file'><source file='{SHARED}/scratch.img'/><target dev='vdc'/><transient/></disk>
+    </devices>"""
+    with vms(nodes=1, verdict=False, before=furnish, vms={"shared_storage": ["pool:nas"]}) as made:
+        n1 = made.node(1)
+        storage = made.cluster.storage
+        for name in ("win", "data", "scratch"):
+            storage.create_image(name)
+        n1.hypervisor.virsh("pool-create-as", "nas", "dir", "--target", SHARED)
+        n1.hypervisor.define("win", with_uefi(domain_xml("win", memory_mib=128)).replace("</devices>", disks))
+        n1.hypervisor.virsh("start", "win")
+        made.cared_for("win")
+        assert n1.path(VARIABLES).stat().st_uid == QEMU_UID
+        assert list(storage.directory.glob("*TRANSIENT*"))
+        n1.hypervisor.virsh("destroy", "win")
+        owners = [each.stat().st_uid for each in (storage.image("win"), storage.image("data"), n1.path(VARIABLES))]
+        assert (owners, list(storage.directory.glob("*TRANSIENT*"))) == ([QEMU_UID, QEMU_UID, 0], [])
 
 
 def test_the_hook_takes_the_first_of_two_values_as_libvirt_does():

@@ -1,0 +1,40 @@
+"""Decides whether another node can have a file open, without the daemon and without libvirt."""
+
+import json
+import os
+
+from corolistener.host.mounts.tables import contains
+from corolistener.host.storage_probe import followed, mount_of
+from corolistener.integrations.libvirt_hook.sources import pool_of
+
+STORAGES = "storages.json"
+"""The file beside the list of managed VMs in which the daemon names the shared storages (effects/vm/managed_list)."""
+PRIVATE = "/var/lib/libvirt/qemu"
+"""libvirt keeps UEFI variables here. If the shared storages are unknown, a file in any other place may be shared."""
+
+
+def directories(managed: str, libvirt: str) -> list[str] | None:
+    """Return the paths of the shared storages, or None if they are unknown: daemons up to 0.4.1 do not name them."""
+    try:
+        with open(os.path.join(os.path.dirname(managed), STORAGES), "rb") as file:
+            storages = json.load(file)
+    except (OSError, ValueError):
+        return None
+    paths = (_path_of(each, libvirt) for each in storages)
+    return [each for each in paths if each.startswith("/")]
+
+
+def is_shared(path: str, shared: list[str] | None) -> bool:
+    """Return whether a file lies in one of these directories, or on a file system of the network."""
+    if mount_of(path).remote:
+        return True
+    if shared is None:
+        return not contains(PRIVATE, followed(path))
+    return any(contains(each, os.path.normpath(path)) or contains(followed(each), followed(path)) for each in shared)
+
+
+def _path_of(storage: str, libvirt: str) -> str:
+    if not storage.startswith("pool:"):
+        return storage
+    pool = pool_of(storage.removeprefix("pool:"), libvirt)
+    return "" if pool is None else pool.findtext("target/path", "")
