@@ -1086,6 +1086,12 @@ CATALOGUE: dict[str, Entry] = {
         "Look at the load of the VM's storage and of this node.",
         fields=("vm",),
     ),
+    "vm-job-aborted": Entry(
+        WARNING,
+        "This node had to suspend or destroy a VM, and has aborted a job of libvirt for that, such as a dump or a save.",
+        "Discard what the job has written, and repeat it when the VM runs again.",
+        fields=("vm", "job", "reason"),
+    ),
     "vm-process-ended": Entry(
         WARNING,
         "libvirt lost track of a VM running on this node. The VM's process was terminated, and the VM is restarted.",

@@ -72,7 +72,7 @@ class Hypervisor:
 
     - `observe`: receives the events for the core.
     - `told`: receives log entries with the codes in FACTS and these codes: hypervisor-connected, hypervisor-away, vm-not-ours,
-      vm-autostart-off, vm-metadata-wrong, vm-medium-missing, vm-bound, vm-definition-restored, vm-process-ended.
+      vm-autostart-off, vm-metadata-wrong, vm-medium-missing, vm-bound, vm-definition-restored, vm-process-ended, vm-job-aborted.
     - `definition`: returns the XML of a definition that the ledger refers to, or raises EffectError, LookupError or OSError.
     - `keep`: stores the XML of a definition that is about to be replaced.
     - `on_capacity`: receives this node's capacity after connecting and on each change, or None if the node cannot run VMs now.
@@ -97,7 +97,7 @@ class Hypervisor:
         self._driver = driver_of(settings.uri)
         self.room = Room(settings, me, self._driver)
         self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
-        self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded)
+        self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded, told)
         self._opened: Lines | None = None
         self.lines: Lines | None = None
         self._life = 0

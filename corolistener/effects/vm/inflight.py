@@ -30,6 +30,7 @@ from corolistener.effects.vm.operations import Call, Guard, Keep
 from corolistener.effects.vm.settings import VmSettings, target
 from corolistener.effects.vm.starting import Text
 from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
+from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
 from corolistener.host.threads import detached, started
 from corolistener.ids import NodeId, VmName
@@ -58,10 +59,13 @@ class Flight:
 class CallsInFlight:
     """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues.
 
-    `stranded` returns whether a storage of the VM has failed.
+    `stranded` returns whether a storage of the VM has failed. `told` receives log entries.
     """
 
-    def __init__(self, landed: Callable[[VmName], None], me: NodeId, driver: Qemu, stranded: Callable[[VmName], bool]) -> None:
+    def __init__(
+        self, landed: Callable[[VmName], None], me: NodeId, driver: Qemu, stranded: Callable[[VmName], bool], told: Tell
+    ) -> None:
+        self._told = told
         self._landed, self._me, self._driver, self._stranded = landed, me, driver, stranded
         self._air: dict[VmName, list[Flight]] = {}
         self._slow = asyncio.Semaphore(SLOW_MOST)
@@ -149,6 +153,7 @@ class CallsInFlight:
             if slow:
                 self._slow.release()
             heard(task)
+            self._log_aborted(action, call)
             if isinstance(action, SuspendVm) and call.given_up.is_set():
                 self.late.add(name)
             self._air[name].remove(flight)
@@ -162,6 +167,11 @@ class CallsInFlight:
         except asyncio.CancelledError:
             call.given_up.set()
             raise
+
+    def _log_aborted(self, action: VmAction, call: Call) -> None:
+        """Log the aborted jobs, also if the action has failed. libvirt tells their users only that they were cancelled."""
+        while call.aborted and isinstance(action, SuspendVm | StopVm):
+            self._told("vm-job-aborted", {"vm": action.name, "job": call.aborted.pop(), "reason": action.reason.value})
 
     def _others(self, name: VmName, call: Call, *kinds: type[VmAction]) -> list[Flight]:
         return [each for each in self._air.get(name, ()) if each.call is not call and isinstance(each.action, kinds)]

@@ -101,6 +101,8 @@ class Call:
     guard: Guard
     driver: Qemu
     given_up: threading.Event = field(default_factory=threading.Event)
+    aborted: set[str] = field(default_factory=set)
+    """The jobs of libvirt that the action has aborted."""
 
     def step(self, action: str) -> None:
         """Raise EffectError if the action was abandoned. Call this before each step that cannot be undone."""
@@ -298,7 +300,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
                     return DONE
                 # Abort the job and check again: after a failed migration, libvirt resumes even a VM that was suspended
                 # meanwhile.
-                call.driver.abort(domain)
+                _abort_job(call, domain)
                 time.sleep(SETTLE_S)
                 continue
             if state == libvirt.VIR_DOMAIN_PMSUSPENDED:
@@ -306,6 +308,12 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
             call.driver.pause(domain)
             _unlabel(domain, "user")
         raise EffectError("SuspendVm", "the VM is paused, but may resume by itself: another libvirt job is in progress")
+
+
+def _abort_job(call: Call, domain: Domain) -> None:
+    job = call.driver.job(VmName(domain.name()))
+    if call.driver.abort(domain) and job:
+        call.aborted.add(job)
 
 
 def _found_still(meaning: Meaning) -> Outcome:
@@ -351,8 +359,11 @@ def stop(call: Call, action: StopVm) -> Outcome:
         if domain is None or is_other(domain, action.uuid):
             return ABSENT
         outcome = DONE
+        job = call.driver.job(action.name)
         try:
             domain.destroy()
+            if job:
+                call.aborted.add(job)
         except libvirt.libvirtError as error:
             if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN) and call.driver.active(domain):
                 raise

@@ -104,10 +104,12 @@ class Qemu:
         domain.resume()
         return True
 
-    def abort(self, domain: Domain) -> None:
-        """Abort libvirt's job for the VM, if that is possible."""
+    def abort(self, domain: Domain) -> bool:
+        """Abort libvirt's job for the VM, and return whether that was possible."""
         with contextlib.suppress(libvirt.libvirtError):  # the job may have ended meanwhile
             domain.abortJob()
+            return True
+        return False
 
     def hold(self, domain: Domain) -> None:
         """Prepare the suspend of a VM that is migrating away."""

@@ -171,8 +171,9 @@ class Xen(Qemu):
             xl("unpause", str(guest.id))
         return (guest := _guest(domain)) is None or not guest.paused
 
-    def abort(self, domain: Domain) -> None:
+    def abort(self, domain: Domain) -> bool:
         """libxl cannot abort a job."""
+        return False
 
     def hold(self, domain: Domain) -> None:
         """Pause the guest behind libvirt's back. It then stays paused, however the migration ends."""
