@@ -5,10 +5,13 @@ As a program, it answers on the socket that its argument names, and prints each 
 
 import json
 import os
+import signal
 import socket
 import sys
 
 UNIT = "guest-agent"
+MAC = "52:54:00:00:00:01"
+ADDRESS = "10.9.8.7"
 CHANNEL = """<channel type='unix'>
   <source mode='bind' path='{path}'/><target type='virtio' name='org.qemu.guest_agent.0'/><alias name='ua-agent'/>
 </channel></devices>
@@ -32,6 +35,11 @@ def start(node, name: str) -> None:
     node.start(f"{UNIT}-{name}", [sys.executable, "-I", __file__, _socket_of(name)])
 
 
+def hang(node, name: str) -> None:
+    """Let the agent answer no more."""
+    node.send(f"{UNIT}-{name}", signal.SIGSTOP)
+
+
 def times_set(node, name: str) -> list[int]:
     """Return the times to which the guest's clock was set."""
     return [int(line) for line in node.output(f"{UNIT}-{name}").splitlines() if line.isdecimal()]
@@ -42,6 +50,9 @@ def _answer(request: dict) -> object:
         return request["arguments"]["id"]
     if request["execute"] == "guest-set-time":
         print(request["arguments"]["time"], flush=True)
+    if request["execute"] == "guest-network-get-interfaces":
+        address = {"ip-address-type": "ipv4", "ip-address": ADDRESS, "prefix": 24}
+        return [{"name": "eth0", "hardware-address": MAC, "ip-addresses": [address]}]
     return {}
 
 

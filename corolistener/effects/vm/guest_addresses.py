@@ -1,6 +1,6 @@
 """Reads the IP addresses of this node's running VMs for the VM witness: from their metadata, else from their guest agents.
 
-A guest decides how long its agent takes. So the reads have their own connection to libvirt, and only one runs at a time.
+A guest decides how long its agent takes. So each agent is asked on its own connection, and no report waits long for it.
 """
 
 import asyncio
@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.core.protocol.events import AddressesSeen, Event
-from corolistener.effects.vm.connections import Domain, Fault, plainly
+from corolistener.effects.vm.connections import AGENTS_MOST, Domain, Fault, plainly
 from corolistener.effects.vm.inspection import find
 from corolistener.host.threads import detached
 from corolistener.host.vm_addresses import usable
@@ -23,6 +23,8 @@ PING = "urn:corolistener:ping:1"
 """Namespace of the metadata `<ping>ADDRESS ...</ping>`."""
 AGENT = "devices/channel/target[@name='org.qemu.guest_agent.0'][@state='connected']"
 EVERY_S = 30.0
+ANSWER_S = 2.0
+"""How long a report waits for the agents. A later answer is in the next report."""
 
 
 class GuestAddresses:
@@ -33,6 +35,9 @@ class GuestAddresses:
         self._names: frozenset[VmName] = frozenset()
         self._due = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
+        self._agents = asyncio.Semaphore(AGENTS_MOST)
+        self._asking: dict[VmName, asyncio.Task[None]] = {}
+        self._answers: dict[VmName, tuple[str, ...]] = {}
 
     def follow(self, names: Collection[VmName]) -> None:
         """Set the VMs whose addresses are needed. Without any, libvirt is not asked."""
@@ -44,36 +49,62 @@ class GuestAddresses:
     def close(self) -> None:
         if self._task is not None:
             self._task.cancel()
+        for task in self._asking.values():
+            task.cancel()
 
     async def _watch(self) -> None:
         told = AddressesSeen()
         while True:
             self._due.clear()
             with contextlib.suppress(Fault):  # the hypervisor's own connection reports that libvirt is away
-                seen = await detached(plainly(partial(read, self._uri, self._names))) if self._names else AddressesSeen()
+                seen = await self._read() if self._names else AddressesSeen()
                 if seen != told:
                     self._observe(told := seen)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(EVERY_S):
                     await self._due.wait()
 
+    async def _read(self) -> AddressesSeen:
+        found = await detached(plainly(partial(_written, self._uri, self._names)))
+        agents = {name for name, addresses in found.items() if addresses is None}
+        new = {name: asyncio.create_task(self._ask(name)) for name in sorted(agents - self._asking.keys())}
+        self._asking |= new
+        if new:
+            await asyncio.wait(new.values(), timeout=ANSWER_S)
+        self._answers = {name: self._answers.get(name, ()) for name in agents}
+        return AddressesSeen(tuple((name, found[name] or self._answers.get(name, ())) for name in found))
 
-def read(uri: str, names: Collection[VmName]) -> AddressesSeen:
-    """Return the addresses of those VMs that have an instance. Blocks. Raises libvirtError."""
+    async def _ask(self, name: VmName) -> None:
+        try:
+            async with self._agents:
+                self._answers[name] = await detached(plainly(partial(_answer, self._uri, name)))
+        except Fault:  # the VM is suspended or gone, or its agent does not answer
+            self._answers[name] = ()
+        finally:
+            del self._asking[name]
+
+
+def _written(uri: str, names: Collection[VmName]) -> dict[VmName, tuple[str, ...] | None]:
+    """Return the addresses in the metadata of the VMs that have an instance; None if the agent must be asked. Blocks."""
     with contextlib.closing(libvirt.open(uri)) as connection:
         domains = ((name, find(connection, name)) for name in sorted(names))
-        return AddressesSeen(tuple((name, _of(it)) for name, it in domains if it is not None and it.isActive()))
+        return {name: _of(it) for name, it in domains if it is not None and it.isActive()}
 
 
-def _of(domain: Domain) -> tuple[str, ...]:
+def _of(domain: Domain) -> tuple[str, ...] | None:
     live, written = (ElementTree.fromstring(domain.XMLDesc(flags)) for flags in (0, libvirt.VIR_DOMAIN_XML_INACTIVE))
     told = usable(word for top in (live, written) for word in top.findtext(f"metadata/{{{PING}}}ping", "").split())
     if told or live.find(AGENT) is None:
         return told
-    try:
+    return None
+
+
+def _answer(uri: str, name: VmName) -> tuple[str, ...]:
+    """Ask a VM's agent for its addresses. Blocks for as long as the agent hangs."""
+    with contextlib.closing(libvirt.open(uri)) as connection:
+        domain = connection.lookupByName(name)
+        live = ElementTree.fromstring(domain.XMLDesc(0))
         return of_agent(live, domain.interfaceAddresses(libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT))
-    except libvirt.libvirtError:  # the VM is suspended, or its agent does not answer
-        return ()
 
 
 def of_agent(top: ElementTree.Element, interfaces: Mapping[str, Any]) -> tuple[str, ...]:

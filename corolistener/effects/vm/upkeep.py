@@ -14,7 +14,7 @@ from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.effects.vm import operations, starting
 from corolistener.effects.vm.belongings.rules import RuleMemory
-from corolistener.effects.vm.connections import Domain, Fault, Lines, Told, plainly, within
+from corolistener.effects.vm.connections import AGENTS_MOST, Domain, Fault, Lines, Told, plainly, within
 from corolistener.effects.vm.domain_xml import digest, rules_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find, look
 from corolistener.errors import EffectError
@@ -44,7 +44,8 @@ class Upkeep:
         self._discarding: set[VmName] = set()
         self._definition = definition
         self._paused_at: dict[VmName, float] = {}
-        self._agents = asyncio.Lock()
+        self._agents = asyncio.Semaphore(AGENTS_MOST)
+        self._correcting: set[VmName] = set()
         self.rules = RuleMemory()
 
     def hear(self, news: Told) -> None:
@@ -68,9 +69,15 @@ class Upkeep:
             self._spawn(self._correct_clock(lines, inspected))
 
     async def _correct_clock(self, lines: Lines, inspected: Inspection) -> None:
-        """Ask one agent at a time: agents that hang must not use up the connections that a suspension needs."""
-        async with self._agents:
-            await _try(lines, inspected, _set_clock, None)
+        """Set the guest's clock, unless its agent has not answered the last request."""
+        if inspected.name in self._correcting:
+            return
+        self._correcting.add(inspected.name)
+        try:
+            async with self._agents:
+                await _try(lines, inspected, _set_clock, None)
+        finally:
+            self._correcting.remove(inspected.name)
 
     def _has_woken(self, inspected: Inspection) -> bool:
         """Return whether a managed guest with an agent runs again after a pause, in which its clock has stood still."""
