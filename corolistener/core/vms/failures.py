@@ -53,6 +53,7 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
     if left or (instance.exhausted and instance.exhausted != row.generation):
         instance.asked_again()
         s.instances.turn += 1
+    _follow_stop(s, instance, row)
     if instance.ended and (not row.on or s.me not in row.holders or (row.to and not row.live)):
         # Clear `ended`, because the ledger has recorded the shutdown, or the shutdown was part of a move. A later start of the
         # VM counts as a new request.
@@ -62,6 +63,19 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
         _notice_save(s, instance, row)
         _follow_move(s, instance, row)
         _give_up(s, instance, row)
+
+
+def _follow_stop(s: VmsScope, instance: Instance, row: Placed) -> None:
+    """Report a user's stop again, if the ledger records the start before it only now. A new start has a new generation."""
+    stopped = s.instances.stopped_in
+    run = row.vm.uuid, row.generation
+    if row.node != s.me or row.to or row.frozen:
+        stopped.pop(row.vm.name, None)
+    elif instance.ended and not row.on:
+        stopped[row.vm.name] = run
+    elif row.on and stopped.pop(row.vm.name, None) == run:
+        instance.ended = True
+        s.instances.turn += 1
 
 
 def _tried_here(s: VmsScope, instance: Instance, row: Placed) -> bool:

@@ -54,6 +54,8 @@ class Instances:
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
     """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
+    stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)
+    """The UUID and generation of the VMs that are off here since their user stopped them (failures._follow_stop)."""
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
     """The IP addresses of the instances; empty without the VM witness."""
     unresumed: set[VmName] = field(default_factory=set)
@@ -202,6 +204,7 @@ class Instances:
         instance = self.vms.setdefault(observed.vm.name, Instance(observed.vm))
         if not instance.vm.is_same(observed.vm.uuid):
             self._replace(instance, observed.vm, now)
+        self.stopped_in.pop(observed.vm.name, None)
         was, before = instance.state, instance.reported
         if observed.generation > instance.generation:  # a call of the previous process has labelled it, so it is managed
             instance.foreign = False

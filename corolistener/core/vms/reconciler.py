@@ -255,6 +255,8 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
         instances.restless.add(name)
     for name in [name for name, instance in instances.vms.items() if name not in mine and instance.idle]:
         del instances.vms[name]
+    for name in instances.stopped_in.keys() - s.replica.ledger.at.get(s.me, set()):
+        del instances.stopped_in[name]
     instances.upto = max((s.replica.changed.get(name, 0) for name in instances.vms), default=0)
 
 
