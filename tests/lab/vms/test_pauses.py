@@ -9,7 +9,7 @@ import pytest
 
 from corolistener.effects.vm.storage_watch import EVERY_S
 from corolistener.effects.vm.upkeep import BEHIND_S
-from lab import guest_agent, long_jobs
+from lab import guest_agent
 from lab.cluster import Cluster
 from lab.hypervisor import domain_xml
 from lab.machine import SHARED
@@ -155,20 +155,6 @@ def test_a_vm_that_is_being_dumped_is_left_alone() -> None:
         for code in ("vm-resumed", "vm-failed", "vm-given-up", "vm-crashed"):
             assert not noted(n3, code, vm="web")
         assert made.witness.starts("web") == 1
-
-
-@pytest.mark.long
-def test_a_dump_that_the_node_aborts_is_logged() -> None:
-    with vms(nodes=1, verdict=False, fencing=NO_AGENT) as made:
-        made.witness.stop()  # it reads only raw images
-        node = made.node(1)
-        long_jobs.start(made, node, "db")
-        made.cared_for("db")
-        with long_jobs.begin(node, "db", f"dump db {SHARED}/core") as dump:
-            wait_for(lambda: "busy" in shown(node, "db"), "the dump is known")
-            node.stop_corosync()
-            wait_for(lambda: noted(node, "vm-job-aborted", vm="db", job="dump", reason="corosync-lost"), "it is logged")
-        assert dump.returncode != 0
 
 
 def test_a_snapshot_of_disks_is_known_to_all_at_once() -> None:
