@@ -207,8 +207,7 @@ class Core(Questions):
             case AddressGone() | AddressAppeared() | DeviceCame() | AddressConflict():
                 address.heard(s, event, now)
             case Configured(config, reloaded):
-                self._configured(config, reloaded)
-                uplink.measured(s, now)
+                self._configured(config, reloaded, now)
             case (
                 LeaveAsked()
                 | ChangeAsked()
@@ -348,12 +347,13 @@ class Core(Questions):
             case _:
                 assert_never(event)
 
-    def _configured(self, config: Config, reloaded: bool) -> None:
+    def _configured(self, config: Config, reloaded: bool, now: Instant) -> None:
         s, announced = self.state, admission.announced(self.state)
         old, s.config = s.config, config
         view_changes.shorten(s, config.timing.lease_ms)
         service_limits.shorten(s)
         address.configured(s, old.cloud)
+        uplink.measured(s, now)
         if reloaded:
             ability.clear(s)
         s.out.hello = s.out.hello or old.database != config.database or old.vms.capacity != config.vms.capacity

@@ -213,10 +213,10 @@ def _half_resumed(s: State, row: Placed, lost: set[NodeId], now: Instant) -> Pla
 _left, _configured = migration._left, Core._configured
 
 
-def _unsaid(core: Core, config: Config, reloaded: bool) -> None:
+def _unsaid(core: Core, config: Config, reloaded: bool, now: Instant) -> None:
     """Do not announce changed settings to the other nodes."""
     restate = core.state.out.hello
-    _configured(core, config, reloaded)
+    _configured(core, config, reloaded, now)
     core.state.out.hello = restate
 
 

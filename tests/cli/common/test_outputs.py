@@ -26,6 +26,7 @@ from corolistener.cli.verbs import AGENT, VERBS, module_of
 from corolistener.client import connect
 from corolistener.core.model.findings import NodeFinding
 from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.vm import Network
 from corolistener.core.protocol.events import RequestMade, SelfChecked, StoragesChanged
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId, VmName
@@ -113,6 +114,16 @@ def of_xapi(typed: Type, root: Path) -> set[tuple[str, str]]:
     return found
 
 
+def of_networks(typed: Type, root: Path) -> set[tuple[str, str]]:
+    """Return the keys about a VM on a network that ends at the host."""
+    with simulated(str(root / "run"), "nodes 3", "vms", "boot", "vm create a on n1 needs=network:default", "settle") as scene:
+        vms = scene.teller.w.daemons[NodeId(1)].config.vms
+        capacity = replace(vms.capacity, networks=(Network("network default", local="nat"),))
+        scene.call(lambda: scene.teller.w.configure(NodeId(1), vms=replace(vms, capacity=capacity)))
+        scene.play("advance 1s")
+        return asked(typed, ("vm show a", "plan --lose n1", "plan --any 1"))
+
+
 @pytest.fixture
 def journal(root: Path) -> Path:
     """Create a journal in which one recorded decision differs from what the current code decides."""
@@ -166,7 +177,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("status",))
     with simulated(str(root / "run"), "nodes 2 disk", "boot", "advance 7s", "fault disk-slow n1 4000", "advance 6s"):
         found |= asked(typed, ("status",))
-    found |= of_xapi(typed, root)
+    found |= of_xapi(typed, root) | of_networks(typed, root)
     with simulated(str(root / "run"), "nodes 3", "boot", "settle", "kill n2 n3", "advance 20s"):
         found |= asked(typed, ("recover --without n2,n3 --dry-run",))
     with simulated(str(root / "run"), *WITNESS):

@@ -24,6 +24,7 @@ def wired(cluster: Cluster) -> None:
     """Give each node libvirt's networks, and a bridge with a cable."""
     for node in cluster.nodes:
         node.hypervisor.add_drivers("network")
+        node.path("/var/lib/libvirt/dnsmasq").mkdir()
         cluster.ip(f"link add g{node.name} type veth peer name eth1 netns {node.init.pid}", f"link set g{node.name} up")
         node.ip("link add guests type bridge", "link set eth1 master guests up", "link set guests up")
 
