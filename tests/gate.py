@@ -66,6 +66,8 @@ STORIES = {
         "vms_requests a_node_is_drained_and_its_vms_do_not_notice a_vm_is_relocated_stopped_and_started",
         "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
     ],
+    "networks of libvirt": ["networks a_network_counts_as_its_device"],
+    "whether libvirt would migrate": ["would_migrate a_target_that_refuses_the_connection"],
     "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],
     "storage": ["storage an_unmounted_share_is_shown_everywhere_and_its_guest_shuts_down"],
     "devices of VMs": ["devices a_vm_with_the_file_of_a_dead_mount_is_restarted_although_the_daemon_was_away"],

@@ -11,7 +11,7 @@ from pathlib import Path
 from corolistener.cli.checks import fencing, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
-from corolistener.cli.common import libvirt_defaults
+from corolistener.cli.common import libvirt_defaults, migration_probe
 from corolistener.core.model import findings as codes
 from corolistener.effects.vm.settings import QEMU, has_libvirt, kind_of
 from corolistener.host import kernel, systemd
@@ -19,6 +19,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.other_managers import rivals
 from corolistener.host.storage_probe import reached
 from corolistener.settings.schema import Settings
+from corolistener.text import vm_text
 
 HOOKS = "/etc/libvirt/hooks"
 CONNECT = "import libvirt, sys; libvirt.registerErrorHandler(lambda *_: None, None); libvirt.openReadOnly(sys.argv[1]).close()"
@@ -46,6 +47,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", fencing.watchdog, "the watchdog's driver"),
         Check("vms", _agents, "the resolver"),
         Check("vms", needs),
+        Check("peers", _migration, "libvirt on the other nodes", more_s=migration_probe.ROUNDS * local_s(), noisy=True),
     ]
 
 
@@ -86,6 +88,23 @@ def needs(found: Found) -> Iterator[Finding]:
         verb = "do not start here, or cannot be migrated to this node" if need.startswith("cpu") else "do not start here"
         more = " that is active and has its bridge or card" if need.startswith("network ") else ""
         yield Finding(WARNING, "vms", f"some VMs {verb}: there is no {need}{more}")
+
+
+def _migration(found: Found) -> Iterator[Finding]:
+    """Ask libvirt about a migration to each other hypervisor. A failover needs none, so the warnings have no code."""
+    status = found.status
+    if status is None or "vms" not in status or not migration_probe.can_ask(found.settings):
+        return
+    me = status["node"]["id"]
+    others = [each["id"] for each in status["vms"]["nodes"] if each["id"] != me and each["here"] and each["cpus"]]
+    against = migration_probe.objections(found.settings, status, {(me, to) for to in others}, local_s())
+    for (_, to), objection in sorted(against.items()):
+        if objection.certain:
+            yield Finding(WARNING, "peers", f"a live migration to {found.called(to)} would fail: {objection.why}")
+        else:
+            yield Finding(NOTE, "peers", f"it is not known whether VMs migrate to {found.called(to)}: {objection.why}")
+    if fine := [found.called(to) for to in others if (me, to) not in against]:
+        yield Finding(OK, "peers", f"libvirt connects to {vm_text.enumerated(fine)}; host UUIDs and security drivers fit")
 
 
 def _own_memory(found: Found) -> Iterator[Finding]:

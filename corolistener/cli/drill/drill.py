@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from corolistener.answers.drill import Drilled, Prospect
 from corolistener.answers.status import Status
 from corolistener.answers.vms import Carrier
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import dry_runs, session, waiting
 from corolistener.cli.common.parser import Parser, complain, exclude
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.drill.failover import promised_ms
@@ -121,7 +121,10 @@ def _refusal(link: Link, status: Status, prospect: Prospect, levels: list[Level]
         return f"without it, {vm_text.gap(prospect['gaps'][0], vm_text.names_of(status['nodes']))}"
     if not levels and not prospect["watchdog_ms"]:
         return "this node has no fence agent for it, and its watchdog is no proof"
-    planned = session.plan(link.daemon, drain=link.node)
+    if link.args.dry_run:
+        planned = dry_runs.drain(link.args.config, link.daemon, link.node)
+    else:
+        planned = session.plan(link.daemon, drain=link.node)
     if left := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         more = f"`corolistener drain {commands.node_word(link.node, vm_text.names_of(status['nodes']))} --dry-run` says why"
         return f"{vm_text.enumerated(left, vm_text.NAMED_MOST)} would be left on it; {more}"

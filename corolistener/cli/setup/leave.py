@@ -13,7 +13,7 @@ from corolistener.answers.changes import Followed
 from corolistener.answers.members import Left, Members
 from corolistener.answers.status import Status
 from corolistener.cli.checks import ring
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import dry_runs, session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.setup import originals, steps
@@ -72,8 +72,7 @@ def run(args: argparse.Namespace) -> int:
         if not args.force and (why := objection(daemon, status)):
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
-        if args.remove:
-            _warn_of_margin(args, daemon.request("nodes", {}), me)
+        _warn(args, daemon, me)
     if not steps.confirmed(args, _plan(args, found, unmanaged)):
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
@@ -166,6 +165,13 @@ def objection(daemon: Client, status: Status) -> str:
     if stay := [each["vm"] for each in (*planned["owed"], *planned["frozen"])]:
         return f"no other node can take {vm_text.enumerated(stay)}: `corolistener plan --lose {word}` says why"
     return ""
+
+
+def _warn(args: argparse.Namespace, daemon: Client, me: NodeId) -> None:
+    if args.dry_run:
+        dry_runs.warn_of_drain(args.config, daemon, me)
+    if args.remove:
+        _warn_of_margin(args, daemon.request("nodes", {}), me)
 
 
 def _warn_of_margin(args: argparse.Namespace, members: Members, me: NodeId) -> None:

@@ -4,7 +4,7 @@ import argparse
 import json
 
 from corolistener.answers.vms import Balance
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import dry_runs, session, waiting
 from corolistener.cli.common.parser import Parser, exclude
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.common.waiting import Seen
@@ -33,7 +33,7 @@ def _count(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Show the moves and make them. Return 1 if a move fails, or if a rule stays broken."""
+    """Show the moves and make them. Return 1 if a move fails or would fail, or if a rule stays broken."""
     if args.json and not args.dry_run:
         raise RequestRefused("bad-request", "--json needs --dry-run")
     names, most = session.node_names(args.config), args.most or MOVES
@@ -43,7 +43,8 @@ def run(args: argparse.Namespace) -> int:
     with session.reader(args.config) as daemon:
         session.tell_panic(daemon.status())
         planned: Balance = daemon.request("balance-plan", {"most": most})
-    broken = int(bool(planned["misplaced"]))
+        refused = args.dry_run and dry_runs.refuses(args.config, daemon, planned["moves"])
+    broken = int(bool(planned["misplaced"] or refused))
     if args.json:
         print(json.dumps(planned, indent=2))
         return broken

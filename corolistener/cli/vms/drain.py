@@ -2,7 +2,7 @@
 
 import argparse
 
-from corolistener.cli.common import session, waiting
+from corolistener.cli.common import dry_runs, session, waiting
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.vms import progress
@@ -29,7 +29,7 @@ def run(args: argparse.Namespace) -> int:
     with session.reader(args.config) as daemon:
         if args.dry_run:
             session.tell_panic(daemon.status())
-            planned = session.plan(daemon, drain=node)
+            planned = dry_runs.drain(args.config, daemon, node)
             print_lines(vm_text.plan(planned, names, f"if {name} were drained"))
             for vm in session.vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:

@@ -1,0 +1,67 @@
+"""Asks a libvirtd for the facts by which it refuses a live migration (design.md#migration-probe). Blocks, changes nothing."""
+
+import contextlib
+import errno
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+from xml.etree import ElementTree
+
+import libvirt
+
+from corolistener.effects.vm.connections import Connection, words
+
+CREDENTIALS = [libvirt.VIR_CRED_AUTHNAME, libvirt.VIR_CRED_PASSPHRASE]
+
+
+@dataclass(frozen=True, slots=True)
+class Answer:
+    """The answer of one libvirtd.
+
+    - `error`: why there is none, or ''. `closed`: True if nothing listens on its port.
+    - `uuid`, `drivers`: the host's UUID, and its security drivers.
+    - `labels`: the security drivers that each running VM needs on a target.
+    """
+
+    error: str = ""
+    closed: bool = False
+    uuid: str = ""
+    drivers: frozenset[str] = frozenset()
+    labels: dict[str, set[str]] = field(default_factory=dict)
+
+
+def host(uri: str) -> Answer:
+    """Return `uuid` and `drivers`."""
+    return _asked(uri, _host)
+
+
+def labels(uri: str) -> Answer:
+    """Return `labels`. That takes a call for each VM."""
+    return _asked(uri, _labels)
+
+
+def _asked(uri: str, question: Callable[[Connection], Answer]) -> Answer:
+    """Connect as libvirtd does for a migration: with the credentials in auth.conf, and without a prompt."""
+    libvirt.registerErrorHandler(lambda *_: None, None)
+    if urlsplit(uri).scheme.endswith("+ssh"):
+        uri += "&no_tty=1" if "?" in uri else "?no_tty=1"
+    try:
+        with contextlib.closing(libvirt.openAuth(uri, [CREDENTIALS, lambda *_: -1, None])) as connection:
+            return question(connection)
+    except libvirt.libvirtError as error:
+        return Answer(words(error), closed=error.get_int1() == errno.ECONNREFUSED)
+
+
+def _host(connection: Connection) -> Answer:
+    top = ElementTree.fromstring(connection.getCapabilities())
+    drivers = frozenset(each.text or "" for each in top.iterfind("host/secmodel/model"))
+    return Answer(uuid=top.findtext("host/uuid", ""), drivers=drivers - {"none"})
+
+
+def _labels(connection: Connection) -> Answer:
+    found = {}
+    for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
+        with contextlib.suppress(libvirt.libvirtError):  # it may have ended meanwhile
+            top = ElementTree.fromstring(domain.XMLDesc(libvirt.VIR_DOMAIN_XML_MIGRATABLE))
+            found[domain.name()] = {each.attrib["model"] for each in top.iterfind("seclabel[@model]")}
+    return Answer(labels=found)
