@@ -33,7 +33,7 @@ NAMES: dict[type, str] = {
     findings.NodeFinding: "code subject text blocks vm fenced",
     health.DutyHealth: "duty condition why failures",
     health.Health: (
-        "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined? full? findings?"
+        "gave_up uplinks links failed storages? fencing? state_disk? database? server? slow? examined? full? findings? tried?"
     ),
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",
@@ -59,7 +59,7 @@ NAMES: dict[type, str] = {
     vm.Network: "need devices local",
     vm.Capacity: (
         "node memory_kib cpus storages reserved_memory_percent cpu_overcommit_percent vm_limit lacks unmanaged_kib "
-        "memory_overcommit_percent? migration_address? networks?"
+        "memory_overcommit_percent? migration_address? networks? refused?"
     ),
     xapi.Pool: (
         "generation hosts local state_file interface heartbeat_timeout_s file_interval_s file_timeout_s heartbeat_watchdog_s "

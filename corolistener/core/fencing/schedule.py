@@ -178,7 +178,7 @@ def needless(s: FencingScope, node: NodeId) -> bool:
         return False
     rows = _to_run_on(s, node)
     smallest = sorted(rows, key=lambda row: row.vm.memory_kib)[:1]  # it usually fits, which saves the plan of all
-    if not rows or inputs.choose(s, smallest).placements or inputs.choose(s, rows).placements:
+    if not rows or inputs.choose(s, smallest, sure=True).placements or inputs.choose(s, rows, sure=True).placements:
         return False
     own = (row for member in s.group.present for row in _to_run_on(s, member))
     return not replication.stranded(s) or all(_runs(s, row) for row in own)

@@ -148,6 +148,7 @@ def health(s: MastershipScope) -> Health:
         findings=ability.findings,
         slow=(*s.storages.slow, SLOW_DISK) if s.disk.slow else s.storages.slow,
         examined=s.config.vms.examined,
+        tried=s.config.vms.tried,
     )
 
 
@@ -159,7 +160,7 @@ def say(s: MastershipScope) -> None:
         return
     report = health(s) if s.group.level >= UNABLE_SINCE else peer.health
     if peer.capacity != s.config.vms.capacity:  # the result of the examination is in a Hello that the members still await
-        report = replace(report, examined=peer.health.examined)
+        report = replace(report, examined=peer.health.examined, tried=peer.health.tried)
     able = Able(ability.unable, agents.unfenced(s), report)
     if Able(peer.unable, peer.unfenced, peer.health) != able and ability.told != (s.group.epoch, able):
         ability.told = s.group.epoch, able

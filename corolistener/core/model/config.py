@@ -326,7 +326,7 @@ class VmConfig:
 
     - `hypervisor`: True if the node has a hypervisor.
     - `capacity`: the capacity that the node offers to VMs; None if no VMs may be placed on the node.
-    - `examined`: the needs of VMs that `capacity` answers for (core/model/needs).
+    - `examined`: the needs of VMs that `capacity` answers for (core/model/needs). `tried`: the same for their definitions.
     - `proofs`: the accepted kinds of proof that a lost node runs nothing.
     - `agents`: the nodes that this node can fence.
     - `agents_by_name`: the nodes whose fence agents depend on the node's name.
@@ -374,6 +374,7 @@ class VmConfig:
     lock_ms: tuple[tuple[str, int], ...] = ()
     releases: bool = False
     examined: NeedsId = NeedsId("")
+    tried: NeedsId = NeedsId("")
     isolation: IsolationConfig | None = None
     hold_ms: int | None = 0
 

@@ -71,6 +71,7 @@ class Health:
     - `server`: True if the member's settings name a PostgreSQL server.
     - `examined`: the needs of VMs that the member's capacity answers for (core/model/needs); '' from an earlier release.
     - `findings`: the result of the member's self-check; None before the first.
+    - `tried`: the definitions that the member's capacity answers for; '' if the member makes no trial starts.
     """
 
     gave_up: bool = False
@@ -86,6 +87,7 @@ class Health:
     examined: NeedsId = NeedsId("")
     full: tuple[str, ...] = ()
     findings: Findings | None = None
+    tried: NeedsId = NeedsId("")
 
     def cut_off(self, networks: Iterable[Network]) -> dict[str, str]:
         """Return the needs of VMs (core/model/needs) that lead to a device in `uplinks`, each with that device.

@@ -4,17 +4,20 @@ A need is a string of the form `KIND NAME`, for example `bridge vmbr0`. The node
 definition and reports them in `Vm.later`. So every node knows the needs of all VMs in the ledger. Each node reports in advance
 which needs it cannot meet (`Capacity.lacks`), and which set of needs it has examined (`Health.examined`). An older daemon may
 send neither, and is assumed to meet all needs.
+
+Each node also gives each definition a trial start (effects/vm/trial). It reports the failures (`Capacity.refused`), and which
+definitions it has tried (`Health.tried`).
 """
 
 import hashlib
 import json
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from functools import lru_cache
 
 from corolistener.core.model import preferences
 from corolistener.core.model.later import Later
-from corolistener.core.model.vm import COPY_KEY, Vm
+from corolistener.core.model.vm import COPY_KEY, Refused, Vm
 from corolistener.ids import NeedsId, VmName
 
 KEY = "needs"
@@ -46,6 +49,10 @@ these limits are ignored, so the VM may be placed on a node where it cannot star
 """
 LACKS_MOST = 256
 """Maximum number of unmet VM requirements that a node reports. Above this limit, the node reports only their kinds."""
+REASONS_MOST = 64
+REFUSED_MOST = 2048
+"""Limits for a node's report of failed trial starts. Further reasons are replaced by OTHER_REASON; further VMs are omitted."""
+OTHER_REASON = "see libvirt's log on that node"
 
 
 def stored(needs: Iterable[str], cpu: str = "", loses: Iterable[str] = ()) -> Later:
@@ -123,6 +130,22 @@ def of_all(vms: Iterable[Vm]) -> frozenset[str]:
 def id_of(needs: frozenset[str]) -> NeedsId:
     """Return the checksum of a set of needs."""
     return NeedsId(hashlib.sha256(json.dumps(sorted(needs)).encode()).hexdigest()[:16])
+
+
+def id_of_definitions(vms: Iterable[Vm]) -> NeedsId:
+    """Return the checksum of the definitions that every node tries."""
+    return id_of(frozenset(vm.definition for vm in vms))
+
+
+def by_reason(whys: Mapping[VmName, str]) -> Refused:
+    """Return this node's report of failed trial starts."""
+    names: dict[str, set[VmName]] = {}
+    for name in sorted(whys)[:REFUSED_MOST]:
+        why = whys[name][:LENGTH_MOST]
+        if why not in names and len(names) >= REASONS_MOST:
+            why = OTHER_REASON
+        names.setdefault(why, set()).add(name)
+    return tuple((why, frozenset(names[why])) for why in sorted(names))
 
 
 def own(vm: Vm, beginning: str = OWN + " ") -> tuple[str, ...]:

@@ -7,6 +7,8 @@ from corolistener.ids import NodeId, VmName
 
 COPY_KEY = "copy"
 """The key in `Vm.later` for the copy of the VM's belongings. Only the master writes it; no report changes it."""
+Refused = tuple[tuple[str, frozenset[VmName]], ...]
+"""The reasons for which trial starts have failed on a node, each with its VMs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +68,7 @@ class Capacity:
     - `memory_overcommit_percent`: how much memory the node promises to VMs, as a share of the memory that is not reserved.
     - `migration_address`: the node's address in `[vms] migrate_network`, or ''.
     - `networks`: the networks of libvirt that managed VMs use.
+    - `refused`: the failed trial starts. Unlike `lacks`, they do not forbid a last attempt (core/placement/inputs).
     """
 
     node: NodeId
@@ -80,6 +83,7 @@ class Capacity:
     memory_overcommit_percent: int = 100
     migration_address: str = ""
     networks: tuple[Network, ...] = ()
+    refused: Refused = ()
 
     @property
     def usable_kib(self) -> int:

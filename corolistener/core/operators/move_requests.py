@@ -27,7 +27,8 @@ def moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Adm
             )
     if to:
         vms = [inputs.leaving(s, row) if live else row.vm, *(inputs.leaving(s, each) for each in others)]
-        if why := inputs.all_fit(s, vms, to):
+        stopped = () if live else inputs.with_instance(s, [row])
+        if why := inputs.all_fit(s, vms, to, stopped=stopped):
             what = f"{name} with its group" if others else name
             raise Refusal("no-room", f"{what} does not fit on {presence.called(s, to)}: {why}")
         admission.move(row, to, others)

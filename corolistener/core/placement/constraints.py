@@ -137,6 +137,21 @@ class Needs(Constraint[frozenset[str]]):
         return min(lacking(wants, room.lacks), default=None)
 
 
+class Trial(Constraint[frozenset[tuple[NodeId, str]]]):
+    """No trial start of the VMs may have failed on the node."""
+
+    obstacle = Obstacle.TRIAL
+
+    def __init__(self, nodes: Sequence[Capacity]) -> None:
+        self._failed = [(each.node, why, names) for each in nodes for why, names in each.refused]
+
+    def wants(self, vms: Sequence[Vm]) -> frozenset[tuple[NodeId, str]]:
+        return frozenset((node, why) for node, why, names in self._failed for vm in vms if vm.name in names)
+
+    def excludes(self, wants: frozenset[tuple[NodeId, str]], room: Room) -> str | None:
+        return min((why for node, why in wants if node == room.node), default=None)
+
+
 class Together(Constraint[Mates]):
     """VMs of a `together` group must go to a node that already has other VMs of the group.
 
@@ -221,6 +236,7 @@ CONSTRAINTS: tuple[type[Constraint[Any]], ...] = (
     NameFree,
     Storage,
     Needs,
+    Trial,
     Together,
     Apart,
     Limit,

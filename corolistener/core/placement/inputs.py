@@ -94,18 +94,47 @@ def leaves(s: LedgerScope, node: NodeId) -> bool:
     return (maintenance is not None and maintenance.drained) or not presence.here(s, node) or bool(storage.stranded(s, node))
 
 
-def choose(s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False) -> Plan:
+def choose(
+    s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False, sure: bool = False
+) -> Plan:
     """Choose nodes for these VMs, ignoring their current placements. Nodes in `without` are excluded.
 
     If `live` is True, plan live migrations. `Plan.owed` then also lists the VMs that cannot be migrated live.
+
+    A node on which a VM's trial start has failed is the last resort, because the trial may be wrong. It is not chosen if `sure`
+    is True, or if the attempt would cost the memory of an instance.
     """
     stay = {row.vm.name: why for row in rows if live and (why := immovable(s, row))}
     vms = {row.vm.name: leaving(s, row) if live else row.vm for row in rows if row.vm.name not in stay}
     bound = tuple(Unplaced(row.vm, (_stays(stay[row.vm.name]),), (row.vm.name,)) for row in rows if row.vm.name in stay)
     if not vms:
         return Plan((), bound)
-    planned = planner.plan(takers(s, without), occupied(s, vms.keys()), [vms[name] for name in sorted(vms)])
+    nodes = takers(s, without)
+    there = occupied(s, vms.keys())
+    planned = planner.plan(nodes, there, [vms[name] for name in sorted(vms)])
+    if planned.owed and not sure:
+        planned = _with_last_attempts(planned, nodes, there, () if live else with_instance(s, rows))
     return Plan(planned.placements, (*planned.owed, *bound))
+
+
+def _with_last_attempts(planned: Plan, nodes: list[Capacity], there: list[Placement], stopped: Collection[VmName]) -> Plan:
+    """Return the plan after the VMs that it leaves down have been planned again, despite their failed trial starts."""
+    if not any(each.refused for each in nodes):
+        return planned
+    willing = [_despite_trials(each, stopped) for each in nodes]
+    last = planner.plan(willing, [*there, *planned.placements], [each.vm for each in planned.owed])
+    return Plan((*planned.placements, *last.placements), last.owed)
+
+
+def with_instance(s: LedgerScope, rows: Iterable[Placed]) -> set[VmName]:
+    """Return the VMs whose node is a member, and reports an instance of them."""
+    present = (row for row in rows if presence.here(s, row.node))
+    return {row.vm.name for row in present if member_reports.report_of(s, row.vm.name, row.node) is not None}
+
+
+def _despite_trials(capacity: Capacity, stopped: Collection[VmName]) -> Capacity:
+    """Return the capacity in which failed trial starts count only for the VMs that the move would stop."""
+    return replace(capacity, refused=tuple((why, names.intersection(stopped)) for why, names in capacity.refused))
 
 
 def _stays(why: str) -> Refusal:
@@ -143,9 +172,9 @@ def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:
     return all_fit(s, [vm], node, there)
 
 
-def all_fit(s: LedgerScope, vms: Collection[Vm], node: NodeId, there: bool = False) -> str:
-    """As `fits`, for VMs that go to the node at the same time."""
-    able = [each for each in takers(s, maintained=there) if each.node == node]
+def all_fit(s: LedgerScope, vms: Collection[Vm], node: NodeId, there: bool = False, stopped: Collection[VmName] = ()) -> str:
+    """As `fits`, for VMs that go to the node at the same time. A failed trial start counts only for those in `stopped`."""
+    able = [_despite_trials(each, stopped) for each in takers(s, maintained=there) if each.node == node]
     if not able:
         return f"{presence.called(s, node)} takes no VMs now"
     owed = planner.plan(able, occupied(s, {vm.name for vm in vms}), vms).owed
@@ -166,7 +195,7 @@ def companions(s: LedgerScope, row: Placed) -> list[Placed]:
 def what_if(s: LedgerScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
     """Plan where the VMs of these nodes would go if the nodes were lost or `drained` now, for `corolistener plan`."""
     rows = [row for _, row in sorted(s.replica.ledger.placements.items()) if row.on and not row.frozen and row.node in lost]
-    return choose(s, rows, lost, live=drained)
+    return choose(s, rows, lost, live=drained, sure=True)
 
 
 def shown(refusals: Iterable[Refusal]) -> str:

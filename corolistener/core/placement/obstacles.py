@@ -16,6 +16,7 @@ class Obstacle(Enum):
     NAME = "name-taken"
     STORAGE = "storage-not-reached"
     NEED = "need-missing"
+    TRIAL = "trial-failed"
     TOGETHER = "together"
     APART = "apart"
     LIMIT = "vm-limit"
@@ -23,7 +24,9 @@ class Obstacle(Enum):
     MEMORY = "not-enough-memory"
 
 
-PERMANENT = frozenset({Obstacle.CONTRADICTION, Obstacle.FORBIDDEN, Obstacle.NAME, Obstacle.STORAGE, Obstacle.NEED})
+PERMANENT = frozenset(
+    {Obstacle.CONTRADICTION, Obstacle.FORBIDDEN, Obstacle.NAME, Obstacle.STORAGE, Obstacle.NEED, Obstacle.TRIAL}
+)
 """The obstacles that do not depend on where other managed VMs are. core/placement/reserve must count each of the others."""
 WORDS = {
     "immovable": "it cannot be migrated:",
@@ -32,6 +35,7 @@ WORDS = {
     "name-taken": "another VM there has its name",
     "storage-not-reached": "the storage is not reached",
     "need-missing": "missing there:",
+    "trial-failed": "a trial start failed there:",
     "together": "it has to be with",
     "apart": "it must not be with",
     "vm-limit": "as many VMs as are allowed",

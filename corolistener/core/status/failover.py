@@ -250,9 +250,12 @@ def _gap_of(s: StatusScope, found: NeedsOperator, rest: frozenset[NodeId]) -> Ga
 
 def unanswered(s: StatusScope) -> frozenset[NodeId]:
     """Return the members that have not yet examined what the VMs need. At level 1, their reports are not kept up to date."""
-    wanted = needs.id_of(needs.of_all(row.vm for row in s.replica.ledger.placements.values()))
+    vms = [row.vm for row in s.replica.ledger.placements.values()]
+    examined = ("", needs.id_of(needs.of_all(vms)))
+    tried = ("", needs.id_of_definitions(vms))
     members = s.group.present if s.group.level >= UNABLE_SINCE else ()
-    return frozenset(node for node in members if s.group.peers[node].health.examined not in ("", wanted))
+    reports = {node: s.group.peers[node].health for node in members}
+    return frozenset(node for node, report in reports.items() if report.examined not in examined or report.tried not in tried)
 
 
 def start_gaps(s: StatusScope, vms: Collection[Vm], targets: Set[NodeId], silent: Set[NodeId]) -> list[Gap]:

@@ -10,6 +10,7 @@ from corolistener.core.model import arming
 from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Capacity
 from corolistener.core.placement import inputs, storage
 from corolistener.core.placement.obstacles import Refusal
 from corolistener.core.status.scope import StatusScope
@@ -31,6 +32,7 @@ class MemberReports:
     storages: Counter[str] = field(default_factory=Counter)
     carriers: int = 0
     lacks: dict[NodeId, frozenset[str]] = field(default_factory=dict)
+    failed_trials: dict[VmName, dict[NodeId, str]] = field(default_factory=dict)
     present: frozenset[NodeId] = frozenset()
     held: frozenset[NodeId] = frozenset()
     refused: dict[VmName, tuple[Refusal, ...]] | None = None
@@ -81,7 +83,7 @@ def _plain(s: StatusScope, members: MemberReports) -> set[VmName]:
             continue
         if row.vm.storages <= shared and not (row.vm.later and lacking(needs_of(row.vm), lacks)):
             found.add(name)
-    return found - members.troubles.keys() - members.others.keys()
+    return found - members.troubles.keys() - members.others.keys() - members.failed_trials.keys()
 
 
 def _unprotected(row: Placed, members: MemberReports) -> str:
@@ -141,15 +143,28 @@ def _unplaced(s: StatusScope) -> list[VmName]:
 def lacks_of(row: Placed, members: MemberReports) -> list[Lack]:
     """Return the other members that do not meet the VM's requirements, each with its first unmet requirement."""
     needs = needs_of(row.vm)
-    if not needs:
+    failed = members.failed_trials.get(row.vm.name, {})
+    if not needs and not failed:
         return []
     others = ((node, lacking(needs, lacks)) for node, lacks in members.lacks.items() if node not in row.holders)
-    return [{"node": node, "need": min(missing)} for node, missing in others if missing]
+    found: list[Lack] = []
+    for node, missing in others:
+        if missing:
+            found.append({"node": node, "need": min(missing)})
+        elif node in failed:
+            found.append({"node": node, "need": f"a successful trial start ({failed[node]})"})
+    return found
 
 
 def bound_by(row: Placed, members: MemberReports, lacks: list[Lack]) -> str:
     """Return the first unmet requirement if no other member meets all of the VM's requirements; else return ''."""
     return lacks[0]["need"] if lacks and len(lacks) == len(members.lacks.keys() - set(row.holders)) else ""
+
+
+def _add_trials(members: MemberReports, capacity: Capacity) -> None:
+    for why, names in capacity.refused:
+        for name in names:
+            members.failed_trials.setdefault(name, {})[capacity.node] = why
 
 
 def reports_about(s: StatusScope, names: set[VmName]) -> MemberReports:
@@ -172,6 +187,7 @@ def reports_about(s: StatusScope, names: set[VmName]) -> MemberReports:
             members.carriers += 1
             members.lacks[node] = peer.capacity.lacks
             members.storages.update(peer.capacity.storages)
+            _add_trials(members, peer.capacity)
     return members
 
 

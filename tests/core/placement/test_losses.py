@@ -51,6 +51,7 @@ def drawn(seed: int) -> Layout:
             cpu_overcommit_percent=100,
             vm_limit=dice.randint(2, 6) if Obstacle.LIMIT in used else None,
             lacks=some(Obstacle.NEED, "bridge br1") | some(Obstacle.NAME, free_name("vm0")),
+            refused=(("no firmware", some(Obstacle.TRIAL, "vm0", "vm1")),),
         )
         for node in ids
     )
