@@ -48,7 +48,7 @@ from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.peer import copies
 from corolistener.effects.peer.hearing import Hearing
 from corolistener.effects.peer.pull import Pull
-from corolistener.effects.vm.settings import kind_of
+from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.effects.vm.storages import Disk, lasting, storage_of, unlocked, written_disks
 from corolistener.effects.vm.volumes import StorageHook
 from corolistener.errors import ConfigError, EffectError
@@ -63,6 +63,7 @@ if TYPE_CHECKING:
     from corolistener.effects.vm.copies.effect import BelongingsEffect
     from corolistener.effects.vm.guest_addresses import GuestAddresses
     from corolistener.effects.vm.hypervisor import Hypervisor
+    from corolistener.effects.vm.trial.rounds import Trials
 
 
 class VmEffects:
@@ -91,6 +92,7 @@ class VmEffects:
         self._state = Path(settings.paths.state)
         self.capacity: Capacity | None = None
         self._examined = NeedsId("")
+        self._trials: Trials | None = None
         self._barred = False
         self._told: Version | None = None
         self.weak = ""
@@ -132,6 +134,7 @@ class VmEffects:
             from corolistener.effects.vm.guest_addresses import GuestAddresses
             from corolistener.effects.vm.hypervisor import Hypervisor
             from corolistener.effects.vm.settings import Manage, VmSettings
+            from corolistener.effects.vm.trial.rounds import Trials
         except ImportError as error:
             why = f"vms.uri is set, and libvirt's Python library is missing: {error}"
             raise ConfigError(*self.settings.place("vms.uri"), why) from None
@@ -153,6 +156,8 @@ class VmEffects:
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
         hypervisor.on_capacity = self._measured
         self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._say)
+        if kind_of(made.uri) is QEMU:
+            self._trials = Trials(hypervisor, vms.shared_storage, self.definitions.text, self._tried)
         directory = self._state / "belongings"
         self.belongings = BelongingsEffect(directory, hypervisor, self._observe, self._say, self.definitions.text, self._fetch)
         return hypervisor
@@ -164,12 +169,18 @@ class VmEffects:
     def _say(self, code: str, fields: Mapping[str, object]) -> None:
         self._log.say(code, **dict(fields))
 
+    def _tried(self) -> None:
+        self._measured(self._found)
+        self._changed()
+
     def _measured(self, capacity: Capacity | None) -> None:
         if self._autostart is not None:
             self._autostart.measured(capacity)
         capacity = self._found = None if self._barred else capacity
         if capacity is not None and self.volumes is not None:
             capacity = self.volumes.completed(capacity, self._needs)
+        if capacity is not None and self._trials is not None:
+            capacity = replace(capacity, refused=self._trials.refused)
         examined = needs.id_of(self.hypervisor.room.examined) if self.hypervisor is not None else self._examined
         if (capacity, examined) != (self.capacity, self._examined):
             self.capacity, self._examined = capacity, examined
@@ -243,6 +254,7 @@ class VmEffects:
             hypervisor=self.hypervisor is not None,
             capacity=self.capacity,
             examined=self._examined,
+            tried=self._trials.tried if self._trials is not None else NeedsId(""),
             agents=self.agents.nodes(),
             agents_by_name=self.agents.named(),
             disk_storage=self._disk_storage,
@@ -275,6 +287,8 @@ class VmEffects:
             self.hypervisor.tasks.spawn(self._autostart.run())
             self.hypervisor.tasks.spawn(self.belongings.watch())
             self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
+            if self._trials is not None:
+                self.hypervisor.tasks.spawn(self._trials.run())
         self.isolating.effect.open()
         record = self.isolating.effect.record
         fresh = ("adopted", "no") in self.watchdog.found
@@ -325,6 +339,8 @@ class VmEffects:
                 self.hypervisor.need(self._needs)
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
                 self._follow_addresses(rows)
+                if self._trials is not None:
+                    self._trials.follow([row.vm for row in rows.values()])
 
     def _follow_addresses(self, rows: Mapping[VmName, Placed]) -> None:
         if self._addresses is not None:

@@ -25,6 +25,7 @@ FILE_ATTRIBUTES = (
     *(("devices/interface/script", "path"), ("devices/interface[@type='vhostuser']/source[@mode='client']", "path")),
     *(("devices/interface[@type='vdpa']/source", "dev"), ("devices/shmem/server", "path")),
     *(("devices/disk/source/reservations/source", "path"), ("devices/disk[@type='vhostuser']/source", "path")),
+    ("devices/filesystem/binary", "path"),
 )
 CREATED = (
     *(("devices/*/log", "file"), ("devices/graphics", "socket"), ("devices/graphics/listen", "socket")),

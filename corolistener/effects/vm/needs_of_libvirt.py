@@ -1,4 +1,8 @@
-"""Finds which resources required by VMs are missing in libvirt: networks, filters, secrets, CPUs, machine types, drivers."""
+"""Finds which resources required by VMs are missing in libvirt: networks, filters, secrets, CPUs, machine types, drivers.
+
+A trial start (effects/vm/trial) judges the needs `secret-for`, and with QEMU `machine`. Definitions still list them, for the
+members of earlier releases.
+"""
 
 import contextlib
 from collections.abc import Iterable
@@ -13,27 +17,23 @@ from corolistener.effects.vm.connections import Connection, code
 
 PLAIN = ("486", "-vme", "-pse")
 """A minimal CPU model that every x86 node supports. To test one CPU feature, we add the feature to this model."""
-USAGES = {"ceph": libvirt.VIR_SECRET_USAGE_TYPE_CEPH, "iscsi": libvirt.VIR_SECRET_USAGE_TYPE_ISCSI}
-USAGES["passphrase"] = libvirt.VIR_SECRET_USAGE_TYPE_VOLUME
 SECRETS = Path("/etc/libvirt/secrets")
 MODELS = "host/secmodel/model"
 
 
 def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
     """Return the required resources that libvirt lacks. Checks only libvirt's resources. Blocks. Raises libvirtError."""
-    missing, machines = set[str](), frozenset[str]()
+    missing = set[str]()
     for need in sorted(needs):
         kind, _, name = need.partition(" ")
-        if kind in ("network", "pool", "filter", "secret", "secret-for", "security-driver") and not _has(
-            connection, kind, name
-        ):
+        if kind in ("network", "pool", "filter", "secret", "security-driver") and not _has(connection, kind, name):
             missing.add(need)
         if kind == "cpu" and not _compatible(connection, *name.split()):
             missing.add(need)
         if kind == "cpu-feature" and not _compatible(connection, *PLAIN, f"+{name}") and _compatible(connection, *PLAIN):
             missing.add(need)
-        if kind == "machine":
-            machines = machines or _machines(connection)
+        if kind == "machine" and connection.getType() != "QEMU":
+            machines = _machines(connection)
             if machines and name not in machines:
                 missing.add(need)
     return frozenset(missing)
@@ -53,9 +53,6 @@ def _has(connection: Connection, kind: str, name: str) -> bool:
             return _has_value(connection.secretLookupByUUIDString(name))
         if kind == "security-driver":
             return name in [each.text for each in ElementTree.fromstring(connection.getCapabilities()).iterfind(MODELS)]
-        if kind == "secret-for":
-            usage, _, what = name.partition(" ")
-            return usage not in USAGES or _has_value(connection.secretLookupByUsage(USAGES[usage], what))
         connection.nwfilterLookupByName(name)
     except libvirt.libvirtError:
         return False

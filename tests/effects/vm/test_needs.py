@@ -76,7 +76,7 @@ def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: 
     asyncio.run(story())
 
 
-def test_a_machine_type_or_a_cpu_is_missing(qemu: Qemu) -> None:
+def test_a_network_or_a_cpu_is_missing(qemu: Qemu) -> None:
     async def story() -> None:
         async with opened(qemu):
             vm = qemu.vm("typical")
@@ -85,7 +85,7 @@ def test_a_machine_type_or_a_cpu_is_missing(qemu: Qemu) -> None:
             own = next(each for each in qemu.told.instances[vm.name].vm.later if each[0] == "needs")[1]
             assert '"machine pc-' in own
             machine = next(each for each in own.split('"') if each.startswith("machine "))
-            gone = {"machine pc-i440fx-99.1", "cpu qemu64 +svm +vmx", "cpu no-such-model"}  # no CPU has both features
+            gone = {"cpu qemu64 +svm +vmx", "cpu no-such-model"}  # no CPU has both features
             gone |= {"network default", "filter clean-traffic"}  # this libvirt has no drivers for them
             qemu.effect_.need(frozenset({machine, "cpu qemu64 -svm", *gone}))
             await eventually(lambda: lacks(qemu) == gone, lambda: lacks(qemu))

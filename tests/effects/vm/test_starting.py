@@ -102,7 +102,7 @@ def test_addresses_and_huge_pages_are_measured() -> None:
 def test_libvirt_is_asked_for_secrets_and_security_drivers(qemu: Qemu) -> None:
     async def story() -> None:
         async with opened(qemu):
-            missing = frozenset({"security-driver selinux", "secret-for ceph nothing"})
+            missing = frozenset({"security-driver selinux", "secret 00000000-0000-4000-8000-000000000001"})
             qemu.effect_.need(missing | {"security-driver dac"})
             await eventually(lambda: any(each and each.lacks == missing for each in qemu.told.capacities))
 

@@ -1,0 +1,40 @@
+"""When a definition is tried again."""
+
+import asyncio
+import re
+from dataclasses import replace
+
+from corolistener.core.model.needs import id_of_definitions
+from corolistener.effects.ledger.definitions import Definitions
+from corolistener.effects.vm.domain_xml import digest
+from corolistener.effects.vm.trial.rounds import Trials
+
+from ..stages import eventually, opened
+
+
+def test_a_definition_is_tried_when_it_arrives_and_when_it_changes(qemu, tmp_path):
+    async def story():
+        async with opened(qemu):
+            store = Definitions(tmp_path)
+            trials = Trials(qemu.effect_, (), store.text, lambda: None)
+            qemu.effect_.tasks.spawn(trials.run())
+            vm = qemu.vm("web")
+            good = qemu.text(vm.name).encode()
+            bad = re.sub(b"machine='[^']*'", b"machine='pc-i440fx-99.1'", good)
+
+            async def follow(text):
+                vms = [replace(vm, definition=digest(text))]
+                trials.follow(vms)
+                await eventually(lambda: trials.tried == id_of_definitions(vms))
+
+            await follow(bad)
+            assert trials.refused == (), "a missing text is no refusal"
+            store.keep(vm.name, bad)
+            ((why, names),) = await eventually(lambda: trials.refused)
+            assert "pc-i440fx-99.1" in why
+            assert names == {vm.name}
+            store.keep(vm.name, good)
+            await follow(good)
+            assert trials.refused == ()
+
+    asyncio.run(story())
