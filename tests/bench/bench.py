@@ -34,6 +34,7 @@ from bench import (
     short_watchdog,
     storage,
     swarm,
+    trials,
     vms,
     xapi,
 )
@@ -227,6 +228,7 @@ PARTS = {
     "vms/moves": Part("30 lost VMs, and live migrations", lambda b: vms.moves(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/suspend": Part("30 VMs on a node that is cut off", lambda b: vms.suspends(b.turns(vms.ROUNDS), b.progress), WITH_VMS),
     "vms/idle": Part("a daemon with 100 VMs at rest", lambda b: vms.idle(b.idle_s, b.quick, b.progress), WITH_VMS),
+    "trials": Part("trial starts of 100 VMs", lambda b: trials.figures(b.quick), (*WITH_VMS, belongings.cannot)),
     "state": Part(
         "the copy of UEFI variables and TPM state",
         lambda b: belongings.figures(b.turns(vms.ROUNDS), b.idle_s, b.quick, b.progress),
