@@ -2,7 +2,6 @@
 
 import pytest
 
-from corolistener.sim.machine import vm_jobs
 from corolistener.sim.runs import script
 from corolistener.sim.world.belongings import Belongings
 
@@ -18,12 +17,6 @@ UNWATCHED = f"{TIED_HALF_WAY}; fault daemon-paused n1; advance 1500ms"
 """The VM has arrived, and the target has not tried to resume it."""
 RESUMED = f"{ARRIVED}; daemon-kill n1; works n1 vm-resume; advance 300ms"
 """The VM runs on the target, and the master does not know it."""
-
-
-@pytest.fixture(autouse=True)
-def a_half_arrived_instance_stays(monkeypatch):
-    """A dead source closes no connection."""
-    monkeypatch.setattr(vm_jobs, "NOTICE_MS", (3_600_000,) * 3)
 
 
 @pytest.fixture

@@ -163,11 +163,20 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
         return f"{name} was not moved from {presence.called(s, source)}: {why}" if (why := _hung(s, row)) else None
     if row.on and row.node == source and (presence.here(s, source) or not each.stranded):
         return f"{name} was not moved from {presence.called(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
+    if _lost_on_the_way(s, each, row, source):
+        return f"{name} was not migrated: {presence.called(s, source)} is lost, so it boots on {presence.called(s, row.node)}"
     if not _runs(s, row):
         return _hopeless(s, row)
     if row.node != each.where and not each.stranded:
         return f"{name} runs on {presence.called(s, row.node)}, not on {presence.called(s, each.where)}"
     return None if copies.arriving(s, row) else _followed(s, row, source)
+
+
+def _lost_on_the_way(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> bool:
+    """Return whether a live migration has lost the VM's memory together with its source."""
+    live = isinstance(each.request, MoveRequest) and each.request.live and not each.stranded
+    boots = row.on and each.before is not None and row.generation != each.before.generation
+    return live and boots and not presence.here(s, source)
 
 
 def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:

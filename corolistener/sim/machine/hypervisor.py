@@ -347,13 +347,14 @@ class Hypervisor(StorageClient):
             other.forget_arriving(action.name)
 
     def _vanish(self, jobs: Iterable[Job]) -> None:
-        """Abort the outgoing migrations after a power loss. Each target removes its incomplete instance only after a delay."""
+        """Abort the outgoing migrations after a power loss. A target removes its incomplete instance late, or never."""
         for job in jobs:
             other = self.reach(job.action.to, True) if job.arrives and isinstance(job.action, MigrateVm) else None
             instance = other.instances.get(name_of(job.action)) if other is not None else None
             if other is not None and instance is not None:
-                forget = partial(other.forget_arriving, instance.vm.name, instance)
-                self.heap.after(self.chance.vary(*times.NOTICE_MS), forget)
+                delay = self.chance.vary(*times.NOTICE_MS)
+                if delay < times.NEVER_NOTICED_MS:
+                    self.heap.after(delay, partial(other.forget_arriving, instance.vm.name, instance))
 
     def forget_arriving(self, name: VmName, which: Instance | None = None) -> None:
         """Remove the incoming instance of a migration whose source is gone. If `which` is given, remove only that instance."""

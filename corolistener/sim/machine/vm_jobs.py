@@ -99,8 +99,10 @@ SLOW_MS = (0, 200, 3000)
 SLOW_SHARE = 0.05
 PREPARE_MS = (0, 0, 2000)
 """The time from the start of a migration until the target is ready to receive the VM."""
-NOTICE_MS = (0, 0, 30_000)
+NOTICE_MS = (30_000, 0, 30_000)
 """How long a migration target takes to notice that the source has lost power. The source sends no notification."""
+NEVER_NOTICED_MS = 10_000
+"""A longer time stands for the usual case: the target keeps its incomplete instance until that is destroyed."""
 LATE_SHARE, CAUSE_MS = 0.3, (20, 1, 2000)
 """Sometimes a stopped VM disappears from the hypervisor's list before an event reports why it stopped. LATE_SHARE is the
 probability of this case, and CAUSE_MS is the delay of the event."""
