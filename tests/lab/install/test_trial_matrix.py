@@ -66,6 +66,13 @@ def restore(host):
     shell(host)("tar -xPmf /root/removed.tar")
 
 
+def form_cluster(first, second, package):
+    for host in (first, second):
+        install(host, package)
+    _, token = invitation(shell(first)(f"corolistener {INIT}"))
+    second.run(["corolistener", "join", first.address], input=token)
+
+
 def prepare(host, prefix):
     for name, text in DEFINITIONS.items():
         host.path(f"/root/{name}.xml").write_text(text.replace("NAME", prefix + name))
@@ -82,10 +89,7 @@ def test_plan_and_a_real_start_agree(rack, package):
     first, second, twin = rack.add_hosts(3, "everyday")
     for host in (first, second, twin):
         shell(host)(f"virsh pool-define-as vms dir --target {SHARED}; virsh pool-start vms; virsh pool-autostart vms")
-    for host in (first, second):
-        install(host, package)
-    _, token = invitation(shell(first)(f"corolistener {INIT}"))
-    second.run(["corolistener", "join", first.address], input=token)
+    form_cluster(first, second, package)
     prepare(first, "")
     prepare(twin, "twin-")
     for name in DEFINITIONS:
@@ -106,12 +110,15 @@ def test_plan_and_a_real_start_agree(rack, package):
             restore(host)
     assert disagreeing == []
 
+
+def test_a_host_without_the_package_still_makes_the_last_attempt(rack, package):
+    first, second = rack.add_hosts(2, "everyday")
     remove(second, LACKS["swtpm"])
-    wait_for(lambda: agrees(first, second, {"tpm"}), "plan says no", every=1)
-    print(status := second.run(["corolistener", "status"], check=False).stdout)
-    print(second.run(["corolistener", "plan", "--lose", first.name], check=False).stdout)
-    assert "no other node could start it" in status
-    shell(first)("; ".join(f"corolistener vm stop {name} --force" for name in DEFINITIONS if name != "tpm"))
+    form_cluster(first, second, package)
+    first.path("/root/tpm.xml").write_text(DEFINITIONS["tpm"].replace("NAME", "tpm"))
+    shell(first)(f"truncate -s 1M {SHARED}/tpm.img; virsh define /root/tpm.xml; virsh start tpm")
+    warning = "no other node has a successful trial start (unsupported configuration: TPM"
+    wait_for(lambda: warning in shell(second)("corolistener status || :"), "status warns", every=1)
     first.power_off()
     wait_for(lambda: members(second) == 1, "the host is lost")
     shell(second)(f"corolistener fence --confirm {first.name}")
