@@ -207,9 +207,9 @@ def _same(connection: Connection, action: StartVm) -> Domain | None:
 def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:
     """Create a suspended instance, and return it. Only the instance gets another address or port for a console."""
     moved = consoles_here(written := domain.XMLDesc(DEFINITION))
-    if volumes := preparing.volumes_of(written):
+    if preparing.is_needed(written):
         with call.lines.fresh() as fresh:
-            preparing.refresh_pools(fresh, volumes)
+            preparing.prepare_start(fresh, written)
         call.step("StartVm")
     adapted, ports = with_free_ports(with_consoles(written, moved))
     if whys := _said(moved) + [f"port {', '.join(ports)} is in use"] * bool(ports):

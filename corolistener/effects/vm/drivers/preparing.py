@@ -8,6 +8,7 @@ import libvirt
 from corolistener.effects.vm.belongings.local_files import has_shared_tpm
 from corolistener.effects.vm.connections import Connection
 from corolistener.effects.vm.domain_xml import content
+from corolistener.effects.vm.drivers import overlays
 
 
 def volumes_of(xml: str) -> list[tuple[str, str]]:
@@ -26,6 +27,17 @@ def refresh_pools(connection: Connection, volumes: list[tuple[str, str]]) -> Non
             pool = connection.storagePoolLookupByName(name)
             if volume not in pool.listVolumes():
                 pool.refresh()
+
+
+def is_needed(xml: str) -> bool:
+    """Return whether `prepare_start` may have work to do."""
+    return bool(volumes_of(xml)) or "<transient" in xml
+
+
+def prepare_start(connection: Connection, xml: str) -> None:
+    """Prepare the disks of a VM that runs nowhere."""
+    refresh_pools(connection, volumes_of(xml))
+    overlays.discard_stale(connection, xml)
 
 
 def prepare_target(uri: str, live: str, written: str) -> None:
