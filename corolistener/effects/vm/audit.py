@@ -10,7 +10,7 @@ import libvirt
 
 from corolistener.effects.vm.connections import Connection, plainly
 from corolistener.effects.vm.domain_xml import canonical
-from corolistener.effects.vm.inspection import DEFINITION
+from corolistener.effects.vm.inspection import texts_of
 from corolistener.effects.vm.storages import POOL
 
 FILE_POOLS = ("dir", "fs", "netfs")
@@ -41,7 +41,7 @@ def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> di
             for name, text in texts.items():
                 top = ElementTree.fromstring(text)
                 here = defined.get(top.findtext("uuid"))
-                differs = here is not None and canonical(here.XMLDesc(DEFINITION)) != text
+                differs = here is not None and canonical(texts_of(here).written) != text
                 host_cpu = top.get("type") == "kvm" and top.find("cpu[@mode='host-passthrough']") is not None
                 found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu)
             return found
@@ -66,7 +66,7 @@ def uses(uri: str, texts: Iterable[bytes]) -> list[Use]:
         libvirt.registerErrorHandler(lambda *_: None, None)
         with contextlib.closing(libvirt.open(uri)) as connection:
             user = ElementTree.fromstring(connection.getCapabilities()).findtext("host/secmodel[model='dac']/baselabel")
-            defined = [each.XMLDesc(DEFINITION).encode() for each in connection.listAllDomains()]
+            defined = [texts_of(each).written.encode() for each in connection.listAllDomains()]
             tops = {top.findtext("name", ""): top for top in map(ElementTree.fromstring, (*defined, *texts))}
             return [use for name in sorted(tops) for use in _uses(connection, tops[name], user)] if user else []
 

@@ -14,7 +14,7 @@ import libvirt
 
 from corolistener.core.protocol.events import AddressesSeen, Event
 from corolistener.effects.vm.connections import AGENTS_MOST, Domain, Fault, plainly
-from corolistener.effects.vm.inspection import find
+from corolistener.effects.vm.inspection import find, texts_of
 from corolistener.host.threads import detached
 from corolistener.host.vm_addresses import usable
 from corolistener.ids import VmName
@@ -92,7 +92,7 @@ def _written(uri: str, names: Collection[VmName]) -> dict[VmName, tuple[str, ...
 
 
 def _of(domain: Domain) -> tuple[str, ...] | None:
-    live, written = (ElementTree.fromstring(domain.XMLDesc(flags)) for flags in (0, libvirt.VIR_DOMAIN_XML_INACTIVE))
+    live, written = map(ElementTree.fromstring, texts_of(domain))
     told = usable(word for top in (live, written) for word in top.findtext(f"metadata/{{{PING}}}ping", "").split())
     if told or live.find(AGENT) is None:
         return told
@@ -103,7 +103,7 @@ def _answer(uri: str, name: VmName) -> tuple[str, ...]:
     """Ask a VM's agent for its addresses. Blocks for as long as the agent hangs."""
     with contextlib.closing(libvirt.open(uri)) as connection:
         domain = connection.lookupByName(name)
-        live = ElementTree.fromstring(domain.XMLDesc(0))
+        live = ElementTree.fromstring(texts_of(domain).live)
         return of_agent(live, domain.interfaceAddresses(libvirt.VIR_DOMAIN_INTERFACE_ADDRESSES_SRC_AGENT))
 
 

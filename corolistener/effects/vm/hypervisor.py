@@ -33,7 +33,7 @@ from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import BackgroundTasks, CallsInFlight, VmAction, heard, name_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, survey
-from corolistener.effects.vm.jobs import JobFiles
+from corolistener.effects.vm.jobs import JobFiles, locked_texts
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.settings import VmSettings
@@ -406,7 +406,8 @@ class Hypervisor:
 
     def _is_locked(self, name: VmName) -> bool:
         """Return whether libvirt has a reason not to answer about this VM."""
-        return self._stranded(name) or self._flights.starting(name) or name in self._ends.reverting
+        busy = name in self._ends.reverting or locked_texts(name) is not None
+        return busy or self._stranded(name) or self._flights.starting(name)
 
     def _followed(self, inspected: Inspection) -> Inspection:
         return reverts.followed(inspected, self._sights.get(inspected.name), inspected.name in self._ends.reverting)

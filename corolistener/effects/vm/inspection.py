@@ -111,6 +111,11 @@ def find(connection: Connection, name: VmName) -> Domain | None:
         raise
 
 
+def texts_of(domain: Domain) -> jobs.Texts:
+    """Return the XML of a domain, without waiting for a long job."""
+    return jobs.locked_texts(domain.name()) or jobs.Texts(domain.XMLDesc(0), domain.XMLDesc(DEFINITION))
+
+
 def look(lines: Lines, rules: Rules, name: VmName, was: Inspection | None = None) -> Inspection | None:
     """Return the current state of one VM, or None if libvirt has no VM with this name. `was` only saves work."""
     if name in rules.driver.hosts:
@@ -125,6 +130,8 @@ def look(lines: Lines, rules: Rules, name: VmName, was: Inspection | None = None
             except libvirt.libvirtError as error:
                 if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
                     continue  # the domain disappeared during the read
+                if code(error) == libvirt.VIR_ERR_OPERATION_TIMEOUT and jobs.locked_texts(name):
+                    continue  # the job began during the read
                 raise
             after = find(connection, name)
             if after is not None and (max(after.ID(), -1), after.UUIDString()) == (inspected.id, inspected.uuid):
@@ -155,7 +162,7 @@ def _uncopied(written: Content, live: Content, rules: Rules) -> str:
 
 def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = None) -> Inspection:
     """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
-    now, secure = domain.XMLDesc(0), domain.XMLDesc(DEFINITION)
+    now, secure = texts_of(domain)
     job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
     active, state, reason, number = rules.driver.standing(domain)
     meaning = meaning_of(state, reason)

@@ -7,22 +7,31 @@ keeps each job in the instance's status file, from which it recovers after a res
 import re
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
-from corolistener.effects.vm.states.meanings import Job, job_named
+from corolistener.effects.vm.states.meanings import LOCKING, Job, job_named
 from corolistener.ids import VmName
 
 STATUS = "/run/libvirt/qemu"
+DEFINITIONS = "/etc/libvirt/qemu"
 JOB = re.compile(r"<job [^<>]*async='(?!none)([^'<]+)'")
 BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
 HEAD = re.compile(r"<domstatus [^<>]*reason='(?P<reason>[^']*)' pid='(?P<pid>[0-9]+)'")
 DISK = "disk "
 
 
+class Texts(NamedTuple):
+    """The XML of a VM's instance, and of its definition."""
+
+    live: str
+    written: str
+
+
 def _status(name: str) -> str:
     try:
-        return Path(STATUS, f"{name}.xml").read_text(errors="replace")
+        return Path(STATUS, f"{name}.xml").read_text(encoding="utf-8", errors="replace")
     except OSError:
         return ""
 
@@ -47,6 +56,8 @@ def _operation(job: str, status: str) -> str:
             return "SNAPSHOT_REVERT"
         if job == "start" and b"-loadvm" in _arguments(head["pid"]):
             return "SNAPSHOT_REVERT"
+        if job == "start" and b"-incoming" in _arguments(head["pid"]):
+            return "RESTORE"
     return job.upper().replace(" ", "_")
 
 
@@ -55,6 +66,19 @@ def _arguments(pid: str) -> list[bytes]:
         return Path("/proc", pid, "cmdline").read_bytes().split(b"\0")
     except OSError:
         return []
+
+
+def locked_texts(name: str) -> Texts | None:
+    """Return the VM's XML from libvirt's files, if a job may keep libvirt from answering. Otherwise return None."""
+    status, tag, rest = _status(name).partition("<domain ")
+    found = JOB.search(status)
+    if found is None or _operation(found[1], status) not in LOCKING:
+        return None
+    try:
+        written = Path(DEFINITIONS, f"{name}.xml").read_text(encoding="utf-8")
+    except OSError:
+        return None  # a transient VM
+    return Texts(tag + rest.rpartition("</domstatus>")[0], written)
 
 
 def job_of(name: str) -> str:

@@ -127,6 +127,8 @@ JOBS = {
     "BACKUP": Job.BACKUP,
 }
 """VIR_DOMAIN_JOB_OPERATION_<name>. None: the state of the instance says all. Block jobs of all types have one meaning."""
+LOCKING = ("RESTORE", "SAVE", "DUMP", "SNAPSHOT", "SNAPSHOT_REVERT")
+"""The jobs during which libvirt 11 may answer no request for the VM's XML."""
 
 
 def _number(name: str) -> int | None:
