@@ -36,9 +36,9 @@ from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, lo
 from corolistener.effects.vm.jobs import JobFiles, locked_texts
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
+from corolistener.effects.vm.reports import reverts
+from corolistener.effects.vm.reports.sights import Announced, same_instance, suspended_in, written_paths
 from corolistener.effects.vm.settings import VmSettings
-from corolistener.effects.vm.sights import Announced, same_instance, suspended_in, written_paths
-from corolistener.effects.vm.states import reverts
 from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
 from corolistener.errors import EffectError

@@ -20,8 +20,8 @@ from corolistener.effects.vm.belongings.local_files import is_local
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code
 from corolistener.effects.vm.domain_xml import Content, astray, canonical, content, digest, fingerprint, writable
 from corolistener.effects.vm.drivers.qemu import Qemu
+from corolistener.effects.vm.meanings import GONE, Job, Meaning, meaning_of
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
-from corolistener.effects.vm.states.meanings import GONE, Job, Meaning, meaning_of
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
 from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
@@ -78,7 +78,7 @@ class Inspection:
     - `saved`: the generation in the label of the VM's saved memory image, or 0 if there is no image or no label.
     - `job`: the long job that libvirt runs for the instance, or "".
     - `labelled`: True if the label was written on this instance. A migration, a restore or a revert brings an earlier one.
-    - `reverting`: True while a revert loads the instance (states/reverts).
+    - `reverting`: True while a revert loads the instance (reports/reverts).
     """
 
     name: VmName

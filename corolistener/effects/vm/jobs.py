@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
-from corolistener.effects.vm.states.meanings import LOCKING, Job, job_named
+from corolistener.effects.vm.meanings import LOCKING, Job, job_named
 from corolistener.ids import VmName
 
 STATUS = "/run/libvirt/qemu"

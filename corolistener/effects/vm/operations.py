@@ -34,6 +34,7 @@ from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
+from corolistener.effects.vm.meanings import Meaning, meaning_of
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.starting import (
     Text,
@@ -47,7 +48,6 @@ from corolistener.effects.vm.starting import (
     with_consoles,
     with_free_ports,
 )
-from corolistener.effects.vm.states.meanings import Meaning, meaning_of
 from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 import libvirt
 
-from corolistener.effects.vm.states.meanings import Meaning, is_wilful
+from corolistener.effects.vm.meanings import Meaning, is_wilful
 from corolistener.ids import VmName
 
 STOPPED_S = 10.0

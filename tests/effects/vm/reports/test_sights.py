@@ -4,7 +4,7 @@ import asyncio
 
 import libvirt
 
-from .stages import RUNNING, Libvirt, eventually, opened
+from ..stages import RUNNING, Libvirt, eventually, opened
 
 
 def test_a_look_from_before_the_end_does_not_lose_its_cause(pretended: Libvirt) -> None:

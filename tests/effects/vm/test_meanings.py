@@ -8,7 +8,7 @@ import libvirt
 import pytest
 
 from corolistener.core.model.reports import VmState
-from corolistener.effects.vm.states.meanings import JOBS, STATES, STOPS, is_wilful, job_named, meaning_of
+from corolistener.effects.vm.meanings import JOBS, STATES, STOPS, is_wilful, job_named, meaning_of
 
 API = Path("/usr/share/libvirt/api/libvirt-api.xml")
 SINCE = {"VIR_DOMAIN_PAUSED_API_ERROR": 9_002_000}

@@ -9,7 +9,7 @@ from dataclasses import replace
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.effects.vm import jobs
 from corolistener.effects.vm.inspection import Inspection
-from corolistener.effects.vm.states.meanings import Job
+from corolistener.effects.vm.meanings import Job
 
 
 def followed(now: Inspection, was: Inspection | None, announced: bool) -> Inspection:

@@ -1,1 +1,0 @@
-"""What the states and jobs of libvirt mean to the cluster. Nothing here calls libvirt."""
