@@ -466,7 +466,8 @@ class Node:
 
     def _measured(self) -> None:
         """Update the core's configuration after the hypervisor has reported a change in this node's capacity."""
-        self._configure(self.core.files().own)
+        self.config = self._config(self.config.me, self.core.files().own)
+        self.take([events.Configured(self.config, False)])
 
     def _configure(self, cluster: Cluster, reloaded: bool = False) -> None:
         self.config = self._config(self.config.me, cluster)
