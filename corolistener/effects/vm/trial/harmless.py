@@ -15,6 +15,8 @@ OMITTED_DEVICES = (
     "tpm/backend[@type='passthrough']/..",
     "disk[@type='nvme']",
     "disk[@type='vhostvdpa']",
+    # This volume is a directory, for which no block device can stand in.
+    "disk[@type='volume']/driver[@type='fat']/..",
 )
 
 
@@ -24,7 +26,7 @@ def harmless(text: bytes) -> str:
     for devices in top.iterfind("devices"):
         for path in OMITTED_DEVICES:
             _remove(devices, path)
-    _remove(top, "numatune/memory[@placement='auto']/..")  # libvirt asks numad only in a real start, and would miss its advice
+    _without_numad(top)
     for volume in top.iterfind("devices//*[@type='volume']"):
         _without_pool(volume)
     for variables in top.iterfind("os/nvram"):
@@ -35,6 +37,13 @@ def harmless(text: bytes) -> str:
 def _remove(parent: Element, path: str) -> None:
     for child in parent.findall(path):
         parent.remove(child)
+
+
+def _without_numad(top: Element) -> None:
+    """libvirt asks numad only in a real start, and would refuse the trial for the lack of its advice."""
+    _remove(top, "numatune/memory[@placement='auto']/..")
+    for processors in top.iterfind("vcpu[@placement='auto']"):
+        processors.set("placement", "static")
 
 
 def _without_pool(volume: Element) -> None:

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 from pathlib import Path
 
 import pytest
@@ -56,6 +57,16 @@ def test_a_missing_virtiofsd_is_found(qemu):
     assert tried(qemu, xml) == ""
     qemu.libvirtd.node.run(["mount", "-t", "tmpfs", "none", "/usr/share/qemu/vhost-user"])
     assert "virtiofsd" in tried(qemu, xml)
+
+
+def test_automatic_numa_placement_needs_only_numad(qemu):
+    xml = re.sub("<vcpu.*</vcpu>", "", having("")).replace("<devices>", "<vcpu placement='auto'>1</vcpu><devices>")
+    assert tried(qemu, xml) == ("" if shutil.which("numad") else "numad is not installed")
+
+
+def test_a_directory_in_a_pool_is_not_refused(qemu):
+    disk = "<disk type='volume'><driver type='fat'/><source pool='a' volume='b'/><target dev='vdb'/><readonly/></disk>"
+    assert tried(qemu, having(disk)) == ""
 
 
 def test_the_script_of_an_interface_is_not_run(qemu):
