@@ -17,7 +17,8 @@ from corolistener.ids import NodeId, VmName
 VMS = 100
 REST_S = 120.0
 INSTALL = """virt-install --name NAME --virt-type qemu --memory 256 --import --osinfo debian11 --boot uefi --tpm default
-    --disk /var/lib/shared/NAME.img --network bridge=vmbr0 --graphics vnc --print-xml"""
+    --disk none --network bridge=vmbr0 --graphics vnc --print-xml"""
+DISK = "<disk type='file'><source file='/var/lib/shared/NAME.img'/><target dev='vda'/></disk>"
 NOTE = "Trial starts: the processor time of the effect, libvirtd and QEMU. The VMs are from virt-install, with UEFI and TPM."
 
 
@@ -25,9 +26,8 @@ def figures(quick: bool) -> Iterator[Figure]:
     """Measure one trial of every definition, and the repetitions that follow."""
     with Cluster(nodes=1, hypervisor=True, hook=False) as cluster:
         cluster.start_hypervisors()
-        cluster.storage.create_image("NAME")
         node = cluster.node(1)
-        node.hypervisor.define("NAME", node.run(INSTALL.split()).stdout)
+        node.hypervisor.define("NAME", node.run(INSTALL.split()).stdout.replace("<devices>", f"<devices>{DISK}"))
         first_s, percent = asyncio.run(_measure(node, node.run(["virsh", "dumpxml", "NAME"]).stdout, quick))
     yield Figure(f"trial starts of {VMS} VMs: CPU after a change of packages", "s", (first_s,), note=NOTE)
     yield Figure(f"trial starts of {VMS} VMs: CPU at rest", "% of a core", (percent,), note=NOTE, median=1)
