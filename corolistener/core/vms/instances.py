@@ -182,8 +182,9 @@ class Instances:
             instance = self.vms[each.vm.name]
             if first and each.ending:
                 instance.former = Instant(now + SHUT_DOWN_MS)
-            if connected:  # a daemon resumes only instances with a label
-                instance.unsure = each.state is VmState.SUSPENDED and (bool(each.generation) or each.pause is Pause.NODE)
+            if connected:  # a daemon resumes only instances with a label, or from a revert
+                resumable = bool(each.generation) or each.pause is Pause.NODE or each.reverted
+                instance.unsure = each.state is VmState.SUSPENDED and resumable
                 instance.expected = False
 
     def seen(

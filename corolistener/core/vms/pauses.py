@@ -47,7 +47,7 @@ def noticed(
         instance.pause, instance.woken = Pause.OTHER, False
         instance.ours = instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures > 0)
         return
-    instance.pause = _reported(instance, observed)
+    instance.pause = _reported(instance, observed, had, steady)
     if instance.pause is Pause.CALL and _users(instance, was, had, steady and seen):
         instance.pause = Pause.USER
         instance.pause_unreported = had is not Pause.USER
@@ -57,9 +57,10 @@ def noticed(
         _trouble(instance, now, timing)
 
 
-def _reported(instance: Instance, observed: ObservedInstance) -> Pause:
-    """Return the reported cause. If a reverted instance is paused, and not by this node, its user has asked for that."""
-    if observed.reverted and observed.pause is Pause.CALL and not instance.ours:
+def _reported(instance: Instance, observed: ObservedInstance, had: Pause, steady: bool) -> Pause:
+    """Return the reported cause. The new pause of a reverted instance is its user's, unless a daemon may have asked for it."""
+    new = observed.pause is Pause.CALL and had is not Pause.CALL
+    if observed.reverted and new and steady and not (instance.ours or instance.unsure):
         return Pause.USER
     return observed.pause
 
