@@ -2,6 +2,7 @@
 
 import fcntl
 
+from corolistener.core.vms.instance import STARTS_MOST
 from lab.hypervisor import domain_xml
 from lab.stories import noted
 from lab.vm_stories import vms
@@ -20,6 +21,7 @@ def test_the_vm_comes_back_when_the_overlay_is_no_longer_locked(machine_can):
         with (storage.directory / "web.img.TRANSIENT-web").open("rb") as overlay:
             fcntl.lockf(overlay, fcntl.LOCK_SH, 1, 100)  # as QEMU does
             node.power_on(start=True)
-            wait_for(lambda: "already exists" in "".join(noted(node, "vm-failed")), "libvirt refuses the start")
+            wait_for(lambda: len(noted(node, "vm-failed")) >= STARTS_MOST, "the start fails again and again")
         made.runs_on("web", node)
+        assert not noted(node, "vm-given-up")
         assert storage.counts("web").starts == 0, "the image itself is unchanged"

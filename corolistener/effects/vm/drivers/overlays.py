@@ -8,16 +8,27 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.effects.vm.connections import Connection
+from corolistener.effects.vm.connections import Connection, Fault
 
 
 def discard_stale(connection: Connection, xml: str) -> None:
-    """Call this only before a start. An overlay stays while a QEMU has locked it. After a failure, the start names the file."""
+    """Call this only before a start. Raises Fault while an overlay is locked. The start reports any other failure.
+
+    The fault counts as the lock of an image. libvirt's own refusal would not, so the node would give the VM up.
+    """
     with contextlib.suppress(libvirt.libvirtError):
         for path in _overlays(connection, xml):
-            with contextlib.suppress(OSError), open(path, "r+b") as overlay:
-                fcntl.lockf(overlay, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                os.unlink(path)
+            with contextlib.suppress(OSError):
+                _discard(path)
+
+
+def _discard(path: str) -> None:
+    with open(path, "r+b") as overlay:
+        try:
+            fcntl.lockf(overlay, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except (BlockingIOError, PermissionError):
+            raise Fault(f"the overlay {path} is still locked", libvirt.VIR_ERR_RESOURCE_BUSY) from None
+        os.unlink(path)
 
 
 def _overlays(connection: Connection, xml: str) -> Iterator[str]:
