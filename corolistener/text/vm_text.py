@@ -231,7 +231,10 @@ def local_network(found: LocalNetwork, names: dict[int, str]) -> str:
     if found["together"]:
         return f"{network(found, names)}, so routes and forwarded ports do not follow {vms} to another node: {USE_BRIDGE}"
     words = shlex.join(found["vms"]) if few else "NAME..."
-    remedy = f"`corolistener vm set {words} --together GROUP`, or {USE_BRIDGE}"
+    arguments = f"{words} --together GROUP"
+    if any(name.startswith("-") for name in found["vms"]):
+        arguments = f"--together GROUP -- {words}"
+    remedy = f"`corolistener vm set {arguments}`, or {USE_BRIDGE}"
     return f"{network(found, names)}, so it connects {vms} only while they share a node: {remedy}"
 
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 from corolistener.core.model.vm import Network
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
-from corolistener.text import tolerance
+from corolistener.text import tolerance, vm_text
 from corolistener.wire.control.layout import layout_frame
 
 LAN = "network lan"
@@ -62,3 +62,8 @@ def test_the_devices_are_the_public_link_even_if_libvirt_answers_late() -> None:
     report(teller, Network(LAN, ("eth1",)), Network(LAN, ("eth1",)))
     assert core(teller, 2).state.uplink.dead
     assert [each["why"] for each in plan(teller)["gaps"]] == ["link-dead"]
+
+
+def test_the_remedy_takes_no_name_for_an_option() -> None:
+    found = {"need": LAN, "local": "nat", "nodes": [1], "count": 2, "vms": ["-a", "b c"], "together": False}
+    assert "`corolistener vm set --together GROUP -- -a 'b c'`" in vm_text.local_network(found, {})
