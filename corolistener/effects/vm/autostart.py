@@ -5,6 +5,7 @@ The first daemon of a boot lists them in a file. Each leaves that list when it i
 
 import asyncio
 import contextlib
+import socket
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -16,6 +17,7 @@ import libvirt
 from corolistener.core.model.vm import Capacity
 from corolistener.effects.vm.connections import Connection, Fault, Lines, code, plainly, words
 from corolistener.effects.vm.settings import VmSettings
+from corolistener.effects.vm.storage_watch import MONITOR_PORTS
 from corolistener.effects.vm.storages import Disk, storage_of
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.host import files
@@ -27,6 +29,9 @@ CALM_S = 60
 """The time between two attempts while this node lacks something that VMs need, and otherwise. libvirt logs each failure."""
 ATTEMPTS_MOST = 4
 """A mount can hang for minutes, and takes one of libvirtd's 20 workers meanwhile."""
+PORTS = {"iscsi": ("3260",), "iscsi-direct": ("3260",), "rbd": MONITOR_PORTS, "gluster": ("24007",)}
+"""The types of pools that libvirt keeps locked while it waits for their server, with the default ports."""
+CONNECT_S = 3
 UNDEFINED = (libvirt.VIR_ERR_NO_STORAGE_POOL, libvirt.VIR_ERR_NO_NETWORK)
 
 
@@ -178,9 +183,27 @@ def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str]) -> Attempt:
 
 
 def _awaited_storage(xml: str, unreached: list[str]) -> str | None:
-    """libvirt locks a pool while it reads the directory. On a share that hangs, all questions about the pool would hang too."""
+    """Return the share or server on which a start would hang. Blocks.
+
+    libvirt locks the pool meanwhile. All questions about the pool would hang too, and the node would count libvirt as lost.
+    """
     top = ElementTree.fromstring(xml)
+    if ports := PORTS.get(top.get("type", "")):
+        hosts = top.findall("source/host")
+        if any(_accepts(each, ports) for each in hosts):
+            return None
+        return ", ".join(each.attrib["name"] for each in hosts)
     if top.get("type") != "dir":
         return None
     shares = [each for each in unreached if each.startswith("/")]
     return storage_of(Disk("", "dir", top.findtext("target/path", "")), shares, {})
+
+
+def _accepts(host: ElementTree.Element, ports: tuple[str, ...]) -> bool:
+    """Return whether a pool's <host> accepts a connection at one of its addresses. Blocks."""
+    if "port" in host.attrib:
+        ports = (host.attrib["port"],)
+    for port in ports:
+        with contextlib.suppress(OSError, ValueError), socket.create_connection((host.attrib["name"], int(port)), CONNECT_S):
+            return True
+    return False
