@@ -160,6 +160,7 @@ class StorageWatch:
         self._slow: set[str] = set()
         self._full: set[str] = set()
         self._news = asyncio.Event()
+        self._asked = asyncio.Event()
         self.pools: Mapping[str, str] = {}
         self.rows: Mapping[str, Placed] = {}
 
@@ -171,6 +172,10 @@ class StorageWatch:
         """Return the storages that this node reaches. `active` lists the active pools. A path counts after its first test."""
         declared = self._settings.shared_storage
         paths = {each for each in declared if each.startswith("/")}
+        # A pool on a mount point is active even without its share.
+        paths |= {each for each in declared if each in active and self.pools.get(each, "").startswith("/")}
+        self._asked.set()
+        self._asked.clear()
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(FIRST_S):
                 while paths - self._found.keys():
@@ -202,7 +207,11 @@ class StorageWatch:
                     if why is not None:
                         mount.tested(why, worker.mounted_at)
                     last = why
-                await asyncio.sleep(EVERY_S)
+                    await asyncio.sleep(EVERY_S)
+                else:
+                    with contextlib.suppress(TimeoutError):
+                        async with asyncio.timeout(EVERY_S):
+                            await self._asked.wait()  # `reached` awaits the first test of a pool whose path is new
 
     def _record(self, storage: str, why: str) -> None:
         why = printable(why)[:WHY_MOST]

@@ -217,24 +217,24 @@ def test_what_the_node_has(stage: Libvirt) -> None:
 
 
 def test_storages_that_are_reached(tmp_path_factory: pytest.TempPathFactory) -> None:
+    """default-pool is active, but its directory is missing."""
     there = str(tmp_path_factory.mktemp("there"))
-    declared = (there, there + "/not", "pool:default-pool", "pool:nowhere", "rbd:vms", "iscsi")
+    declared = (there, there + "/not", "pool:default-pool", "pool:there", "pool:nowhere", "rbd:vms", "iscsi")
     stages: Iterator[Pretended] = clean(Pretended(shared_storage=declared, max_per_node=3, reserved_memory_percent=7))  # type: ignore[assignment]
 
     async def story(stage: Pretended) -> None:
+        pool = stage.hand.storagePoolCreateXML(
+            f"<pool type='dir'><name>there</name><target><path>{there}</path></target></pool>"
+        )
         async with opened(stage):
             await eventually(lambda: stage.told.capacities)
             capacity = stage.told.capacities[0]
             assert capacity is not None
-            assert capacity.storages == {there, "pool:default-pool", "rbd:vms", "iscsi"}
+            assert capacity.storages == {there, "pool:there", "rbd:vms", "iscsi"}
             assert (capacity.vm_limit, capacity.reserved_memory_percent) == (3, 7)
-            pool = stage.hand.storagePoolLookupByName("default-pool")
             pool.destroy()
-            try:
-                await eventually(lambda: len(stage.told.capacities) > 1, "libvirt tells of pools")
-                assert stage.told.capacities[-1].storages == {there, "rbd:vms", "iscsi"}
-            finally:
-                pool.create(0)
+            await eventually(lambda: len(stage.told.capacities) > 1, "libvirt tells of pools")
+            assert stage.told.capacities[-1].storages == {there, "rbd:vms", "iscsi"}
 
     for stage in stages:
         asyncio.run(story(stage))
