@@ -113,7 +113,7 @@ def choose(
     there = occupied(s, vms.keys())
     planned = planner.plan(nodes, there, [vms[name] for name in sorted(vms)])
     if planned.owed and not sure:
-        planned = _with_last_attempts(planned, nodes, there, () if live else with_instance(s, rows))
+        planned = _with_last_attempts(planned, nodes, there, _stopped(s, rows, live))
     return Plan(planned.placements, (*planned.owed, *bound))
 
 
@@ -124,6 +124,11 @@ def _with_last_attempts(planned: Plan, nodes: list[Capacity], there: list[Placem
     willing = [_despite_trials(each, stopped) for each in nodes]
     last = planner.plan(willing, [*there, *planned.placements], [each.vm for each in planned.owed])
     return Plan((*planned.placements, *last.placements), last.owed)
+
+
+def _stopped(s: LedgerScope, rows: Iterable[Placed], live: bool) -> set[VmName]:
+    """Return the VMs whose instance the move would end. A drain also restarts a VM whose storage hangs."""
+    return with_instance(s, (row for row in rows if not (live and _would_migrate(s, row))))
 
 
 def with_instance(s: LedgerScope, rows: Iterable[Placed]) -> set[VmName]:
@@ -153,13 +158,17 @@ def immovable(s: LedgerScope, row: Placed) -> str:
     return report.immovable
 
 
+def _would_migrate(s: LedgerScope, row: Placed) -> bool:
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    return report is not None and report.state is VmState.RUNNING and not storage.hangs(s, row)
+
+
 def leaving(s: LedgerScope, row: Placed) -> Vm:
     """Return the VM with the requirements of a live migration, which differ from those of a start.
 
     A VM that is not running, or whose storage hangs, is returned unchanged: it is started on the destination, not migrated.
     """
-    report = member_reports.report_of(s, row.vm.name, row.node)
-    if report is None or report.state is not VmState.RUNNING or storage.hangs(s, row):
+    if not _would_migrate(s, row):
         return row.vm
     # Ignore CPU features that the VM's current node reports as missing. The VM runs on that node, so the report is wrong:
     # libvirt cannot detect these features reliably.

@@ -49,6 +49,12 @@ def test_a_running_vm_is_not_stopped_for_a_node_that_refuses():
     assert after(teller, "order n1 move web n2") == (N2, "running")
 
 
+def test_a_drain_does_not_kill_a_vm_for_a_node_that_refuses():
+    teller = refusing(N1, N2)
+    teller.play(["fault storage-hangs n3 writing", "advance 100s", "order n1 maintenance n3 drain", "advance 10s"])
+    assert (status(teller)["node"], status(teller)["to"]) == (N3, None)
+
+
 def test_a_trial_that_never_ends_delays_no_failover():
     teller = refusing()
     vms = teller.w.daemons[N1].config.vms
