@@ -1,6 +1,6 @@
 """Finds which resources required by VMs are missing in libvirt: networks, filters, secrets, CPUs, machine types, drivers.
 
-A trial start (effects/vm/trial) judges the needs `secret-for`, and with QEMU `machine`. Definitions still list them, for the
+With QEMU, a trial start (effects/vm/trial) judges the needs `secret-for` and `machine`. Definitions still list them, for the
 members of earlier releases.
 """
 
@@ -17,6 +17,7 @@ from corolistener.effects.vm.connections import Connection, code
 
 PLAIN = ("486", "-vme", "-pse")
 """A minimal CPU model that every x86 node supports. To test one CPU feature, we add the feature to this model."""
+USAGES = {"ceph": libvirt.VIR_SECRET_USAGE_TYPE_CEPH, "iscsi": libvirt.VIR_SECRET_USAGE_TYPE_ISCSI}
 SECRETS = Path("/etc/libvirt/secrets")
 MODELS = "host/secmodel/model"
 
@@ -32,10 +33,8 @@ def unknown(connection: Connection, needs: Iterable[str]) -> frozenset[str]:
             missing.add(need)
         if kind == "cpu-feature" and not _compatible(connection, *PLAIN, f"+{name}") and _compatible(connection, *PLAIN):
             missing.add(need)
-        if kind == "machine" and connection.getType() != "QEMU":
-            machines = _machines(connection)
-            if machines and name not in machines:
-                missing.add(need)
+        if kind in ("secret-for", "machine") and connection.getType() != "QEMU" and not _has(connection, kind, name):
+            missing.add(need)
     return frozenset(missing)
 
 
@@ -44,6 +43,9 @@ def _has(connection: Connection, kind: str, name: str) -> bool:
 
     Also returns False if the responsible driver or daemon (virtnetworkd) is missing, because a VM could not start then either.
     """
+    if kind == "machine":
+        machines = _machines(connection)
+        return not machines or name in machines
     try:
         if kind == "network":
             return bool(connection.networkLookupByName(name).isActive())
@@ -53,6 +55,9 @@ def _has(connection: Connection, kind: str, name: str) -> bool:
             return _has_value(connection.secretLookupByUUIDString(name))
         if kind == "security-driver":
             return name in [each.text for each in ElementTree.fromstring(connection.getCapabilities()).iterfind(MODELS)]
+        if kind == "secret-for":
+            usage, _, what = name.partition(" ")
+            return usage not in USAGES or _has_value(connection.secretLookupByUsage(USAGES[usage], what))
         connection.nwfilterLookupByName(name)
     except libvirt.libvirtError:
         return False

@@ -76,6 +76,15 @@ def test_thousands_of_needs_cost_few_threads(pretended: Pretended, monkeypatch: 
     asyncio.run(story())
 
 
+def test_a_hypervisor_without_trial_starts_misses_a_secret(pretended: Pretended) -> None:
+    async def story() -> None:
+        async with opened(pretended):
+            pretended.effect_.need(frozenset({"secret-for ceph key"}))
+            await eventually(lambda: lacks(pretended) == {"secret-for ceph key"}, lambda: lacks(pretended))
+
+    asyncio.run(story())
+
+
 def test_a_network_or_a_cpu_is_missing(qemu: Qemu) -> None:
     async def story() -> None:
         async with opened(qemu):
