@@ -10,7 +10,7 @@ from functools import partial
 from corolistener.core.model.needs import bounded
 from corolistener.core.model.vm import Capacity
 from corolistener.effects.vm.connections import Lines, within
-from corolistener.effects.vm.devices.networks import networks_for, without_device
+from corolistener.effects.vm.devices.networks import Networks, without_device
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.needs import ON_DISK, on_disk
 from corolistener.effects.vm.needs_of_libvirt import unknown
@@ -27,6 +27,7 @@ class Room:
     def __init__(self, settings: VmSettings, me: NodeId, driver: Qemu) -> None:
         self._settings, self._me, self._driver = settings, me, driver
         self._told: Capacity | None = None
+        self._networks = Networks()
         self._probes: dict[str, asyncio.Task[frozenset[str]]] = {}
         self.needs: frozenset[str] = frozenset()
         """The resources that the VMs in the ledger need from a node, such as bridges (core/model/needs)."""
@@ -54,7 +55,7 @@ class Room:
             return memory_kib, int(info[2]), missing
 
         memory_kib, cpus, missing = await within(ASK_S, ask)
-        networks = await within(ASK_S, partial(networks_for, lines, needs))
+        networks = await self._networks.measure(lines, needs, ASK_S)
         missing = missing.union(without_device(networks))
         local = [each for each in needs if each.startswith(ON_DISK)]
         there = await self._find(local, _place, on_disk)

@@ -15,6 +15,7 @@ CARD = "<interface type='{kind}'><source {kind}='{name}'/><model type='e1000'/><
 BRIDGED = "<forward mode='bridge'/><bridge name='guests'/>"
 ISOLATED = "<bridge name='virbr0'/>"
 NAT = f"<forward/>{ISOLATED}<dns enable='no'/><ip address='192.168.122.1' prefix='24'/>"
+HANGING_HOOK = "#!/bin/sh\n: >/run/hooked\nsleep 300\n"
 TIMERS = {"token": 3000, "coefficient": 0}
 
 pytestmark = pytest.mark.usefixtures("machine_can")
@@ -100,3 +101,22 @@ def test_a_network_that_ends_at_the_host_is_named() -> None:
         start(made, n3, "old", "bridge", "virbr0")
         shown(n1, "old", "bridge virbr0 ends at the host (NAT on n3)")
         shown(n1, "app", "network lan uses virbr0 on n1")
+
+
+def test_a_network_whose_start_hangs_keeps_no_other_vm_down() -> None:
+    def hooked(cluster: Cluster) -> None:
+        wired(cluster)
+        hook = cluster.node(1).path("/etc/libvirt/hooks/network")
+        hook.parent.mkdir(exist_ok=True)
+        hook.write_text(HANGING_HOOK)
+        hook.chmod(0o755)
+
+    with vms(2, before=hooked, timers=TIMERS) as made:
+        n1, n2 = made.cluster.nodes
+        n1.path("/tmp/lan.xml").write_text("<network><name>lan</name></network>")
+        n1.popen(["virsh", "net-create", "/tmp/lan.xml"])
+        wait_for(n1.path("/run/hooked").exists, "the hook runs")
+        start(made, n2, "web", "bridge", "guests")
+        wait_for(lambda: "not-known-yet" not in n2.cli("plan", "--lose", "n2", "--json", check=False).stdout, "n1 answers", 60)
+        n2.cli("vm", "migrate", "web")
+        made.runs_on("web", n1)

@@ -1,7 +1,9 @@
 """Asks libvirt what its networks are on this node: other names for bridges or cards, or networks that end at the host."""
 
+import asyncio
 import contextlib
 from collections.abc import Collection, Iterable
+from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -12,6 +14,7 @@ from corolistener.effects.vm.connections import Lines
 from corolistener.effects.vm.devices.ports import NET
 from corolistener.effects.vm.needs import on_disk
 from corolistener.host.local_node import GUEST_PORT
+from corolistener.host.threads import detached
 
 NETWORKS_MOST = 256
 """Maximum number of networks in a node's report."""
@@ -19,7 +22,29 @@ OWN_BRIDGE = ("nat", "route", "open", "isolated")
 """The modes in which libvirt makes a bridge of its own, without an uplink."""
 
 
-def networks_for(lines: Lines, needs: Collection[str]) -> tuple[Network, ...]:
+class Networks:
+    """Keeps libvirt's last answer about its networks.
+
+    libvirt lists no network while it starts one, and a hook or the firewall can delay that. VMs on the host's bridges can start
+    meanwhile, so the node must keep its capacity.
+    """
+
+    def __init__(self) -> None:
+        self._known: tuple[Network, ...] = ()
+        self._asking: asyncio.Task[None] | None = None
+
+    async def measure(self, lines: Lines, needs: Collection[str], wait_s: float) -> tuple[Network, ...]:
+        """Return the newest answer. A question that hangs is not repeated, because it keeps one of libvirt's workers."""
+        if self._asking is None or self._asking.done():
+            self._asking = asyncio.create_task(self._ask(lines, needs))
+            await asyncio.wait({self._asking}, timeout=wait_s)
+        return self._known
+
+    async def _ask(self, lines: Lines, needs: Collection[str]) -> None:
+        self._known = await detached(partial(_networks_for, lines, needs))
+
+
+def _networks_for(lines: Lines, needs: Collection[str]) -> tuple[Network, ...]:
     """Return the active networks that these needs of VMs name. Blocks."""
     if not any(each.startswith(("network ", "bridge ")) for each in needs):
         return ()
