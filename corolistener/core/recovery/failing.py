@@ -61,7 +61,16 @@ def _elsewhere(s: RecoveryScope, row: Placed, why: str, now: Instant) -> Placed 
     )
     if row.vm.name not in s.planning.retry_at:
         s.planning.retry_at[row.vm.name] = Instant(now + AGAIN_MS)
-    if now < s.planning.retry_at[row.vm.name]:
+    if not _fits_again(s, row) and now < s.planning.retry_at[row.vm.name]:
         return None
     del s.planning.retry_at[row.vm.name]
+    s.planning.unfit.pop(row.vm.name, None)
     return replace(row, generation=generation, tried=())
+
+
+def _fits_again(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether the VM's node has got something that it lacked during this back-off, such as an active pool."""
+    if inputs.fits(s, row.vm, row.node):
+        s.planning.unfit[row.vm.name] = row.generation
+        return False
+    return s.planning.unfit.get(row.vm.name) == row.generation

@@ -55,6 +55,8 @@ class Planning:
     """The inputs of the last plan, if it found no room for any lost VM."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)
     """When the master may retry a VM that could not be moved or kept running."""
+    unfit: dict[VmName, int] = field(default_factory=dict)
+    """For each VM that its node has given up, the generation in which that node lacked something for it."""
     spare_attempts: dict[VmName, int] = field(default_factory=dict)
     """For each VM of a new drain, how many failed moves are retried without a back-off."""
     failed_to: dict[VmName, set[NodeId]] = field(default_factory=dict)

@@ -128,3 +128,19 @@ def test_the_cpu_of_the_instance_counts_only_for_a_migration(home_lacks: bool) -
     assert choose(s, [row], [N3]).owed == ()
     refused = [each.refusals for each in choose(s, [row], [N3], live=True).owed]
     assert refused == ([] if home_lacks else [(Refusal(Obstacle.NEED, 2, "cpu-feature avx2"),)])
+
+
+def test_a_vm_that_was_given_up_starts_as_soon_as_its_node_has_the_pool():
+    teller = cluster("vm create web needs=pool:vms on n3", "settle")
+
+    def lack(node, *lacks):
+        vms = teller.w.daemons[node].config.vms
+        teller.w.configure(node, vms=replace(vms, capacity=replace(vms.capacity, lacks=frozenset(lacks))))
+
+    for node in (N1, N2, N3):
+        lack(node, "pool vms")
+    told = teller.play(["hang n3 vm-start-fails", "fault vm-crashes n3 web", "advance 20s", "works n3 vm-start-fails"])
+    assert "vm-given-up" in "".join(told)
+    lack(N3)
+    teller.play(["advance 3s"])
+    assert status(teller)["state"] == "running"
