@@ -66,10 +66,13 @@ def troubled(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 
 def _follow_stop(s: VmsScope, instance: Instance, row: Placed) -> None:
-    """Report a user's stop again, if the ledger records the start before it only now. A new start has a new generation."""
+    """Report a user's stop again, if the ledger records the start before it only now.
+
+    An operator's start has a new generation, unless this node reports that it may have an instance.
+    """
     stopped = s.instances.stopped_in
     run = row.vm.uuid, row.generation
-    if row.node != s.me or row.to or row.frozen:
+    if row.node != s.me or row.to or row.frozen or instance.there:
         stopped.pop(row.vm.name, None)
     elif instance.ended and not row.on:
         stopped[row.vm.name] = run

@@ -286,6 +286,7 @@ class Instances:
         """Mark the state of all instances as uncertain, because the hypervisor does not respond."""
         self.known = False
         self.unresumed.clear()
+        self.stopped_in.clear()
         self.turn += 1
         for instance in self.vms.values():
             instance.doubt = True
