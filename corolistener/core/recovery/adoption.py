@@ -252,7 +252,8 @@ def _outdated(row: Placed, node: NodeId, report: Report) -> bool:
     """Return whether the report may describe an earlier instance, whose definition is older than the row's."""
     if report.state is None:
         return origin.recorded(row.vm)
-    return 0 < report.generation < row.generation and origin.is_elsewhere(row.vm, node)
+    unlabelled = not report.generation and report.state is VmState.SUSPENDED
+    return (unlabelled or 0 < report.generation < row.generation) and origin.is_elsewhere(row.vm, node)
 
 
 def _freezes(draft: Draft, row: Placed, changed: Placed) -> None:

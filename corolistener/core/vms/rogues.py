@@ -8,6 +8,7 @@ from collections.abc import Iterable
 
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
+from corolistener.core.model import origin
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -145,6 +146,8 @@ def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
     """
     if not observed.reverted or (row := s.replica.ledger.row_of(observed.vm)) is None:
         return
+    if not s.instances.met and origin.is_elsewhere(row.vm, s.me):
+        return  # the revert is older than this process, and may be older than the VM's run on that node
     instance = s.instances.vms.setdefault(observed.vm.name, Instance(observed.vm))
     if instance.generation or instance.state is not VmState.SUSPENDED:
         instance.fresh = row.generation
