@@ -334,10 +334,15 @@ def _stays_still(meaning: Meaning, starting: bool) -> bool:
 
 
 def _unlabel(domain: Domain, by: str) -> None:
-    """Clear the label's attribute `suspended` if it equals `by`, so that a later pause is not attributed to the wrong cause."""
+    """Clear the label's attribute `suspended` if it equals `by`, so that a later pause is not attributed to the wrong cause.
+
+    The rest stays as it is: the void label from a snapshot must not become this instance's own.
+    """
+    attribute = f' suspended="{by}"'
     with contextlib.suppress(libvirt.libvirtError):
-        if f'suspended="{by}"' in domain.metadata(ELEMENT, domain_xml.COPY, LIVE):
-            _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
+        label = domain.metadata(ELEMENT, domain_xml.COPY, LIVE)
+        if attribute in label:
+            domain.setMetadata(ELEMENT, label.replace(attribute, ""), domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
 def _starts(reason: int) -> bool:

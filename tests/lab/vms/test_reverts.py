@@ -87,6 +87,25 @@ def test_every_kind_of_revert_on_another_node_and_in_a_later_generation(made):
     assert_ends(n2, "running")
 
 
+def test_a_short_outage_keeps_the_memory_of_an_old_snapshot_of_a_paused_vm(made):
+    n3 = made.node(3)
+    n3.hypervisor.virsh("suspend", "db")
+    wait_for(lambda: label(n3).get("suspended") == "user", "the label has the pause")
+    n3.hypervisor.virsh("snapshot-create-as", "db", "paused")
+    n3.cli("vm", "stop", "db", "--force")
+    n3.cli("vm", "start", "db", "--on", "n3")
+    with begin_revert(n3, "paused --running"):
+        made.cluster.cut()
+        wait_for(lambda: noted(n3, "lease-ended"), "the lease ends")
+        long_jobs.hurry(n3, "db")
+    processes = n3.hypervisor.processes()
+    wait_for(lambda: noted(n3, "vm-suspended"), "the node suspends it")
+    assert "suspended" not in label(n3)
+    made.cluster.heal()
+    assert_ends(n3, "running")
+    assert n3.hypervisor.processes() == processes
+
+
 def test_a_revert_outlives_the_daemon_and_its_vm_outlives_the_node(made):
     n1, _, n3 = made.on
     n3.cli("vm", "stop", "db", "--force")
