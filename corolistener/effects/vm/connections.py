@@ -27,9 +27,9 @@ KEEPALIVE_S, KEEPALIVES = 1, 4
 LINES_WARM = 8
 LINES_MOST = 32
 """Maximum size of the connection pool. libvirtd has only 20 workers for all clients, so more connections would not help."""
-AGENTS_MOST = 4
+AGENTS_MOST = 3
 """The number of guest agents that are asked for one purpose at a time. libvirt waits without a limit for an agent that hangs.
-Such a call keeps one of its workers, and a suspension must still find one."""
+Such a call keeps one of its workers, and a suspension must still find one, even if slow calls and reads hang too."""
 ALONE = "TEST"
 """The type name of libvirt's test hypervisor. This hypervisor runs inside our process, and all threads share one connection."""
 EVENTS = (
