@@ -69,3 +69,5 @@ DRILL_SINCE = 6
 """The first level that knows `DrillOrder`, `DrillEcho` and `DrillRequest` (core/drill)."""
 HOLD_SINCE = 7
 """The first level that waits for the hold of a node without a daemon (core/fencing/holds)."""
+REVERTS_SINCE = 7
+"""The first level that takes no origin from a suspended instance without a label (core/vms/rogues)."""

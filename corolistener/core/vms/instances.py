@@ -54,6 +54,8 @@ class Instances:
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
     """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
+    reverted_before: set[VmName] = field(default_factory=set)
+    """The unlabelled instances whose revert is older than this process. Only their VM's origin shows if they are current."""
     stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)
     """The UUID and generation of the VMs that are off here since their user stopped them (failures._follow_stop)."""
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
 from corolistener.core.model import origin
+from corolistener.core.model.levels import REVERTS_SINCE
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -135,6 +136,8 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
     """
     if unheard(s, instance, row):
         return row.generation if row is not None else 1
+    if instance.vm.name in s.instances.reverted_before and s.group.has_older(REVERTS_SINCE):
+        return 0
     here = row is not None and row.node == s.me and not row.frozen and row.generation == instance.fresh
     return instance.fresh if here else 0
 
@@ -145,9 +148,12 @@ def note_revert(s: VmsScope, observed: ObservedInstance) -> None:
     Later reports must not renew that, because another node may have run the VM meanwhile.
     """
     if not observed.reverted or (row := s.replica.ledger.row_of(observed.vm)) is None:
+        s.instances.reverted_before.discard(observed.vm.name)
         return
-    if not s.instances.met and origin.is_elsewhere(row.vm, s.me):
-        return  # the revert is older than this process, and may be older than the VM's run on that node
+    if not s.instances.met:
+        s.instances.reverted_before.add(observed.vm.name)
+        if origin.is_elsewhere(row.vm, s.me):
+            return  # the revert may be older than the VM's run on that node
     instance = s.instances.vms.setdefault(observed.vm.name, Instance(observed.vm))
     if instance.generation or instance.state is not VmState.SUSPENDED:
         instance.fresh = row.generation
