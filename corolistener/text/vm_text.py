@@ -210,7 +210,7 @@ def facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
 def _networks(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     for each in vm["networks"]:
         if each["local"]:
-            remedy = f"keep its VMs on one node with `corolistener vm set --together`, or {USE_BRIDGE}"
+            remedy = f"keep its VMs on one node with `corolistener vm set NAME ... --together GROUP`, or {USE_BRIDGE}"
             yield f"{network(each, names)}: {remedy}"
         elif each["devices"]:
             yield network(each, names)
@@ -231,10 +231,10 @@ def local_network(found: LocalNetwork, names: dict[int, str]) -> str:
     if found["together"]:
         return f"{network(found, names)}, so routes and forwarded ports do not follow {vms} to another node: {USE_BRIDGE}"
     words = shlex.join(found["vms"]) if few else "NAME..."
-    arguments = f"{words} --together GROUP"
+    command = f"`corolistener vm set {words} --together GROUP`"
     if any(name.startswith("-") for name in found["vms"]):
-        arguments = f"--together GROUP -- {words}"
-    remedy = f"`corolistener vm set {arguments}`, or {USE_BRIDGE}"
+        command = f"`corolistener vm set --together GROUP -- {words}`"
+    remedy = f"{command}, or {USE_BRIDGE}"
     return f"{network(found, names)}, so it connects {vms} only while they share a node: {remedy}"
 
 
