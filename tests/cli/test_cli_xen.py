@@ -17,7 +17,6 @@ PLAIN = "xen+tcp://{address}/system"
 def test_the_hook_is_libxls_and_must_be_there(tmp_path, monkeypatch):
     monkeypatch.setattr(vms, "HOOKS", str(tmp_path))
     monkeypatch.setattr(vms, "PROC", tmp_path)
-    monkeypatch.setattr(hooks, "VMMANAGER", str(tmp_path / "none"))
     assert [each.level for each in vms._hook(Found(XEN, None, None))] == ["error"]
     hooks.install(XEN, tmp_path)
     assert [each.name for each in tmp_path.iterdir()] == ["libxl.d"]

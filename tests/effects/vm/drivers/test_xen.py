@@ -99,6 +99,7 @@ class Replay:
             self.listeners += [listener] * (kind == libvirt.VIR_DOMAIN_EVENT_ID_LIFECYCLE)
 
         idle = ("setKeepAlive", "close", "registerCloseCallback", "unregisterCloseCallback", "domainEventDeregisterAny")
+        idle += ("networkEventRegisterAny", "networkEventDeregisterAny")
         return SimpleNamespace(
             **dict.fromkeys((*idle, "storagePoolEventRegisterAny", "storagePoolEventDeregisterAny", "isAlive"), lambda *_: 1),
             getType=lambda: RECORDED["host"]["getType"],
