@@ -109,7 +109,7 @@ def test_a_service_that_only_the_hook_knows_and_that_runs_on_is_no_success(tmp_p
 def test_a_kill_that_hangs_is_no_success_while_the_status_says_that_it_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("corolistener.effects.service.service.KILL_S", 0.3)
+    monkeypatch.setattr("corolistener.effects.service.service.KILL_S", 3.0)  # also the limit of the status
     service = effect(tmp_path, "case $1 in status) exit 0;; *) sleep 60;; esac")
 
     async def story() -> Outcome:
