@@ -26,7 +26,7 @@ SABOTAGES = {
         "automatic-balance",
         [(balance, "_relief", _any_part)],
     ),
-    "of its group": ("automatic-balance", [(board, "planner", SINGLY), (inputs, "all_fit", lambda *_: "")]),
+    "of its group": ("automatic-balance", [(board, "planner", SINGLY), (inputs, "all_fit", lambda *_, **__: "")]),
 }
 
 
