@@ -85,9 +85,10 @@ def test_comments_name_rules_that_exist() -> None:
 
 @each_page
 def test_commands_are_understood(page: Path) -> None:
-    """An indented command must be complete. A command in a sentence may lack arguments, but not invent a verb or an option."""
+    """A command of a block must be complete. A command in a sentence may lack arguments, but not invent a verb or option."""
     text = manual.prose(page)
-    whole = re.findall(r"(?m)^ {4,}corolistener ([a-z][^>\n]*)", text)
+    typed = "\n".join(step.command for step in manual.steps_in(page.read_text(encoding="utf-8")))
+    whole = re.findall(r"(?m)^corolistener ([a-z][^>|\n]*)", typed)
     for line in whole + re.findall(r"`corolistener\s+([a-z][^`]*)`", text):
         verb, *words = shlex.split(line, comments=True)
         assert verb in verbs.VERBS, line

@@ -115,7 +115,7 @@ def _own_kept_lab(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 @pytest.mark.usefixtures("_own_kept_lab")
 def test_the_tutorial_shows_what_happens() -> None:
-    said = {command: play(command, shown) for command, shown in manual.session("tutorial")}
+    said = {step.command: play(step.command, step.shown) for step in manual.session("tutorial")}
     assert "no lab is up" in script("lab", "status").stderr
     assert "warning" not in said["scripts/lab exec n2 corolistener status"]
     before, _, after = said["scripts/demo --keep"].partition("loses power")

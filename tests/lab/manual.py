@@ -3,9 +3,27 @@
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 TOP = Path(__file__).resolve().parents[2]
 HEADING = re.compile(r"(?m)^#+ (.+)$")
+CONSOLE = "```console"
+PROMPT = re.compile(r"(?:\$|(?P<host>\w+)#) (?P<command>.+)")
+VARYING = {
+    r"\d{4}-\d\d-\d\d": "DATE",
+    r"\d\d:\d\d:\d\d(\.\d+)?": "TIME",
+    r"\b(\d+ min )?\d+(\.\d+)? m?s\b": "DURATION",
+    r"(?<![\d.])\d+\.\d+(?!\.?\d)": "FRACTION",
+}
+"""What differs between two runs. Addresses and versions are not fractions."""
+
+
+class Step(NamedTuple):
+    """A command of a page, without its comment. `host` is the name in its prompt, or ''. `shown` are the lines of output."""
+
+    host: str
+    command: str
+    shown: list[str]
 
 
 def pages(top: Path = TOP) -> list[Path]:
@@ -42,23 +60,49 @@ def section(page: str, heading: str) -> str:
     return rest.partition("\n## ")[0]
 
 
+def steps_in(text: str) -> list[Step]:
+    """Return the commands of a text in their order: those of its console blocks, and its indented lines."""
+    found = []
+    fence = ""
+    for line in text.splitlines():
+        if line.startswith("```"):
+            fence = "" if fence else line
+        elif fence == CONSOLE and (prompt := PROMPT.fullmatch(line)):
+            found.append(Step(prompt["host"] or "", _without_comment(prompt["command"]), []))
+        elif fence == CONSOLE:
+            found[-1].shown.append(line)
+        elif not fence and line.startswith("    "):
+            found.append(Step("", _without_comment(line), []))
+    return found
+
+
+def _without_comment(command: str) -> str:
+    return command.partition(" # ")[0].strip()
+
+
+def steps(page: str, heading: str) -> list[Step]:
+    """Return the commands of a section, with what they print."""
+    return steps_in(section(page, heading))
+
+
 def commands(page: str, heading: str) -> list[str]:
-    """Return the indented commands of a section, without their comments."""
-    return [line.partition(" # ")[0].strip() for line in section(page, heading).splitlines() if line.startswith("    ")]
+    """Return only the commands of a section."""
+    return [step.command for step in steps(page, heading)]
 
 
-def session(page: str) -> list[tuple[str, list[str]]]:
-    """Return each command of the console blocks of docs/PAGE.md, with the lines of output that the page shows."""
-    blocks = re.findall(r"(?ms)^```console\n(.*?)^```$", (TOP / f"docs/{page}.md").read_text(encoding="utf-8"))
-    steps = [step.splitlines() for step in re.split(r"(?m)^\$ ", "".join(blocks))[1:]]
-    return [(command, shown) for command, *shown in steps]
+def session(page: str) -> list[Step]:
+    """Return all commands of docs/PAGE.md."""
+    return steps_in((TOP / f"docs/{page}.md").read_text(encoding="utf-8"))
 
 
 def lacking(shown: list[str], output: str) -> list[str]:
-    """Return the shown lines that an output lacks. `...` stands for any text, and a decimal fraction for any other."""
+    """Return the shown lines that an output lacks. `...` stands for any text, and VARYING says what else may differ."""
 
     def plain(line: str) -> str:
-        return re.sub(r"\d+\.\d+", "N", " ".join(line.split()))
+        line = " ".join(line.split())
+        for pattern, name in VARYING.items():
+            line = re.sub(pattern, name, line)
+        return line
 
     lines = [plain(line) for line in output.splitlines()]
     patterns = {line: ".*".join(map(re.escape, plain(line).split("..."))) for line in shown}
