@@ -48,7 +48,7 @@ COMPARED = (
 """The part, the row, and the programs that have a figure in it."""
 HEADLINES = (VM, KILL, MEMORY)
 """The rows that the README repeats."""
-GOALS = (
+MANY_VMS = (
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
     ("vms/moves", vms.AGAINST_VIRSH),
@@ -67,7 +67,7 @@ OTHERS = (
 STORAGES = {title: [(f"storage/{kind}", name) for name in storage.NAMES] for kind, title in storage.KINDS.items()}
 SHOWN = (
     *((part, f"{what}: {program}") for part, what, programs in COMPARED for program in programs),
-    *GOALS,
+    *MANY_VMS,
     *OTHERS,
     *(key for keys in STORAGES.values() for key in keys),
 )
@@ -102,17 +102,15 @@ def compared(runs: Runs, headlines: bool = False) -> str:
     return _table(["", *ALL], rows, range(1, len(ALL) + 1))
 
 
-def listed(runs: Runs, keys: Sequence[Key], targets: bool) -> str:
+def listed(runs: Runs, keys: Sequence[Key]) -> str:
     """Return a row for each figure, with its range."""
-    heads = ["figure", "median", "range", "target", "reached"][: 5 if targets else 3]
     rows = []
     for key in keys:
         if row := find(runs, key):
-            target = f"{row.target.removeprefix('median ')} {row.unit}"
-            rows.append([row.name, f"{row.median} {row.unit}", f"{row.min} to {row.max}", target, row.reached.lower()])
+            rows.append([row.name, f"{row.median} {row.unit}", f"{row.min} to {row.max}"])
         else:
-            rows.append([key[1], "not measured", "", "", ""])
-    return _table(heads, [row[: len(heads)] for row in rows], range(1, 4))
+            rows.append([key[1], "not measured", ""])
+    return _table(["figure", "median", "range"], rows, range(1, 3))
 
 
 def storages(runs: Runs) -> str:
@@ -145,9 +143,9 @@ def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
     """Yield each page, and its text with the tables of these runs."""
     page = {
         "Against Pacemaker and keepalived": compared(runs),
-        "Goals": listed(runs, GOALS, targets=True),
+        "Many VMs": listed(runs, MANY_VMS),
         "A failover on real storage": storages(runs),
-        "Other figures": listed(runs, OTHERS, targets=False),
+        "Other figures": listed(runs, OTHERS),
         "Measure it yourself": origins(runs),
     }
     recipe = {part: run for part, run in runs.items() if part == "storage/readme"}

@@ -8,21 +8,19 @@ from typing import NamedTuple
 
 from lab.rack.computer import Computer
 from lab.rack.rack import Rack
-from lab.rack.recipe import EarlierRecipe, Recipe
+from lab.rack.recipe import Recipe
 
 from bench.figures import Figure
 
 ROUNDS = 5
 KINDS = {
     "readme": "the README's recipe",
-    "0.3.0": "the same with 0.3.0",
     "nfs4": "NFSv4",
     "released": "NFSv4 with release_locks",
     "nolock": "NFSv3 with nolock",
     "iscsi": "iSCSI and LVM",
     "ceph": "Ceph",
 }
-RECIPES = {"readme": Recipe, "0.3.0": EarlierRecipe}
 
 
 class Failover(NamedTuple):
@@ -71,7 +69,7 @@ def figures(kind: str, rounds: int, progress: Callable[[str], None]) -> Iterator
     """Measure the steps of a failover on one of KINDS, and the whole time. docs/performance.md has the method."""
     taken = []
     progress(f"{KINDS[kind]}: the rack boots")
-    with RECIPES[kind]() if kind in RECIPES else Rack(kind) as rack:
+    with Recipe() if kind == "readme" else Rack(kind) as rack:
         rack.found()
         for number in range(1, rounds + 1):
             moments = failover(rack, again=number < rounds)

@@ -61,8 +61,8 @@ def test_a_part_replaces_only_its_own_figures(top: Path) -> None:
     assert place.read(top) == {**before, **new}
     page, readme = ((top / name).read_text() for name in (pages.PAGE, pages.README))
     assert all("| node killed → its VM runs (ms) | 7654 | 7654 |  |  |\n" in text for text in (page, readme))
-    goals = pages.listed(measured("loss", 5), pages.GOALS, targets=True)
-    assert ": processor time | 7654 ms | 7654 to 7654 | ≤ 1 ms | no |\n" in goals
+    table = pages.listed(measured("loss", 5), pages.MANY_VMS)
+    assert ": processor time | 7654 ms | 7654 to 7654 |\n" in table
     assert "| `peers/vm` | abcd1234 | a machine |\n" in page
     assert "detail" not in page
     pages.record({"peers/vm": before["peers/vm"]._replace(figures=new["peers/vm"].figures)}, top)

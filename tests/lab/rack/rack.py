@@ -92,8 +92,6 @@ class Rack:
         self.kind, self._count = kind, nodes
         self.lab = Cluster(nodes=0, conf="")
         self.nodes: list[Computer] = []
-        self.source = CHECKOUT
-        """The tree that the nodes run."""
         self._witness: Witness | None = None
 
     def __enter__(self) -> "Rack":
@@ -117,7 +115,7 @@ class Rack:
             self.lab.ip(f"link add {network.bridge} up type bridge forward_delay 0")
         self.lab.ip(f"address add {CONTROL.prefix}.1/24 dev {CONTROL.bridge}")
         directory = self.lab.directory
-        copy_product(self.source, directory / "product")
+        copy_product(CHECKOUT, directory / "product")
         shutil.copy(Path(__file__).with_name("boot.sh"), directory)
         facts = {"checkout": CHECKOUT, "venv": Path(sys.prefix).resolve(), "kernel": KERNEL.resolve()}
         facts |= {f"net{place}": network.prefix for place, network in enumerate(NETWORKS)}

@@ -144,22 +144,6 @@ class NolockRecipe(Recipe):
         super().form()
 
 
-class EarlierRecipe(Recipe):
-    """The same cluster with 0.3.0, whose README gives the image to QEMU's user."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.source = trees.tree("9b847e69")
-
-    def start_vm(self) -> None:
-        self.nodes[0].sh(f"chown libvirt-qemu: {SHARE}/web.qcow2")
-        super().start_vm()
-
-    def await_short_watchdogs(self) -> None:
-        """It has none, so wait only for the arbiter."""
-        self.wait_for(lambda: self.ask("status").get("arbiter", {}).get("state") == "ready", "the arbiter is ready")
-
-
 class MixedRecipe(Recipe):
     """The checkout makes the cluster, and a host with 0.3.0 joins it."""
 
