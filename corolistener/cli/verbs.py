@@ -20,9 +20,18 @@ from corolistener.cli.common.parser import EX_CONFIG, EX_USAGE, PROGRAM, Parser,
 from corolistener.cli.common.printing import filtered
 from corolistener.errors import ConfigError, CorolistenerError
 
+ABOUT = """\
+High availability for libvirt's virtual machines on a corosync cluster. If a
+node fails, its VMs start on the other nodes, once it is proven that they run
+nowhere else. A service and its IP address can fail over too.
+
+To make a cluster, begin with `corolistener init`. If something is wrong, begin
+with `corolistener status`. The manual is in /usr/share/doc/corolistener, and in
+corolistener(8)."""
+
 GROUPS = {
     "everyday": {
-        "status": "show the status of this node's daemon",
+        "status": "show what is wrong and what to do, and the state of this node",
         "top": "show nodes, service, VMs with problems and the last events on one screen",
         "vm": "list, show, start, stop, migrate or relocate VMs; set the policy of a VM",
         "events": "show the event history; --follow: show new events as they occur",
@@ -222,6 +231,7 @@ def parser() -> Parser:
     own = Parser(
         PROGRAM,
         usage=f"{PROGRAM} [--config FILE] VERB ...\n       {PROGRAM} [--config FILE] -l [--json] [--watch]",
+        description=ABOUT,
         epilog="\n".join(lines),
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
