@@ -1164,7 +1164,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "isolated": Entry(
         WARNING,
-        "This node has no lease, and its VMs could not be suspended. They are frozen, and their storage is blocked.",
+        "This node has no lease, and its VMs could not be suspended. They are halted, and their storage is blocked.",
         "Bring the network back. The VMs continue, unless other nodes have taken one.",
         fields=("vms",),
     ),
@@ -1191,7 +1191,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "nfs-locks-stay": Entry(
         WARNING,
-        "The NFS server could not be told that a lost node has restarted. Its VMs may wait for the end of the server's lease.",
+        "The NFS server could not be told that a lost node has restarted. Its VMs may wait for the server's lock timeout.",
         "Mend what `why` names. A node that answers a ping keeps its locks on purpose. See docs/storage.md.",
         fields=("node", "why"),
     ),
@@ -1203,7 +1203,7 @@ CATALOGUE: dict[str, Entry] = {
     ),
     "watchdog-weak": Entry(
         WARNING,
-        "The watchdog is not accepted as proof: a virtual or software watchdog can freeze together with the node.",
+        "The watchdog is not accepted as proof: a virtual or software watchdog can hang together with the node.",
         "Give the node a hardware watchdog, or read about `weak_watchdogs` in corolistener.toml(5).",
         fields=("why",),
     ),

@@ -44,7 +44,7 @@ def of_mount(kind: Kind, path: str) -> Iterator[Finding]:
         text = "NFSv3 keeps the locks of a dead node until it has booted, so its VMs may stay down: mount it with vers=4.1"
         yield Finding(WARNING, TOPIC, text, path)
     elif lock_ms:
-        yield Finding(OK, TOPIC, f"NFSv4 keeps the locks of a dead node for its lease of {seconds(lock_ms)}", path)
+        yield Finding(OK, TOPIC, f"NFSv4 keeps the locks of a dead node for its lock timeout of {seconds(lock_ms)}", path)
 
 
 def tried(storage: str, image: str, node: str) -> Finding:

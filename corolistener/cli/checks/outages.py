@@ -26,7 +26,7 @@ TIGHT = (
     f"with isolation_watchdog_ms below {AMPLE_MS}, an outage of the switch may reset a node, because an isolation can take more"
     " than 5 s; 0.4.0 and 0.4.1 refuse such a value, so raise it before a downgrade"
 )
-COURTESY = "it keeps the locks of a silent client beyond its lease, as Linux does since 5.19"
+COURTESY = "it keeps the locks of a silent client beyond its lock timeout, as Linux does since 5.19"
 JOB = "while libvirt cannot suspend a VM, as during an internal snapshot"
 EXCEPTION = (
     "with watchdogs alone, on a storage with image locks and without a heartbeat disk, a longer outage of the network,"

@@ -76,7 +76,7 @@ def test_how_long_the_locks_of_a_dead_node_last() -> None:
 @pytest.mark.parametrize(
     ("path", "level", "words"),
     [
-        ("/srv/v4", "ok", "its lease of 15 s"),
+        ("/srv/v4", "ok", "its lock timeout of 15 s"),
         ("/srv/soft", "warning", "mount it with hard"),
         ("/srv/flock", "warning", "until it has booted"),
         ("/srv/no lock", "warning", "with the option nolock, a second QEMU"),

@@ -77,7 +77,7 @@ def problems(node):
 
 def test_check_states_the_lease_that_the_server_has_granted(real):
     lease_s = 60 if isinstance(real.storage, Ganesha) else 90
-    assert f"its lease of {lease_s} s" in real.nodes[0].sh("corolistener check", check=False)
+    assert f"its lock timeout of {lease_s} s" in real.nodes[0].sh("corolistener check", check=False)
 
 
 def test_a_survivor_ends_the_locks_of_a_dead_node(real):

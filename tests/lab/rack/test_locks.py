@@ -43,7 +43,7 @@ def test_the_nfs_server_forgets_the_lost_node_and_no_other() -> None:
         """)
         second.sh(f"ssh-keyscan -T 60 {ADDRESS} >/root/.ssh/known_hosts")
         lease, lock = second.sh(f"{CHECKOUT}/.venv/bin/python -c {shlex.quote(FINDINGS)}").splitlines()
-        assert (lease.endswith("its lease of 90 s"), "sees the lock that n1 holds" in lock) == (True, True), (lease, lock)
+        assert (lease.endswith("timeout of 90 s"), "sees the lock that n1 holds" in lock) == (True, True), (lease, lock)
 
         second.sh(f"{HOOK} release n3 192.0.2.3 {IMAGE}; {HOOK} release n1 {first.address()} {SHARED}/other.img")
         assert "lock" in second.sh("virsh start web", check=False)
