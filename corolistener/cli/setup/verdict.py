@@ -3,16 +3,19 @@
 import shlex
 from collections.abc import Iterator
 
-from corolistener.answers.diagnosis import Diagnosed
+from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.core.fencing import kinds
 from corolistener.core.model.config import ProofKind
+from corolistener.diagnosis.problems import sentence
 from corolistener.diagnosis.rule import Names
 from corolistener.diagnosis.vms import obstacles
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted
 
 YES, NO = "Failover: yes", "Failover: no"
-PASSING = ("not-in-sync", "no-arbiter")
+PASSING = ("not-in-sync", "no-arbiter", "not-known-yet")
+UNREADY = ("settings", "hypervisor-silent", "disallowed", "disk-lost")
+"""Why a new member may take no VMs, until its libvirt and its heartbeat disk have answered (`text.render.CLOSED`)."""
 AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 
 
@@ -28,8 +31,20 @@ def lines(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
     elif obstacle := next(obstacles(status, Names(status)), None):
         yield f"{NO}, {obstacle.text}."
         yield f"Missing: {obstacle.remedy}"
+    elif lack := _problem(status, "no-room-for-failover"):
+        yield f"{NO}, {lack['text']}."
+        yield f"Missing: room on the other nodes; {lack['remedy']}"
+    elif (pinned := _problem(status, "vms-pinned")) and not status["tolerance"]["covered"]:
+        yield f"{NO}, {pinned['text']}."
+        yield f"Missing: another node that can run these VMs; {pinned['remedy']}"
     elif "failover" in status and (figures := status["failover"]["endurance"]) is not None:
         yield f"{YES}. The VMs of a dead node are restarted {restarted(figures)}."
+        if pinned:
+            yield f"But {sentence(pinned)}."
+
+
+def _problem(status: Diagnosed, code: str) -> Problem | None:
+    return next((each for each in status["problems"] if each["code"] == code), None)
 
 
 def premature(status: Diagnosed) -> bool:
@@ -39,6 +54,10 @@ def premature(status: Diagnosed) -> bool:
     if status["config"]["rewriting"] != "idle" or any(each["code"] == "ledger-opening" for each in status["problems"]):
         return True
     losses = status["failover"]["losses"] if "failover" in status else []
+    if "tolerance" in status:
+        if status["tolerance"]["short"] and any(each["why"] in UNREADY for each in status["vms"]["nodes"]):
+            return True
+        losses = losses + status["tolerance"]["blocked"]
     return any(gap["why"] in PASSING for loss in losses for gap in loss["gaps"])
 
 

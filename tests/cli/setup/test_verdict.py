@@ -1,11 +1,14 @@
-"""What `init` says about failover on the first node, and that each missing command exists."""
+"""What `init` and `join` say about failover, and that each missing command exists."""
 
 from dataclasses import replace
 
 import pytest
+from daemon.simulated import simulated
 
 from corolistener.cli.setup import verdict
+from corolistener.client import connect
 from corolistener.core.model.config import ProofKind
+from corolistener.diagnosis.problems import diagnosed
 from corolistener.settings.schema import Agent, Disk, Fencing, Settings, Vms
 
 READY = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/srv",)), disk=Disk(device="/srv/beats"))
@@ -32,3 +35,30 @@ def test_the_first_node(changes, watchdog_ms, weak, answer, missing):
     first, *rest = verdict.lines(replace(READY, **changes), {"nodes": [{"watchdog_ms": watchdog_ms}]}, weak)
     assert first.startswith(f"Failover: {answer}")
     assert [line.startswith(f"Missing: `corolistener {missing}") for line in rest] == ([True] if missing else [])
+
+
+def status_after(root, *story):
+    begin = "nodes 3", "vms memory=16G", "boot", "settle"
+    with simulated(str(root / "run"), *begin, *story, "advance 5s"), connect(str(root / "run")) as daemon:
+        return diagnosed(daemon.request)
+
+
+def test_no_failover_is_promised_without_room(root):
+    status = status_after(root, *(f"vm create v{node} memory=10G on n{node}" for node in (1, 2, 3)))
+    assert not verdict.premature(status)
+    first, second = verdict.lines(READY, status, "")
+    assert first.startswith("Failover: no, not all VMs can fail over: if n1 were lost, 1 VM does not fit")
+    assert second == "Missing: room on the other nodes; see `corolistener plan --any 1`"
+
+
+def test_room_is_not_judged_before_the_hypervisors_have_answered(root):
+    silent = "fault hypervisor-stopped n2", "fault hypervisor-stopped n3"
+    assert verdict.premature(status_after(root, "vm create web on n1", "settle", *silent, "advance 20s"))
+
+
+def test_vms_that_no_other_node_can_run_are_named(root):
+    pinned = "vm create web nodes=1 on n1"
+    assert next(verdict.lines(READY, status_after(root, pinned), "")) == "Failover: no, web cannot fail over."
+    first, second = verdict.lines(READY, status_after(root, pinned, "vm create db on n1"), "")
+    assert first.startswith("Failover: yes")
+    assert second.startswith("But web cannot fail over")
