@@ -366,6 +366,7 @@ class ObservedInstance:
     - `migrating`: True if the hypervisor has a job that migrates the instance away.
     - `snapshots`: like `immovable`, if the instance has records of snapshots. It applies only while they are not copied.
     - `reverted`: True if a revert to a snapshot has made the instance, and the instance has no label of its own yet.
+    - `late`: True if the pause comes from a suspend of this daemon that took effect after its timeout or cancellation.
     """
 
     vm: Vm
@@ -379,6 +380,7 @@ class ObservedInstance:
     migrating: bool = False
     snapshots: str = ""
     reverted: bool = False
+    late: bool = False
 
 
 @dataclass(frozen=True, slots=True)

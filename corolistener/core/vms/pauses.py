@@ -53,7 +53,7 @@ def noticed(
         instance.pause_unreported = had is not Pause.USER
     if instance.pause is Pause.USER and instance.woken:
         instance.pause = Pause.CALL
-    if _new_failure(instance, was, had):
+    if not observed.late and _new_failure(instance, was, had):
         _trouble(instance, now, timing)
 
 

@@ -86,7 +86,7 @@ class CallsInFlight:
         """Adjust the observed state for libvirt calls that are in flight or were cancelled.
 
         - While a cancelled resume is in flight, the VM is reported as RUNNING, because the call can still succeed.
-        - A pause caused by our own cancelled suspend is not attributed to a user.
+        - A pause caused by our own cancelled suspend is not attributed to a user, and is no failure of the VM.
         - An instance that we are starting is reported as paused by a call (CALL), because it stays paused until we resume it.
         """
         name = observed.vm.name
@@ -98,7 +98,7 @@ class CallsInFlight:
         if observed.pause is Pause.STARTING and self.starting(name):
             return replace(observed, pause=Pause.CALL)
         if observed.pause is Pause.CALL and (name in self.late or self.rogue(name, SuspendVm)):
-            return replace(observed, pause=Pause.OTHER)
+            return replace(observed, pause=Pause.OTHER, late=True)
         return observed
 
     async def perform(

@@ -198,6 +198,14 @@ def test_one_that_does_not_stay_resumed_for_no_known_reason_waits_as_well() -> N
     assert instance.why == TROUBLES[Pause.OTHER]
 
 
+def test_our_own_suspend_that_lands_after_the_resume_is_no_trouble() -> None:
+    instances, instance = made(SUSPENDED)
+    done(instance, Operation.RESUME)
+    instances.seen(ObservedInstance(VM, SUSPENDED, 3, late=True), steady=True, now=T0, timing=TIMING)
+    assert step(instance) is Operation.RESUME
+    assert not inventory(instances, Ledger(), NodeId(1)).troubles
+
+
 def test_one_that_ends_before_it_was_resumed_has_crashed() -> None:
     instances = Instances()
     instances.listed((), T0)
