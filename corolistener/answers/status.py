@@ -111,11 +111,12 @@ class Debt(TypedDict):
     node: Annotated[int, "Id of the lost node."]
     vms: Annotated[int, "Number of VMs on the lost node that should be running."]
     proof: Annotated[str | None, "The proof that the node runs nothing. Null until there is one.", "text.render.PROOF"]
-    agent_waits_ms: Annotated[int, "Time left before the node is fenced or a timeout counts, in milliseconds."]
+    agent_waits_ms: Annotated[int, "Time left before the node is fenced or a timeout counts, in milliseconds. It may grow."]
+    grace_ms: NotRequired[Annotated[int, "The limit of `agent_waits_ms`. Missing if that is 0, or no limit is known."]]
     agent_said: NotRequired[Annotated[str, "Why a fence agent could not switch the node off. Missing if none has failed."]]
     witness: NotRequired[Annotated[str, "Why the VM witness holds back the fence agent. Missing if it does not."]]
     witness_ms: NotRequired[Annotated[int, "With `witness`: the longest time for which it still does, in milliseconds."]]
-    proof_ms: NotRequired[Annotated[int, "Time until a timeout is a proof, in milliseconds. Missing if no timeout will be."]]
+    proof_ms: NotRequired[Annotated[int, "The longest time until the proof, in milliseconds. Missing if no limit is known."]]
 
 
 class Verdict(TypedDict):
@@ -125,7 +126,8 @@ class Verdict(TypedDict):
     why: Annotated[str | None, "The reason, as a key of the table in safety.md. Null if the side acts."]
     text: Annotated[str, "The reason as text, with the remedy if the side needs an operator."]
     nodes: Annotated[list[int], "The absent nodes that the reason is about."]
-    wait_ms: NotRequired[Annotated[int, "For waits: the time that is left, in milliseconds."]]
+    wait_ms: NotRequired[Annotated[int, "For waits: the time that is left, in milliseconds. See `limited`."]]
+    limited: NotRequired[Annotated[bool, "For waits. True: `wait_ms` is an upper limit. False: it is only a guess."]]
 
 
 class Proven(TypedDict):

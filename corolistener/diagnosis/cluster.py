@@ -62,13 +62,12 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     info = answers.get("info")
     if info and info["votes"] < info["quorum"]:
         text += f" (votes present: {info['votes']}, needed: {info['quorum']})"
-    left = render.wait_left(answers)
-    yield Fault(text, f"that ends by itself in about {left}" if left else "start the other nodes, or repair the network")
+    yield Fault(text, render.wait_advice(answers) if render.waits(answers) else "start the other nodes, or repair the network")
 
 
 @rule("cannot-go-on-alone", ERROR, local=True)
 def _cannot_go_on_alone(answers: Answers, names: Names) -> Iterator[Fault]:
-    if render.wait_left(answers) is None and not hold_text.held(answers):
+    if not render.waits(answers) and not hold_text.held(answers):
         for line in render.alone(answers):
             yield Fault(line, "bring the other nodes back if you can")
 
@@ -87,9 +86,8 @@ def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("waits-to-go-on", WARNING, local=True)
 def _waits_to_go_on(answers: Answers, names: Names) -> Iterator[Fault]:
-    if render.wait_left(answers) is not None:
-        for line in render.alone(answers):
-            yield Fault(line, "that ends by itself")
+    if render.waits(answers) and answers["alone"]:
+        yield Fault(f"this node waits: {answers['alone']}", render.wait_advice(answers))
 
 
 @rule("corosync-foreign", ERROR, local=True)

@@ -26,7 +26,8 @@ def _reset_coming(answers: Answers, names: Names) -> Iterator[Fault]:
     if "isolation" in answers and answers["isolation"]["state"] == "resetting":
         why = f"it is isolated, and {answers['isolation']['why']}"
         remedy = "wait for its boot"
-    yield Fault(f"{names(node)} will be reset within {render.duration(answers['reset_ms'])}: {why}", remedy, node)
+    when = f"will be reset within {render.duration(answers['reset_ms'])}" if answers["reset_ms"] else "is overdue for its reset"
+    yield Fault(f"{names(node)} {when}: {why}", remedy, node)
 
 
 @rule("node-isolated", ERROR, local=True)
@@ -42,20 +43,20 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
     for debt in _unproven(answers):
         node, details = debt["node"], [f"{vm_text.count(debt['vms'])} waiting"]
         if debt["agent_waits_ms"]:
-            grace = render.duration(debt["agent_waits_ms"])
-            details.append(f"it gets {grace} more to appear, after a start or an outage of the network")
+            grace = f"{render.at_most(debt['grace_ms'])} more" if "grace_ms" in debt else "time"
+            details.append(f"it gets {grace} to appear, after a start or an outage of the network")
         if "proof_ms" in debt:
-            details.append(f"a timeout proves it in {render.duration(debt['proof_ms'])}")
+            details.append(f"a timeout proves it in {render.at_most(debt['proof_ms'])}")
         if "agent_said" in debt:
             details.append(f"its fence agent failed: {debt['agent_said']}")
         details += (line for each in answers["nodes"] if each["id"] == node for line in why_text.on_disk(each))
         if "witness" in debt:
-            details.append(f"its fence agent waits for at most {render.duration(debt['witness_ms'])}: {debt['witness']}")
+            details.append(f"its fence agent waits for {render.at_most(debt['witness_ms'])}: {debt['witness']}")
         remedy = (
             f"if you are certain that {names(node)} is off, `corolistener fence --confirm {names.word(node)}` confirms that"
         )
-        if left := render.wait_left(answers):
-            remedy = f"that ends by itself in about {left}"
+        if render.waits(answers):
+            remedy = render.wait_advice(answers)
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
 
 

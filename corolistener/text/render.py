@@ -1,6 +1,7 @@
 """Translates the daemon's status and reason codes into human-readable text."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from math import ceil
 from typing import Any
 from unicodedata import category, east_asian_width, normalize
 
@@ -281,9 +282,9 @@ def first_lines(status: Status) -> list[str]:
 
 
 def waiting(status: Status) -> list[str]:
-    """Return the line of a lone node, or the line that says when a failover goes on by itself."""
-    if not status["alone"] and (left := wait_left(status)) and status["verdict"]["why"] == "proof":
-        return [f"the failover goes on by itself in about {left}: {status['verdict']['text']}"]
+    """Return the line of a lone node, or the line that says what a failover waits for."""
+    if not status["alone"] and waits(status) and status["verdict"]["why"] == "proof":
+        return [f"the failover waits: {status['verdict']['text']}{_end(status)}"]
     return alone(status)
 
 
@@ -291,16 +292,38 @@ def alone(status: Status) -> list[str]:
     """Return the line that says what a lone node waits for, if it does."""
     if not status["alone"]:
         return []
-    if (left := wait_left(status)) is not None:
-        return [f"this node waits for about {left}: {status['alone']}"]
+    if waits(status):
+        return [f"this node waits: {status['alone']}{_end(status)}"]
     return [f"this node cannot go on alone: {status['alone']}"]
 
 
+def waits(status: Status) -> bool:
+    """Return whether this node's side waits for something that needs no operator. An older daemon has no verdict."""
+    return "verdict" in status and status["verdict"]["state"] == "waits"
+
+
 def wait_left(status: Status) -> str | None:
-    """Return how long this node's side still waits; None if it acts or needs an operator, or the daemon is older."""
-    if "verdict" not in status or "wait_ms" not in status["verdict"]:
+    """Return how long this node's side still waits, such as `at most 16 s`; None if it does not wait, or knows no limit."""
+    if not waits(status) or not status["verdict"].get("limited"):
         return None
-    return duration(max(1000, status["verdict"]["wait_ms"]))
+    return at_most(status["verdict"]["wait_ms"])
+
+
+def wait_advice(status: Status) -> str:
+    """Return the remedy of a problem while this node's side waits."""
+    left = wait_left(status)
+    return f"that ends by itself in {left}" if left else "wait: the cluster is working on that, and cannot tell for how long"
+
+
+def _end(status: Status) -> str:
+    left = wait_left(status)
+    return f"; that ends by itself in {left}" if left else ""
+
+
+def at_most(milliseconds: int) -> str:
+    """Return an upper limit, rounded up to seconds: `at most 2 min 7 s`."""
+    minutes, seconds = divmod(max(1, ceil(milliseconds / 1000)), 60)
+    return f"at most {minutes} min {seconds} s" if minutes else f"at most {seconds} s"
 
 
 def version(config: FileVersion) -> str:

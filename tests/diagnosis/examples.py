@@ -16,7 +16,15 @@ DUTY = {"duty": "service", "state": "failed", "why": "it has died", "failures": 
 AFFECTED = {"node": 3, "why": "it is broken", "count": 1, "vms": ["web"]}
 ARBITER = {"why": "the disk hangs", "holders": [], "without": []}
 PANIC = {"reason": "a drill", "evidence": "", "at": "2026-01-01T00:00:00Z"}
-DEBT = {"node": 3, "vms": 1, "proof": None, "agent_waits_ms": 1000, "proof_ms": 2000, "agent_said": "no route"}
+DEBT = {
+    "node": 3,
+    "vms": 1,
+    "proof": None,
+    "agent_waits_ms": 1000,
+    "grace_ms": 1000,
+    "proof_ms": 2000,
+    "agent_said": "no route",
+}
 FINDING = {"node": 3, "subject": "web", "text": "/srv/vms/web.qcow2: it cannot be opened"}
 HELD = {"nodes.2.member": False, "nodes.2.held": True}
 AWAY = {"nodes.2.member": False, "nodes.2.status": "left"}
@@ -52,7 +60,7 @@ EXAMPLES = {
     "needs-operator": {"verdict": {"state": "needs-operator", "why": "no-daemon", "text": "too few daemons", "nodes": [2]}},
     "waits-to-go-on": {
         "alone": "no proof yet that n2 runs nothing",
-        "verdict": {"state": "waits", "why": "proof", "text": "no proof yet", "nodes": [2], "wait_ms": 95_000},
+        "verdict": {"state": "waits", "why": "proof", "text": "no proof yet", "nodes": [2], "wait_ms": 95_000, "limited": True},
     },
     "corosync-foreign": {"foreign": "it runs as another node"},
     "link-missing": {"missing_links": [{"node": 1, "other": 2, "heard_by": 3}]},

@@ -54,7 +54,7 @@ class Failover:
     def remarks(self) -> Iterator[str]:
         """Yield what is known of the times that were not measured."""
         if self._proof_ms is None and self._due_ms is not None:
-            yield f"{self._link.name} was back before its proof, which was due after {seconds(self._due_ms)}"
+            yield f"{self._link.name} was back before its proof, which was due after {seconds(self._due_ms)} at the latest"
         elif self._proof_ms is None:
             yield "no proof was due while it was down"
         if not self._locks:
@@ -80,7 +80,7 @@ class Failover:
             self._release(status)
         elif status["verdict"]["why"] == "no-proof":
             return ""
-        elif status["verdict"]["why"] == "proof":
+        elif status["verdict"]["why"] == "proof" and status["verdict"].get("limited"):
             self._due_ms = self._ms(time.monotonic()) + status["verdict"]["wait_ms"]
         return f"{link.name} is silent; waiting for the proof that it runs nothing"
 

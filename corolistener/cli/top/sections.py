@@ -149,14 +149,15 @@ def _vms(snapshot: Snapshot, status: Status, names: Names) -> Section:
 
 
 def _countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
-    """Yield the time until the next thing that can give the proof for which a VM waits."""
+    """Yield the limit of the wait for a proof. Without one, yield that of the wait before a fence."""
     if debt is None or vm["why"] != "no-proof":
         return
-    agent_ms = max(debt["agent_waits_ms"], debt.get("witness_ms", 0))
     if "proof_ms" in debt:
-        yield f"proof in {render.duration(debt['proof_ms'])}"
-    if agent_ms and agent_ms < debt.get("proof_ms", agent_ms + 1):
-        yield f"fence agent in {render.duration(agent_ms)}"
+        yield f"proof in {render.at_most(debt['proof_ms'])}"
+    elif "grace_ms" in debt:
+        yield f"its node gets {render.at_most(debt['grace_ms'])} more to appear"
+    elif "witness_ms" in debt:
+        yield f"fence agent in {render.at_most(debt['witness_ms'])}"
 
 
 # -- the past, newest first

@@ -113,6 +113,8 @@ class Fencing:
     holds: dict[NodeId, ForeignHold] = field(default_factory=dict)
     """The nodes in `gone` whose row announces holds."""
     logged_held: set[NodeId] = field(default_factory=set)
+    watches_since: dict[NodeId, Instant] = field(default_factory=dict)
+    """When each member last began its timeouts anew, because it was new or had missed a view. Only countdowns read this."""
 
     @property
     def missed(self) -> bool:

@@ -145,6 +145,8 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     s.fencing.met = fact.formed.met
     for node in s.group.peers:
         s.fencing.restarts_until.pop(node, None)
+        if node in fact.formed.left_behind or node not in fact.formed.remembering:
+            s.fencing.watches_since[node] = now
 
 
 def farewell(s: FencingScope, fact: NodeLeft, now: Instant) -> None:

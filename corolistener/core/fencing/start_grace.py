@@ -61,9 +61,13 @@ def wait(s: FencingScope, owed: Iterable[NodeId], now: Instant) -> None:
             awaited = fencing.awaited[node] = Awaited(now, Instant(now + grace_ms))
         alive = _alive(s, node)
         if alive or awaited.alive:
-            most = Instant(awaited.since + LIVES_MOST * grace_ms)
-            awaited.until = max(awaited.until, min(most, Instant(now + grace_ms)))
+            awaited.until = max(awaited.until, min(longest(s, awaited), Instant(now + grace_ms)))
         awaited.alive = alive
+
+
+def longest(s: FencingScope, awaited: Awaited) -> Instant:
+    """Return when the wait for a node ends in spite of its signs of life."""
+    return Instant(awaited.since + LIVES_MOST * s.config.timing.start_grace_ms)
 
 
 def _spare_if_futile(s: FencingScope, node: NodeId, now: Instant) -> None:

@@ -46,7 +46,7 @@ class Acts:
 
 @dataclass(frozen=True, slots=True)
 class Waits:
-    """The side acts at `until`, or has another verdict by then. `nodes`: the absent nodes that the wait is about."""
+    """`until`: a guess of the end; core/fencing/countdown has the limit. `nodes`: the absent nodes that the wait is about."""
 
     why: Wait
     until: Instant
@@ -133,7 +133,7 @@ class Absence:
 
     - `spared`: the side is a half whose own public link is dead (safety rule 41).
     - `proof_at`: when a timeout or the evidence will be a proof; None if never.
-    - `agent_at`: when a fence agent will have answered; None if there is none, or it has failed.
+    - `agent_at`: when a fence agent may have answered; None if there is none, or it has failed.
     - `held`: its VMs run on without a daemon (safety rule 49).
     """
 

@@ -2,7 +2,7 @@
 
 import corolistener
 from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
-from corolistener.core.fencing import agents, drill_results, proofs, schedule, side, side_text, start_grace, vm_witness
+from corolistener.core.fencing import agents, countdown, drill_results, proofs, side, side_text, start_grace, vm_witness
 from corolistener.core.hold import shown
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
@@ -197,7 +197,9 @@ def _verdict(s: StatusScope, now: Instant) -> Verdict:
     }
     if isinstance(found, Waits):
         told["state"] = "waits"
-        told["wait_ms"] = max(0, found.until - now)
+        limit = countdown.wait_ends_by(s, found, now)
+        told["wait_ms"] = max(0, (limit or found.until) - now)
+        told["limited"] = limit is not None
     return told
 
 
@@ -233,8 +235,8 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
     if finding := vm_witness.finding(s, node):
         debt["witness"] = finding
         debt["witness_ms"] = vm_witness.left_ms(s, node, now)
-    if proof is None and s.quorate and node in s.fencing.gone:
-        proof_at = schedule.proof_at(s, node, now, half=start_grace.is_half(s))
-        if proof_at is not None:
-            debt["proof_ms"] = max(0, proof_at - now)
+    if (awaited_until := countdown.awaited_until(s, node, now)) is not None:
+        debt["grace_ms"] = awaited_until - now
+    if proof is None and (proven_by := countdown.proven_by(s, node, now)) is not None:
+        debt["proof_ms"] = proven_by - now
     return debt

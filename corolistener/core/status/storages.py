@@ -2,12 +2,11 @@
 
 from corolistener.answers.status import FailedDevice, FailedStorage
 from corolistener.core.membership import presence
-from corolistener.core.model.reports import Trouble
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import inputs, storage
 from corolistener.core.protocol import commands
 from corolistener.core.status.scope import StatusScope
-from corolistener.core.vms import image_locks, self_fencing
+from corolistener.core.vms import self_fencing
 
 
 def devices_of(s: StatusScope) -> list[FailedDevice]:
@@ -67,18 +66,4 @@ def _outlook(s: StatusScope, row: Placed, where: str) -> str:
     )
     if not limit_s or inputs.immovable(s, row):
         return order
-    return f"it moves after {limit_s} s if another node has room, and {order}"
-
-
-def lock_of(s: StatusScope, row: Placed, trouble: Trouble | None) -> str:
-    """Return for which lock of a lost node a starting VM waits, and how long; '' if it does not."""
-    if (node := image_locks.holder(s, row)) is None:
-        return ""
-    left_ms = image_locks.left_ms(s, row, node, s.pace.last_step)
-    if not (left_ms if trouble is None else trouble.locked):  # a start that hangs on a delegation has not failed yet
-        return ""
-    name = presence.called(s, node)
-    if left_ms is None:
-        return f"waits for the server to release {name}'s lock, which NFSv3 does only when {name} has booted"
-    when = f"about {-(-left_ms // 1000)} s more" if left_ms else f"which is overdue: {name} may still reach the server"
-    return f"waits for the server to release {name}'s lock, {when}"
+    return f"it moves after {limit_s} s of that failure if another node has room, and {order}"

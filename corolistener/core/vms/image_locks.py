@@ -96,14 +96,14 @@ def proceed(s: VmsScope, now: Instant) -> None:
     locks, ledger = s.locks, s.replica.ledger
     if not (s.config.vms.lock_ms or s.config.vms.releases or locks.holders):
         return
-    _track(s)
+    _track(s, now)
     if s.config.vms.releases:
         _release(s, now)
     if locks.ticket is None and replication.committed(s) >= s.replica.version.index:
         locks.holders = {name: node for name, node in locks.holders.items() if not _runs(s, ledger.placements[name])}
 
 
-def _track(s: VmsScope) -> None:
+def _track(s: VmsScope, now: Instant) -> None:
     locks, ledger = s.locks, s.replica.ledger
     for node in ledger.holders():
         if not presence.here(s, node):
@@ -112,6 +112,7 @@ def _track(s: VmsScope) -> None:
     holders = {*locks.holders.values(), *(node for node in s.drill.struck if _is_lost(s, node))}
     proven = (node for node in sorted(holders) if ledger.proven(node) is not None)
     locks.proven_at = {node: locks.proven_at.get(node, s.replica.version) for node in proven}
+    locks.proven_since = {node: locks.proven_since.get(node, now) for node in locks.proven_at}
 
 
 def _is_lost(s: VmsScope, node: NodeId) -> bool:

@@ -161,6 +161,7 @@ class LostLocks:
 
     - `holders`: for each VM that has not run since its node was lost, that node.
     - `proven_at`: for each of these nodes, the version of the ledger in which this node first saw its proof.
+    - `proven_since`: when that was. Only countdowns read this.
     - `asked`: the VMs for which the storage hook was asked, each with its holder. `ticket`: that action, while in flight.
     - `reports`: the last report of each such node's restart to NFS servers. `report_at`: when a failed one is repeated.
     - `pings`: the pings in flight that precede a report. `quiet_until`: until when a node's unanswered ping allows the report.
@@ -174,6 +175,7 @@ class LostLocks:
     report_at: Instant = Instant(0)
     pings: dict[Ticket, NodeId] = field(default_factory=dict)
     quiet_until: dict[NodeId, Instant] = field(default_factory=dict)
+    proven_since: dict[NodeId, Instant] = field(default_factory=dict)
 
 
 Key = tuple[str, str]

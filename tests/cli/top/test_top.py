@@ -87,7 +87,8 @@ def test_a_vm_shows_its_age_and_the_countdown(root: Path) -> None:
         snapshot = taken(root)
     statistics: Any = {"waiting_ms": {"web": 65_000}}
     assert re.search(
-        r"web +n3 +lost +1 min 5 s +proof in \d+ (h|min)", "\n".join(drawn(replace(snapshot, statistics=statistics), 99, 40))
+        r"web +n3 +lost +1 min 5 s +proof in at most \d+ min",
+        "\n".join(drawn(replace(snapshot, statistics=statistics), 99, 40)),
     )
 
 

@@ -56,7 +56,7 @@ def test_a_held_node_is_an_error_and_no_advice_would_harm(story, errors):
     assert codes(teller, "error") == errors
     assert "repair the daemon, do not reboot" in text
     assert "`corolistener fence n2`" in text
-    assert "in about" not in text
+    assert "in at most" not in text
     (vm,) = teller.w.daemons[1].pump.core.vms(Selection())["vms"]
     assert (vm["state"], vm["owed"], level_of_vm(vm)) == ("held", False, "error")
 

@@ -98,6 +98,13 @@ def would_end(s: VmsScope, node: NodeId, storages: Set[str]) -> bool:
     return s.has_disk and all(storages <= _watched_clients(s, each).keys() for each in (node, *hosts))
 
 
+def ends(s: VmsScope, node: NodeId, storages: Set[str]) -> bool:
+    """Return whether the members try to end the locks of a proven node on these storages."""
+    if _was_switched_off(s, node):
+        return storages <= _clients(s, node).keys()
+    return would_end(s, node, storages)
+
+
 def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
     """Take the outcome of a ping or a report. After a failure, both are repeated until the server's lease has ended."""
     locks = s.locks

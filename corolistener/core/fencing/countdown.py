@@ -1,0 +1,59 @@
+"""The times that views may count down to. No decision reads them.
+
+Each is an upper limit that holds unless a further fault comes: a fence agent or an answer on the heartbeat disk may give a
+proof sooner. None means that this node knows no limit. An agent gives none, because it may hang or fail.
+"""
+
+from corolistener.core.fencing import holds, schedule, side, start_grace
+from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication
+from corolistener.core.membership import verdict
+from corolistener.core.membership.verdict import Wait, Waits
+from corolistener.ids import Instant, NodeId
+
+
+def wait_ends_by(s: FencingScope, waits: Waits, now: Instant) -> Instant | None:
+    """Return the limit of a verdict's wait. A ring may change again, and a ballot may be outbid or lost."""
+    if waits.why is Wait.LISTENING:
+        return waits.until
+    if waits.why is not Wait.PROOF:
+        return None
+    limits = [proven_by(s, node, now) for node in waits.nodes]
+    return None if None in limits else max(filter(None, limits))
+
+
+def proven_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | None:
+    """Return by when the master has a proof about a lost node."""
+    if not _is_counted(s, node, now) or holds.may_go_on(s, node) or not _records_proofs(s):
+        return None
+    proof_at = schedule.proof_at(s, node, now, half=start_grace.is_half(s))
+    if proof_at is None or proof_at <= now:
+        return None
+    return max(proof_at, awaited_until(s, node, now) or proof_at)
+
+
+def awaited_until(s: FencingScope, node: NodeId, now: Instant) -> Instant | None:
+    """Return by when the grace period of a lost node ends; None also if it has none."""
+    if not _is_counted(s, node, now) or not (left_ms := start_grace.left_ms(s, node, now)):
+        return None
+    ends_at = Instant(now + left_ms)
+    awaited = s.fencing.awaited.get(node)
+    if awaited is not None and awaited.alive:
+        return max(ends_at, start_grace.longest(s, awaited))
+    return ends_at
+
+
+def _is_counted(s: FencingScope, node: NodeId, now: Instant) -> bool:
+    """Return whether the master's timeouts about a node run, and began no later than this node's."""
+    master = s.elected.master
+    if master is None or node not in s.fencing.gone or not (s.quorate and s.group.settled and s.lease.valid(now)):
+        return False
+    if start_grace.spares(s, node):
+        return False
+    return master == s.me or s.fencing.watches_since.get(master, 0) <= s.fencing.gone[node]
+
+
+def _records_proofs(s: FencingScope) -> bool:
+    if verdict.on_ledger(side.members_of(s)) != verdict.ACTS:
+        return False
+    return replication.stranded(s) or (s.replica.open and s.replica.ledger.panic is None)
