@@ -25,6 +25,7 @@ class Problem(TypedDict):
     node: Annotated[int | None, "Id of the node that has the problem. Null if it is not about one node."]
     text: Annotated[str, "The problem as a sentence."]
     remedy: Annotated[str, "What to do."]
+    cause: Annotated[int | None, "Index in `problems`, from 0, of the problem from which this one follows. Null if none."]
 
 
 class Diagnosed(Answers):

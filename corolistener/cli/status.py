@@ -12,6 +12,7 @@ from corolistener.cli.common.colour import RED, YELLOW, coloured
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import loss_of
+from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.problems import diagnosed, well_duties
 from corolistener.text import database_text, hold_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import one_line
@@ -39,14 +40,16 @@ def run(args: argparse.Namespace) -> int:
 
 def lines(status: Diagnosed) -> Iterator[str]:
     """Yield the human-readable status: the problems, labelled lines about this node, and a table of all nodes."""
-    if first := render.first_lines(status):
-        yield from (*first, "")
-    for each in status["problems"]:
-        label = f"{each['level'] + ':':{LABEL}}"
-        yield f"{coloured(label, COLOURS[each['level']])}{one_line(each['text'])} [{each['code']}]"
-        yield f"{'':{LABEL}}{one_line(each['remedy'])}"
+    if status["panic"]:
+        yield from (render.panic(status["panic"]), "")
+    for group in folded(status["problems"]):
+        first, *rest = map(one_line, group.lines())
+        yield coloured(f"{group.level + ':':{LABEL}}", COLOURS[group.level]) + first
+        yield from (" " * LABEL + line for line in rest)
     if status["problems"]:
         yield ""
+    if not status["quorate"]:
+        yield render.NO_QUORUM
     yield from vm_text.lines(facts(status))
     yield ""
     yield from nodes(status)

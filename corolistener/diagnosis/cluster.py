@@ -6,6 +6,9 @@ from corolistener.answers.diagnosis import Answers
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
 from corolistener.text import arming_text, health_text, hold_text, render
 
+NOT_THE_NETWORK = ("corosync", "removed")
+"""The verdicts that the return of the other nodes does not end."""
+
 
 @rule("daemon-broken", ERROR, local=True)
 def _daemon_broken(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -54,6 +57,35 @@ def _disarmed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(render.panic(answers["panic"]), "`corolistener arm --dry-run` shows what has changed meanwhile")
 
 
+@rule("node-cut-off", ERROR, local=True)
+def _node_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
+    """Silent nodes may be off. If something else is out of reach too, the network is the likelier cause."""
+    me = answers["node"]["id"]
+    others = [each for each in answers["nodes"] if each["id"] != me]
+    if not others or any(each["status"] == "joined" for each in others) or _why(answers) in NOT_THE_NETWORK:
+        return
+    if answers["quorate"] and _why(answers) not in ("ballot", "link-dead"):
+        return
+    if sign := next(_signs_of_a_cut(answers, me), ""):
+        text = f"{names(me)} is cut off from the network: it reaches no other node, and {sign}"
+        yield Fault(text, f"bring the network back: look at the switch, and at the cable of {names(me)}", me)
+
+
+def _signs_of_a_cut(answers: Answers, me: int) -> Iterator[str]:
+    health = answers["health"]
+    yield from (f"it has lost {each['storage']}" for each in health["storages"] if each["node"] == me)
+    yield from (f"{each['device']} has no uplink" for each in health["uplinks"] if each["node"] == me and each["count"])
+    if any("disk_error" in each for each in answers["nodes"]):
+        yield "it has lost the heartbeat disk"
+    if _why(answers) in ("link-dead", "no-network"):
+        yield "its public link is dead"
+
+
+def _why(answers: Answers) -> str | None:
+    """Return the reason of the verdict. An older daemon reports none."""
+    return answers["verdict"]["why"] if "verdict" in answers else None
+
+
 @rule("no-quorum", ERROR, local=True)
 def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["quorate"] or _is_on_hold(answers):
@@ -62,7 +94,12 @@ def _no_quorum(answers: Answers, names: Names) -> Iterator[Fault]:
     info = answers.get("info")
     if info and info["votes"] < info["quorum"]:
         text += f" (votes present: {info['votes']}, needed: {info['quorum']})"
-    yield Fault(text, render.wait_advice(answers) if render.waits(answers) else "start the other nodes, or repair the network")
+    remedy = "bring the network back, or start the other nodes"
+    if _why(answers) in NOT_THE_NETWORK:
+        remedy = answers["verdict"]["text"]
+    elif render.waits(answers) and _why(answers) != "ballot":  # a ballot can be lost
+        remedy = render.wait_advice(answers)
+    yield Fault(text, remedy)
 
 
 @rule("cannot-go-on-alone", ERROR, local=True)
@@ -127,7 +164,7 @@ def _no_master(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("ledger-closed", ERROR)
 def _ledger_closed(answers: Answers, names: Names) -> Iterator[Fault]:
     if answers["ledger"]["waits"] and not hold_text.held(answers):  # to force it open could run the held VMs twice
-        remedy = "start the absent nodes; `corolistener recover --ledger` forces it open with the available data"
+        remedy = "start the absent nodes; only if their disks are gone for good, `corolistener recover --ledger` forces it open"
         yield Fault(f"the ledger is not open: {answers['ledger']['waits']}", remedy)
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Duty, LostUplink
+from corolistener.core.model.health import SLOW_DISK
 from corolistener.core.protocol import commands
 from corolistener.diagnosis.rule import ERROR, WARNING, Fault, Names, rule
 from corolistener.text import health_text, render, vm_text
@@ -29,8 +30,11 @@ def _state_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("storage-failed", ERROR)
 def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["storages"]:
-        remedy = "repair that node's path to it" if each["reached_by"] else "repair the server, and the VMs continue"
-        yield Fault(health_text.storage(each, names.by_id), remedy, each["node"], each["storage"])
+        text = health_text.storage(each, names.by_id)
+        if each["reached_by"]:
+            yield Fault(text, "repair that node's path to it", each["node"], each["storage"])
+        else:
+            yield Fault(text, "repair the server, and the VMs continue", each["node"], each["storage"], "everywhere")
 
 
 @rule("device-failed", ERROR)
@@ -49,8 +53,8 @@ def _vms_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["uplinks"]:
         if each["count"]:
             text = f"{_uplink(each, names)}; cut off: {vm_text.count(each['count'])} ({health_text.named(each)})"
-            remedy = f"`corolistener drain {names.word(each['node'])}` or `corolistener vm migrate NAME` moves them"
-            yield Fault(text, remedy, each["node"], each["device"])
+            move = f"`corolistener drain {names.word(each['node'])}` or `corolistener vm migrate NAME` moves them"
+            yield Fault(text, f"repair the uplink; if that takes long, {move}", each["node"], each["device"])
 
 
 @rule("heartbeat-disk-lost", ERROR, local=True)
@@ -108,7 +112,8 @@ def _storage_full(answers: Answers, names: Names) -> Iterator[Fault]:
 def _storage_slow(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["slow"]:
         text = f"{each['storage']} on {names(each['node'])} is slow: no VM is moved for that"
-        yield Fault(text, "look for the load, such as a backup", each["node"], each["storage"])
+        kind = "heartbeat" if each["storage"] == SLOW_DISK else ""
+        yield Fault(text, "look for the load, such as a backup", each["node"], each["storage"], kind)
 
 
 @rule("uplink-down", WARNING)

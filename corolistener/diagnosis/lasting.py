@@ -6,11 +6,12 @@ from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.diagnosis import self_checks
+from corolistener.diagnosis.causes import folded, stands_out
 from corolistener.diagnosis.rule import NOTE
-from corolistener.history.alerts import NEVER, STARTING, Due
+from corolistener.history.alerts import EVERY, NEVER, STARTING, Due, Explained
 from corolistener.history.memory import Findings
 from corolistener.text import hold_text
-from corolistener.wire.notices import ANNOUNCES, PROBLEM
+from corolistener.wire.notices import ANNOUNCES, PROBLEM, VMS_WAIT
 
 OF_ABSENCE = {
     "node-absent",
@@ -39,6 +40,10 @@ OF_OUTAGE = {
 }
 OF_LINKS = {"storage-failed", "device-failed", "vms-cut-off", "ring-link-down"}
 OF_STORAGE = {"heartbeat-disk-lost", "heartbeat-missing", "arbiter-not-ready", "failover-blocked", "vms-suspended"}
+OF_MANY_CAUSES = {"failover-blocked", "vms-unprotected", "vms-suspended", "vms-in-doubt"}
+"""An incident covers these only if they follow from another problem."""
+OF_WAITING = {"vms-down", "vms-held-up"}
+"""The problems of the VMs that the topic `vms-wait` lists."""
 LOOK_MOST_MS = 20_000
 
 
@@ -87,9 +92,10 @@ class Lasting:
         self._all_seen = False
         self.due: Due = {}
         """Empty while the problems are unknown. The topic `no-quorum` then has them."""
+        self.explained: Explained = {}
 
     def look(self, status: Diagnosed, now: int, delay_ms: int) -> None:
-        """Renew `due`."""
+        """Renew `due` and `explained`."""
         self._all_seen |= _absent(status) <= set(hold_text.held(status))
         if not self._knows(status, now, delay_ms):
             self._watched = {key: each for key, each in self._watched.items() if each.due}
@@ -101,6 +107,27 @@ class Lasting:
         self._watched = hidden | current
         sendable = {key for key, each in current.items() if each.due and key.code not in ANNOUNCES.values()}
         self.due = {PROBLEM: {str(key): now if key in sendable else NEVER for key in self._watched}}
+        self._explain(status, now, delay_ms)
+
+    def _explain(self, status: Diagnosed, now: int, delay_ms: int) -> None:
+        """Put off the mail about each consequence of a reported cause. One that outlasts its cause by the delay is mailed."""
+        covered = self._covered(status)
+        explained = set[tuple[str, str]]()
+        news = set[tuple[str, str]]()
+        for group in folded(status["problems"]):
+            is_incident = group.cause["code"] in covered
+            watched = self._watched.get(Key.of(group.cause))
+            is_sent = watched is not None and watched.due
+            news |= _subjects(group.cause)
+            for each in group.consequences:
+                if stands_out(each, group.cause):
+                    news |= _subjects(each)
+                elif is_incident or (is_sent and each["code"] not in OF_WAITING):  # a VM may stop days after `disarm`
+                    explained |= _subjects(each)
+                else:
+                    news |= _subjects(each)
+        self.explained = {each: until for each, until in self.explained.items() if until > now}
+        self.explained |= dict.fromkeys(explained - news, now + look_ms(delay_ms) + delay_ms)
 
     def _knows(self, status: Diagnosed, now: int, delay_ms: int) -> bool:
         if not self._all_seen and now < self._started + STARTING * delay_ms:
@@ -111,11 +138,13 @@ class Lasting:
         covered = self._covered(status)
         planned = _planned(status)
         current = {}
-        for key in (Key.of(each) for each in status["problems"] if each["level"] != NOTE):
+        for problem in (each for each in status["problems"] if each["level"] != NOTE):
+            key = Key.of(problem)
+            independent = key.code in OF_MANY_CAUSES and problem["cause"] is None
             watched = self._watched.get(key) or Watched(now, now + delay_ms)
             if key.code in planned:
                 watched.due_at = min(now + delay_ms, watched.since + STARTING * delay_ms)
-            if watched.due or key.code not in covered:
+            if watched.due or independent or key.code not in covered:
                 current[key] = watched
         return current
 
@@ -134,6 +163,14 @@ class Lasting:
         if all(each["state"] == "ok" for each in status["health"]["duties"]):
             covered.add("duty-doubtful")  # it only counts the failures, each of which was an incident
         return covered
+
+
+def _subjects(problem: Problem) -> set[tuple[str, str]]:
+    """Return the topics and subjects under which a problem is sent."""
+    found = {(PROBLEM, str(Key.of(problem)))}
+    if problem["code"] in OF_WAITING:
+        found.add((VMS_WAIT, EVERY))
+    return found
 
 
 def _mature(watched: list[Watched], now: int, delay_ms: int) -> None:

@@ -34,7 +34,7 @@ def _reset_coming(answers: Answers, names: Names) -> Iterator[Fault]:
 def _node_isolated(answers: Answers, names: Names) -> Iterator[Fault]:
     if "isolation" in answers and answers["isolation"]["state"] in ("isolating", "isolated"):
         node = answers["node"]["id"]
-        text = f"{names(node)} is isolated: its VMs are frozen, and it blocks its own traffic to their storage"
+        text = f"{names(node)} is isolated: its VMs are halted, and it blocks its own traffic to their storage"
         yield Fault(text, "bring the network back, and the VMs continue; do not stop the daemon", node)
 
 
@@ -52,9 +52,7 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         details += (line for each in answers["nodes"] if each["id"] == node for line in why_text.on_disk(each))
         if "witness" in debt:
             details.append(f"its fence agent waits for {render.at_most(debt['witness_ms'])}: {debt['witness']}")
-        remedy = (
-            f"if you are certain that {names(node)} is off, `corolistener fence --confirm {names.word(node)}` confirms that"
-        )
+        remedy = f"bring {names(node)} or its network back; only {why_text.confirm(node, names.by_id)}"
         if render.waits(answers):
             remedy = render.wait_advice(answers)
         yield Fault(f"{names(node)} is lost, with no proof yet that it runs nothing: {'; '.join(details)}", remedy, node)
@@ -107,7 +105,8 @@ def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if each["why"] in ("hypervisor-silent", "disk-lost"):
             remedy = "repair its path to the disk" if each["why"] == "disk-lost" else "see `systemctl status libvirtd` there"
-            yield Fault(f"{names(each['id'])} takes no VMs: {render.word(render.CLOSED, each['why'])}", remedy, each["id"])
+            text = f"{names(each['id'])} takes no VMs: {render.word(render.CLOSED, each['why'])}"
+            yield Fault(text, remedy, each["id"], kind=each["why"])
 
 
 @rule("node-without-vote", WARNING)
@@ -122,9 +121,12 @@ def _maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
         if (maintenance := each["maintenance"]) is None:
             continue
         how, remedy = "given no VMs", f"`corolistener maintenance {names.word(each['id'])} off` ends it"
+        kind = ""
         if maintenance["leaving"]:
+            kind = "leaving"
             how, remedy = "leaves", "it ends when the node is back"
         elif maintenance["drained"]:
             how = "drained"
         by = f", by {maintenance['by']}" if maintenance["by"] else ""
-        yield Fault(f"{names(each['id'])} is in maintenance: {how}{by}; {vm_text.count(each['vms'])} there", remedy, each["id"])
+        text = f"{names(each['id'])} is in maintenance: {how}{by}; {vm_text.count(each['vms'])} there"
+        yield Fault(text, remedy, each["id"], kind=kind)

@@ -7,6 +7,7 @@ from typing import Any
 from corolistener.answers.diagnosis import Answers, Diagnosed, Problem
 from corolistener.answers.vms import VmCounts, Vms
 from corolistener.diagnosis import cluster, health, nodes, self_checks, setup, vms  # noqa: F401 - fills RULES, in this order
+from corolistener.diagnosis.causes import Found, causes_of
 from corolistener.diagnosis.rule import LEVELS, RULES, Names
 from corolistener.errors import RequestRefused
 from corolistener.text import health_text
@@ -17,19 +18,21 @@ CLUSTER = "cluster"
 def problems(answers: Answers) -> list[Problem]:
     """Return what is wrong, the most urgent first."""
     names = Names(answers)
-    found: list[Problem] = [
+    found = [Found(code, fault) for code, rule in RULES.items() for fault in rule.look(answers, names)]
+    found.sort(key=lambda each: LEVELS.index(RULES[each.code].level))
+    causes = causes_of(found)
+    return [
         {
             "code": code,
-            "level": rule.level,
+            "level": RULES[code].level,
             "subject": fault.subject or (CLUSTER if fault.node is None else names(fault.node)),
             "node": fault.node,
             "text": fault.text,
             "remedy": fault.remedy,
+            "cause": causes.get(at),
         }
-        for code, rule in RULES.items()
-        for fault in rule.look(answers, names)
+        for at, (code, fault) in enumerate(found)
     ]
-    return sorted(found, key=lambda each: LEVELS.index(each["level"]))
 
 
 def diagnosed(request: Callable[[str, dict[str, Any]], Any]) -> Diagnosed:

@@ -30,12 +30,17 @@ class Names:
 
 
 class Fault(NamedTuple):
-    """What a rule finds. The part of `text` before its first colon is the headline. The default `subject` is the node."""
+    """What a rule finds. The part of `text` before its first colon is the headline. The default `subject` is the node.
+
+    `kind` and `hosts` serve to find its cause: which of the rule's cases it is, and the nodes of the VMs that it names.
+    """
 
     text: str
     remedy: str
     node: int | None = None
     subject: str = ""
+    kind: str = ""
+    hosts: tuple[int, ...] = ()
 
 
 Look = Callable[[Answers, Names], Iterable[Fault]]
@@ -50,7 +55,7 @@ class Rule(NamedTuple):
 
 
 RULES: dict[str, Rule] = {}
-"""The rules by their codes. Within a level, causes are registered before their consequences."""
+"""The rules by their codes. Within a level, JSON and `check` list the problems in this order."""
 
 
 def rule(code: str, level: str, local: bool = False) -> Callable[[Look], Look]:

@@ -72,7 +72,18 @@ def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fau
     else:
         subject, some = vm_text.count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
         text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST
-    return Fault(f"{text}: {why}" if why else text, remedy, subject=subject)
+    if why:
+        text += f": {why}"
+    return Fault(text, remedy, subject=subject, kind=_kind(group), hosts=tuple(vm["node"] for vm in vms))
+
+
+def _kind(group: Notable) -> str:
+    """Return the kind of a group. That of suspended VMs is their reason, if they have one in common."""
+    if group["kind"] == "suspended" and not any(vm["pause"] for vm in group["vms"]):
+        return "no-lease"
+    if group["kind"] == "suspended" and all(vm["storage_problem"] for vm in group["vms"]):
+        return "storage"
+    return group["kind"]
 
 
 @rule("vms-down", ERROR)
@@ -130,7 +141,8 @@ def _single_losses(answers: Answers) -> list[Loss]:
 def _failover_blocked(answers: Answers, names: Names) -> Iterator[Fault]:
     held = names.listed(hold_text.held(answers))
     for each in obstacles(answers, names):
-        yield Fault(f"a failover is not certain: {each.text}", f"repair the daemon on {held} first" if held else each.remedy)
+        remedy = f"repair the daemon on {held} first" if held else each.remedy
+        yield Fault(f"a failover is not certain: {each.text}", remedy, kind=each.kind)
 
 
 def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
@@ -142,7 +154,8 @@ def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
     for why, found in kinds.items():
         which = " or ".join(names(node) for node, _ in found) if len(found) < len(answers["nodes"]) else "any node"
         about = Gap(why=why, nodes=sorted({node for _, gap in found for node in gap["nodes"]}))
-        yield Fault(f"if {which} were lost, {vm_text.gap_cost(about, names.by_id)}", vm_text.gap_remedy(about, names.by_id))
+        text = f"if {which} were lost, {vm_text.gap_cost(about, names.by_id)}"
+        yield Fault(text, vm_text.gap_remedy(about, names.by_id), kind=why)
 
 
 @rule("no-room-for-failover", WARNING)

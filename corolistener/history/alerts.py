@@ -9,6 +9,10 @@ from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, REPLICATION, VMS_WA
 
 Due = dict[str, dict[str, int]]
 """For each topic, its current subjects, each with the time from which it is due. A topic is missing while it is unknown."""
+Explained = dict[tuple[str, str], int]
+"""For a topic and a subject, until when it needs no mail of its own, because the mail about its cause explains it."""
+EVERY = ""
+"""Stands for all subjects of a topic in `Explained`."""
 NEVER = 2**62
 """The time of a subject that is current, and must not be sent yet."""
 STORED_MS = 2000

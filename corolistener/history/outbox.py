@@ -12,9 +12,10 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from corolistener.history.alerts import ENDED_MS, NEVER, Due
+from corolistener.history.alerts import ENDED_MS, EVERY, NEVER, Due, Explained
 from corolistener.wire.notices import (
     ANNOUNCES,
+    MAIL,
     NO_QUORUM,
     OPEN,
     OVER,
@@ -118,6 +119,7 @@ class Outbox:
         self._me, self._cluster, self._seed, self._kept = me, cluster, seed, dict(kept.told)
         self._slots: dict[tuple[str, str], Slot] = {}
         self._due: Due = {}
+        self._explained: Explained = {}
         self._quiet_until = 0
         self._delay_ms = FORGET_OTHERS_MS
         self._witnessed = kept.witnessed
@@ -148,10 +150,13 @@ class Outbox:
         witnessed = {each for slot in self._slots.values() for each in slot.witnessed}
         return Kept(list(ended), self._told(), dict(self.failures), sorted(witnessed))
 
-    def tick(self, due: Due, now: int, delay_ms: int = FORGET_OTHERS_MS) -> Iterator[Notice | Job]:
+    def tick(
+        self, due: Due, now: int, delay_ms: int = FORGET_OTHERS_MS, explained: Explained | None = None
+    ) -> Iterator[Notice | Job]:
         """Claim what is due. Call this about once a second. A problem is over when it has been gone for `delay_ms`."""
         self._delay_ms = delay_ms
         self._due = due
+        self._explained = explained or {}
         for (channel, topic), slot in self._slots.items():
             if topic == PROBLEM:
                 slot.witnessed = slot.told & {*slot.witnessed, *due.get(PROBLEM, ())}
@@ -190,7 +195,13 @@ class Outbox:
         """Return the subjects to send now. If one is due, all others go with it, so a mass failure is one message."""
         current = self._current(claim.channel, claim.topic) or {}
         untold = {name: at for name, at in current.items() if name not in slot.told and at != NEVER}
-        return tuple(untold) if untold and min(untold.values()) <= now and not slot.rests(now) else ()
+        if slot.rests(now) or all(at > now or self._is_explained(claim, name, now) for name, at in untold.items()):
+            return ()
+        return tuple(untold)
+
+    def _is_explained(self, claim: Claim, subject: str, now: int) -> bool:
+        """A webhook gets consequences too, because a program may wait for their topic."""
+        return claim.channel == MAIL and any(now < self._explained.get((claim.topic, each), now) for each in (subject, EVERY))
 
     def heard(self, node: int, notice: Notice, now: int) -> Iterator[Notice | Job]:
         """Handle a message of the group, including this node's own."""

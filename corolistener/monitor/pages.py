@@ -12,6 +12,7 @@ from markupsafe import Markup
 
 from corolistener.answers.history import Event, Incident
 from corolistener.answers.status import Status
+from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.problems import well_duties
 from corolistener.monitor import cluster
 from corolistener.monitor.questions import Answer, Questions
@@ -77,6 +78,7 @@ class View:
     async def overview(self) -> Data:
         latest = self.snapshot.incidents[-1] if self.snapshot.incidents else None
         return {
+            "problems": folded(self.status["problems"]),
             "duties": well_duties(self.status),
             "latest": latest,
             "report": latest and await self._report(latest, 0.05),
@@ -87,7 +89,7 @@ class View:
         replicas = self.status["database"]["replicas"] if self.status["database"] else []
         return {
             "row": row,
-            "problems": [each for each in self.status["problems"] if each["node"] == row.id],
+            "problems": [each for each in folded(self.status["problems"]) if each.concerns(row.id)],
             "duties": well_duties(self.status) if row.master else [],
             "replica": next((database_text.replica(each) for each in replicas if each["node"] == row.id), ""),
             "paged": self._paged(self.fleet.on.get(row.id, [])),

@@ -37,8 +37,9 @@ def held(status: Status) -> list[int]:
 
 def remedy(word: str, can_fence: bool = True) -> str:
     """Return the advice about a held node. `word`: the node as an argument of a command."""
-    when = "" if can_fence else "once enough daemons work, "
-    return f"{REPAIR}: {DANGER}; {when}`corolistener fence {word}` gives its VMs up, and restarts them elsewhere"
+    when = "" if can_fence else "and once enough daemons work, "
+    give_up = f"`corolistener fence {word}` gives its VMs up, and restarts them elsewhere"
+    return f"{REPAIR}: {DANGER}; only if you cannot repair it, {when}{give_up}"
 
 
 def reset(at: str, why: str) -> str:

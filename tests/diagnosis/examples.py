@@ -55,6 +55,7 @@ EXAMPLES = {
     "hold-unconfirmed": {"hold": "unconfirmed"},
     "panic": {"panic": PANIC},
     "disarmed": {"panic": PANIC | {"disarmed_by": "root"}},
+    "node-cut-off": AWAY | {"quorate": False, "nodes.1.member": False, "nodes.1.status": "left", "nodes.0.disk_error": "EIO"},
     "no-quorum": {"quorate": False},
     "cannot-go-on-alone": {"alone": "the quorum device does not vote"},
     "needs-operator": {"verdict": {"state": "needs-operator", "why": "no-daemon", "text": "too few daemons", "nodes": [2]}},

@@ -104,6 +104,8 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
     given = answers(code)
     diagnosed = given | {"problems": problems(given)}
     (problem,) = (each for each in diagnosed["problems"] if each["code"] == code)
+    is_folded = problem["cause"] is not None
+    assert is_folded == (code == "on-hold"), "it never occurs without its cause"
     parts = {"info": given["info"], "summary": given["vms"], "tolerance": given["tolerance"], "failover": given["failover"]}
     watcher.snapshot = Snapshot(given, taken=time.monotonic() + 3600, error="", **parts)
     page = html.unescape(re.sub("<[^>]*>", "", asyncio.run(watcher.pages.render("/", {}))))
@@ -113,6 +115,9 @@ def test_each_problem_appears_alike_in_every_view(code, watcher):
         "check": "\n".join(map(str, daemon.look(Found(Settings(""), None, None, None, diagnosed)))),
         "notification": "\n".join(texts.listed(diagnosed["problems"])),
     }
+    if is_folded:
+        assert all(problem["text"].partition(": ")[0] in text for text in (page, *views.values()))
+        return
     for name, text in views.items():
         (line,) = (each for each in text.splitlines() if problem["text"] in each and code in each)
         assert (line.startswith(problem["level"]), problem["remedy"] in text) == (True, True), name

@@ -41,7 +41,7 @@ class Member:
         if now >= self.looked_at + look_ms(DELAY_MS):
             self.looked_at = now
             self.lasting.look(diagnosed(self.request), now, DELAY_MS)
-        return self.outbox.tick(self.alerts.look(now, DELAY_MS) | self.lasting.due, now, DELAY_MS)
+        return self.outbox.tick(self.alerts.look(now, DELAY_MS) | self.lasting.due, now, DELAY_MS, self.lasting.explained)
 
     def request(self, verb, args):
         core = self.daemon.pump.core
@@ -220,7 +220,8 @@ def test_a_node_that_stays_away_is_reported_unless_an_incident_has_done_that(clu
 
 
 @pytest.mark.parametrize(
-    "code", sorted(RULES.keys() - {"no-quorum", "no-lease", "on-hold", "daemon-broken", *notices.ANNOUNCES.values()})
+    "code",
+    sorted(RULES.keys() - {"no-quorum", "node-cut-off", "no-lease", "on-hold", "daemon-broken", *notices.ANNOUNCES.values()}),
 )
 def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
     """The other codes have topics of their own."""

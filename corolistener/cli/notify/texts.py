@@ -13,8 +13,9 @@ from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
+from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.lasting import Key
-from corolistener.diagnosis.problems import diagnosed, sentence
+from corolistener.diagnosis.problems import diagnosed
 from corolistener.errors import CorolistenerError
 from corolistener.host import files
 from corolistener.host.threads import started
@@ -24,6 +25,8 @@ from corolistener.wire.notices import NO_QUORUM, OPEN, OVER, PROBLEM, PROBLEM_OV
 from corolistener.wire.pull import TEXT_MOST
 
 TEST = "test"
+ALARMS = (OPEN, NO_QUORUM, VMS_WAIT, REPLICATION, PROBLEM)
+"""These topics ask a person to act, so they begin with the cause and its remedy."""
 DETAILS_S = 15.0
 NAME_S = 2.0
 INCIDENTS_MOST, VMS_MOST = 3, 50
@@ -53,7 +56,11 @@ def message(job: Job, config: str | None) -> Message:
         why = str(error) if isinstance(error, CorolistenerError) else type(error).__name__
         subject, lines = brief, [brief, "", f"The details are not available: {why}"]
     with contextlib.suppress(Exception):
-        lines += problems.result(max(0.0, end - time.monotonic()))
+        current = problems.result(max(0.0, end - time.monotonic()))
+        if current and job.topic in ALARMS:
+            lines = [*current, "", *lines]
+        elif current:
+            lines = [*lines, "", *current]
     cluster = _cluster(config)
     body = cut("\n".join(map(one_line, lines)), BODY_MOST)
     footer = f"\n\nSent by {node}. `corolistener {command}` shows the current state.\n"
@@ -128,11 +135,21 @@ def _quorum(config: str | None, subjects: Sequence[str]) -> Iterator[str]:
 def _lasting(config: str | None, keys: Sequence[str]) -> Iterator[str]:
     with session.reader(config) as daemon:
         status = diagnosed(daemon.request)
-    found = [each for each in status["problems"] if str(Key.of(each)) in keys]
-    more = f" (and {len(keys) - 1} more)" if len(keys) > 1 else ""
-    yield f"{found[0]['level']}{more}: {found[0]['text']}" if found else ""
+    yield subject_of(status["problems"], keys)
     yield "These problems are new, and last:"
     yield from _named(keys, vm_text.names_of(status["nodes"]))
+
+
+def subject_of(found: list[Problem], keys: Sequence[str]) -> str:
+    """Return the first of the problems with these keys, or ''. A cause and its consequences count as one."""
+    firsts = []
+    for group in folded(found):
+        new = [each for each in (group.cause, *group.consequences) if str(Key.of(each)) in keys]
+        firsts += new[:1]
+    if not firsts:
+        return ""
+    more = f" (and {len(firsts) - 1} more)" if len(firsts) > 1 else ""
+    return f"{firsts[0]['level']}{more}: {firsts[0]['text']}"
 
 
 def _mended(config: str | None, keys: Sequence[str]) -> Iterator[str]:
@@ -158,10 +175,15 @@ def _problems(config: str | None) -> list[str]:
 
 
 def listed(found: list[Problem]) -> list[str]:
-    """Return the lines with which every notification ends."""
-    return (
-        ["", "The problems now:", *(f"{each['level']}: {sentence(each)} [{each['code']}]" for each in found)] if found else []
-    )
+    """Return the lines about the current problems, which every notification has."""
+    if not found:
+        return []
+    lines = ["The problems now:"]
+    for group in folded(found):
+        first, *rest = group.lines()
+        lines.append(f"{group.level}: {first}")
+        lines += (f"    {line}" for line in rest)
+    return lines
 
 
 def _vms(config: str | None, waiting: Sequence[str]) -> Iterator[str]:

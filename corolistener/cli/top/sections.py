@@ -9,6 +9,7 @@ from corolistener.answers.status import Debt, Status
 from corolistener.answers.vms import Carrier, Vm
 from corolistener.cli import status as status_verb
 from corolistener.cli.top.screen import ROWS_MOST, Row, Section
+from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.problems import level_of, sentence, well_duties
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.history.overview import waits
@@ -34,8 +35,9 @@ def of(snapshot: Snapshot) -> list[Section]:
     nodes = _nodes(snapshot, status)
     return [
         Section(list(_heading(snapshot, status, names))),
+        Section(list(_problems(status)), more="`corolistener status`", share=4),
         Section(nodes, _title(columns, nodes), "`corolistener node list`", optional=(6, 4, 3, 7, 5), share=3),
-        Section(list(_facts(status)), more="`corolistener status`", share=4),
+        Section(list(_facts(status)), more="`corolistener status`", share=2),
         _vms(snapshot, status, names),
         Section(
             list(_incidents(snapshot, names)), Row(("incident", "began", "took"), "", "title"), "`corolistener incident list`"
@@ -59,8 +61,11 @@ def _heading(snapshot: Snapshot, status: Status, names: Names) -> Iterator[Row]:
     if not snapshot.reachable:
         why = snapshot.error or "the daemon does not answer"
         yield Row(text=f"NO DATA for {render.duration(int(snapshot.age_s * 1000))}: {why}", level="alarm")
-    yield from (Row(text=line, level="alarm") for line in render.first_lines(status))
-    if status["quorate"] and not status["lease"]["valid"]:
+    if status["panic"]:
+        yield Row(text=render.panic(status["panic"]), level="alarm")
+    if not status["quorate"]:
+        yield Row(text=render.NO_QUORUM, level="alarm")
+    elif not status["lease"]["valid"]:
         yield Row(text="this node has no lease: what follows may be outdated", level="alarm")
     yield Row(text=_summary(snapshot, status, names))
 
@@ -120,9 +125,16 @@ def _load(carrier: Carrier | None) -> tuple[str, str, str]:
 # -- the cluster
 
 
+def _problems(status: Diagnosed) -> Iterator[Row]:
+    """The consequences share a row, so that they cannot push another cause off the screen."""
+    for group in folded(status["problems"]):
+        yield Row([group.cause["code"]], sentence(group.cause), group.level)
+        if group.consequences:
+            yield Row(["  consequences"], "; ".join(map(group.brief, group.consequences)))
+
+
 def _facts(status: Diagnosed) -> Iterator[Row]:
-    """Yield the problems, the duties and replicas, and what the cluster tolerates."""
-    yield from (Row([each["code"]], sentence(each), each["level"]) for each in status["problems"])
+    """Yield the duties and replicas, and what the cluster tolerates."""
     yield from (Row([topic], text) for topic, text in well_duties(status))
     yield from (Row(["replicas"], text) for text in database_text.lines(status, warnings=False))
     if "tolerance" in status:

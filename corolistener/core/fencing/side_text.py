@@ -45,7 +45,9 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
     word = presence.argument(s, *found.nodes[:1])
     absent = [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
     overrule = f"`corolistener recover --without {presence.argument(s, *sorted({*absent, *found.nodes}))}`"
-    unknown = f"{names} may have gone on alone; start it, or if it is off and stays off, run {overrule}"
+    unknown = (
+        f"{names} may have gone on alone; bring the network back, or start it; only if it is off and stays off, run {overrule}"
+    )
     if held := [node for node in absent if holds.may_go_on(s, node) or holds.is_held(s, node, s.pace.last_step)]:
         unknown = f"the VMs of {presence.listed(s, held)} may run without a daemon; repair the daemon, do not reboot"
     unvoted = s.quorum.exclusive and not s.quorum.device

@@ -13,7 +13,7 @@ from corolistener.core.mastership import database_hosts
 from corolistener.core.mastership.role import Problem
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.backoff import Backoff
-from corolistener.core.model.health import WHY_MOST, Condition, Health
+from corolistener.core.model.health import SLOW_DISK, WHY_MOST, Condition, Health
 from corolistener.core.model.levels import UNABLE_SINCE
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Probed, SelfChecked, UplinksChanged
@@ -27,7 +27,6 @@ SLAVE_MS, MASTER_MS = 100, 800
 """How long the uplink must be lost before a slave or the master is unable. The slaves report first, so that the master stays
 if a switch fails for all nodes."""
 FENCING = "a VM hangs on its storage, so the node must be fenced"
-SLOW_DISK = "the heartbeat disk"
 NEEDED_MS = 3000
 """Replaces ABLE_AGAIN_MS for an uplink while the master is unable too."""
 BARRED = Backoff(600_000, 24 * 3_600_000)

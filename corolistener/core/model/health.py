@@ -8,6 +8,8 @@ from corolistener.core.model.later import OpenEnum
 from corolistener.core.model.vm import Network, Vm
 from corolistener.ids import NeedsId, NodeId, VmName
 
+SLOW_DISK = "the heartbeat disk"
+"""Its name among the slow storages."""
 WHY_MOST = 200
 """Maximum length, in characters, of a reason that is sent to the members."""
 

@@ -91,7 +91,7 @@ class Notifications:
             settings = self._node.settings.notify
             self._outbox.configure(settings.channels(), alerts.ended)
             delay_ms = int(settings.delay_s * 1000)
-            self._do(self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms))
+            self._do(self._outbox.tick(alerts.look(now(), delay_ms) | lasting.due, now(), delay_ms, lasting.explained))
             if (kept := self._outbox.kept(alerts.ended)) != saved:
                 file.put(msgspec.to_builtins(saved := kept))
             await tick(TICK_S)

@@ -165,7 +165,7 @@ def test_a_disk_that_no_node_could_open_reaches_every_view_and_a_person() -> Non
         n1, n2, n3 = made.cluster.nodes
 
         def messages(server, heading):
-            found = (each["body"].partition("The problems now")[0] for each in got(made.cluster, server))
+            found = (each["body"] for each in got(made.cluster, server))
             return [each for each in found if heading in each and "disk-unusable: web on n2" in each]
 
         made.start("web", n3)

@@ -116,7 +116,8 @@ def test_list_on_a_node_that_is_cut_off(make_cluster: MakeCluster) -> None:
         ["joined", "S", "98"],
     ]
     text = n4.cli("status").stdout
-    assert text.startswith("this node has no quorum: what follows is what it last knew\n")
+    assert text.startswith("error:")
+    assert "\nthis node has no quorum: what follows is what it last knew\n" in text
     assert "NOT quorate" in text
     assert "no master" in text
 

@@ -1,0 +1,155 @@
+"""Which problem follows from which, and the order in which a person reads them (design.md#causes)."""
+
+from collections.abc import Iterator
+from collections.abc import Set as AbstractSet
+from typing import NamedTuple
+
+from corolistener.answers.diagnosis import Problem
+from corolistener.diagnosis.rule import LEVELS, Fault
+
+
+class Effects(NamedTuple):
+    """What a cause explains: anywhere, on its own node, and about its own subject."""
+
+    anywhere: AbstractSet[str] = frozenset()
+    on_node: AbstractSet[str] = frozenset()
+    on_subject: AbstractSet[str] = frozenset()
+
+
+NO_ROOM = {"no-room-for-failover", "reserve-too-small"}
+NO_ARBITER = {"arbiter-not-ready", "failover-blocked/no-arbiter"}
+NO_SUCCESSOR = {"failover-blocked/no-master"}
+NO_TARGET = NO_ROOM | {"vms-unprotected/bound"}
+FEWER_NODES = {
+    *NO_TARGET,
+    *NO_ARBITER,
+    *NO_SUCCESSOR,
+    "failover-blocked/no-quorum",
+    "failover-blocked/no-ledger",
+    "failover-blocked/not-in-sync",
+    "failover-blocked/no-replica",
+    "failover-blocked/no-standby",
+    "failover-blocked/hold-ends",
+}
+TAKEOVER = {"waits-to-go-on", "cannot-go-on-alone", "needs-operator", "duty-waits"}
+NO_LEASE = {"no-lease", "node-isolated", "reset-coming", "vms-suspended/no-lease"}
+NO_QUORUM = NO_LEASE | TAKEOVER | {"node-absent", "arbiter-refused", "ledger-closed", "vms-down/no-quorum", "vms-in-doubt"}
+NO_HEARTBEAT = {"heartbeat-disk-lost", "heartbeat-missing", "storage-slow/heartbeat", "node-takes-no-vms/disk-lost"}
+OF_ABSENT_NODE = {"vms-in-doubt", "vms-down/no-room", "maintenance/leaving"}
+
+CAUSES = {
+    "daemon-broken": Effects(NO_LEASE),
+    "node-held": Effects(FEWER_NODES | TAKEOVER | {"on-hold", "no-lease"}, {"vms-in-doubt"}),
+    "panic": Effects({"vms-down/panic"}),
+    "disarmed": Effects({"vms-down/disarmed"}),
+    "corosync-foreign": Effects({"no-quorum"}),
+    "link-missing": Effects({"corosync-stopped", "no-quorum", "no-lease"}),
+    "corosync-stopped": Effects({"no-quorum"}),
+    "node-cut-off": Effects(
+        {"no-quorum", "no-lease", "proof-missing", "node-absent"},
+        NO_HEARTBEAT | {"storage-failed", "storage-slow", "vms-cut-off", "uplink-down", "cannot-be-master"},
+    ),
+    "no-quorum": Effects(NO_QUORUM),
+    "proof-missing": Effects(FEWER_NODES | TAKEOVER | {"vms-down/no-proof"}, OF_ABSENT_NODE),
+    "node-absent": Effects(FEWER_NODES | TAKEOVER, OF_ABSENT_NODE),
+    "no-lease": Effects(NO_LEASE),
+    "node-disallowed": Effects(FEWER_NODES, NO_LEASE | {"storage-failed"}),
+    "state-disk-failed": Effects(NO_TARGET | {"failover-blocked/state-disk"}, {"cannot-be-master"}),
+    "storage-failed/everywhere": Effects(on_subject={"storage-failed"}),
+    "storage-failed": Effects(NO_TARGET, NO_HEARTBEAT | {"vms-down/storage", "vms-suspended/storage"}),
+    "heartbeat-disk-lost": Effects(NO_ARBITER, NO_HEARTBEAT),
+    "node-takes-no-vms/disk-lost": Effects(NO_TARGET, {"heartbeat-missing"}),
+    "node-takes-no-vms/hypervisor-silent": Effects(NO_TARGET, {"vms-in-doubt"}),
+    "storage-slow/heartbeat": Effects(NO_ARBITER, {"heartbeat-missing"}, {"storage-slow"}),
+    "heartbeat-missing": Effects(NO_ARBITER),
+    "arbiter-not-ready": Effects(NO_ARBITER),
+    "vms-cut-off": Effects(NO_TARGET),
+    "cannot-be-master": Effects(NO_SUCCESSOR | {"no-master"}),
+    "disk-unusable": Effects({"failover-blocked/finding"}),
+    "maintenance/leaving": Effects(on_node={"daemon-changing"}),
+    "maintenance": Effects(NO_TARGET),
+}
+"""The causes, the deepest first. A problem is named by its code, or by `code/kind` if only that `Fault.kind` is meant."""
+LAST_RESORTS = {"cannot-go-on-alone", "needs-operator"}
+"""Their texts may end with a command that overrules the cluster, and its condition. They come last among the consequences."""
+NEVER_SHORTENED = LAST_RESORTS | {"reset-coming", "node-isolated", "arbiter-refused", "ledger-closed"}
+"""Their details are a warning, or tell what a last resort would lose."""
+
+
+class Found(NamedTuple):
+    """A fault with the code of its rule."""
+
+    code: str
+    fault: Fault
+
+    @property
+    def names(self) -> set[str]:
+        return {self.code, f"{self.code}/{self.fault.kind}"}
+
+
+def causes_of(found: list[Found]) -> dict[int, int]:
+    """Return the position of each consequence with that of its deepest cause."""
+    roots: dict[int, int] = {}
+    for name, effects in CAUSES.items():
+        for at, cause in enumerate(found):
+            if name not in cause.names:
+                continue
+            root = roots.setdefault(at, at)
+            for other, each in enumerate(found):
+                if other not in roots and _explains(effects, cause.fault, each):
+                    roots[other] = root
+    return {at: root for at, root in roots.items() if at != root}
+
+
+def _explains(effects: Effects, cause: Fault, other: Found) -> bool:
+    if other.names & effects.on_node and cause.node in (other.fault.node, *other.fault.hosts):
+        return True
+    if other.names & effects.on_subject and cause.subject == other.fault.subject:
+        return True
+    return bool(other.names & effects.anywhere)
+
+
+def stands_out(consequence: Problem, cause: Problem) -> bool:
+    """Return whether a person must read a consequence whole, although they know its cause."""
+    return consequence["code"] in NEVER_SHORTENED or LEVELS.index(consequence["level"]) < LEVELS.index(cause["level"])
+
+
+class Folded(NamedTuple):
+    """A problem that follows from no other, with its consequences."""
+
+    cause: Problem
+    consequences: list[Problem]
+
+    @property
+    def level(self) -> str:
+        """The most urgent level of them all."""
+        return min((each["level"] for each in (self.cause, *self.consequences)), key=LEVELS.index)
+
+    def concerns(self, node: int) -> bool:
+        return any(each["node"] == node for each in (self.cause, *self.consequences))
+
+    def brief(self, consequence: Problem) -> str:
+        """Return what the views say about a consequence. That is mostly its headline, because the cause has the remedy."""
+        if consequence["code"] in LAST_RESORTS:
+            return consequence["text"]
+        if stands_out(consequence, self.cause):
+            return f"{consequence['text']}; {consequence['remedy']}"
+        return consequence["text"].partition(": ")[0]
+
+    def lines(self) -> Iterator[str]:
+        """Yield the cause, its remedy and the consequences, for `status` and the notifications."""
+        yield f"{self.cause['text']} [{self.cause['code']}]"
+        yield self.cause["remedy"]
+        if self.consequences:
+            yield "consequences:"
+        yield from (f"- {self.brief(each)} [{each['code']}]" for each in self.consequences)
+
+
+def folded(problems: list[Problem]) -> list[Folded]:
+    """Return all problems of a diagnosis, each once. The most urgent are first, and among those the deepest causes."""
+    groups = {at: Folded(each, []) for at, each in enumerate(problems) if each["cause"] is None}
+    for each in sorted(problems, key=lambda it: (it["code"] in LAST_RESORTS, it["code"] not in NEVER_SHORTENED)):
+        if each["cause"] is not None:
+            groups[each["cause"]].consequences.append(each)
+    depths = {name.partition("/")[0]: at for at, name in enumerate(CAUSES)}
+    return sorted(groups.values(), key=lambda it: (LEVELS.index(it.level), depths.get(it.cause["code"], len(CAUSES))))
