@@ -4,7 +4,7 @@ Each is an upper limit that holds unless a further fault comes: a fence agent or
 proof sooner. None means that this node knows no limit. An agent gives none, because it may hang or fail.
 """
 
-from corolistener.core.fencing import holds, schedule, side, start_grace
+from corolistener.core.fencing import alone, holds, schedule, side, start_grace
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication
 from corolistener.core.membership import verdict
@@ -24,7 +24,7 @@ def wait_ends_by(s: FencingScope, waits: Waits, now: Instant) -> Instant | None:
 
 def proven_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | None:
     """Return by when the master has a proof about a lost node."""
-    if not _is_counted(s, node, now) or holds.may_go_on(s, node) or not _records_proofs(s):
+    if not _is_counted(s, node, now) or holds.may_go_on(s, node) or not _records_proofs(s, now):
         return None
     proof_at = schedule.proof_at(s, node, now, half=start_grace.is_half(s))
     if proof_at is None or proof_at <= now:
@@ -50,10 +50,21 @@ def _is_counted(s: FencingScope, node: NodeId, now: Instant) -> bool:
         return False
     if start_grace.spares(s, node):
         return False
-    return master == s.me or s.fencing.watches_since.get(master, 0) <= s.fencing.gone[node]
+    return master == s.me or _counts_like(s, master, node)
 
 
-def _records_proofs(s: FencingScope) -> bool:
+def _counts_like(s: FencingScope, master: NodeId, node: NodeId) -> bool:
+    if master not in s.group.peers or start_grace.is_half(s):
+        return False  # only the master of a half knows for how long it doubts its own link
+    differing = set(s.group.peers[master].relied_on) ^ set(s.config.relied_on)
+    if any(setting.startswith("fencing.") for setting, _ in differing):
+        return False
+    return s.fencing.watches_since.get(master, 0) <= s.fencing.gone[node]
+
+
+def _records_proofs(s: FencingScope, now: Instant) -> bool:
+    if replication.stranded(s):
+        return alone.leads(s, now)
     if verdict.on_ledger(side.members_of(s)) != verdict.ACTS:
         return False
-    return replication.stranded(s) or (s.replica.open and s.replica.ledger.panic is None)
+    return replication.committed(s) >= 0 and s.replica.ledger.panic is None

@@ -168,7 +168,7 @@ def test_status_names_who_is_in_maintenance(typed: Type, scene: Scene) -> None:
 @pytest.mark.parametrize(
     ("locks", "planned", "shown"),
     [
-        ("90s", "after 90 s at the earliest, because the storage keeps its locks that long", "lock, at most 8"),
+        ("90s", "after 90 s at the earliest, because the storage keeps its locks that long", "lock, at most 7"),
         ("never", "NFSv3 may keep its locks", "lock, which NFSv3 does only when n3 has booted"),
     ],
 )
