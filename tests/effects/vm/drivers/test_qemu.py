@@ -13,7 +13,7 @@ from lab.machine import SHARED
 
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.actions import ShutDownVm, SteerMigration
+from corolistener.core.protocol.actions import ShutDownVm, SteerMigration, SuspendVm
 from corolistener.core.protocol.events import Event, HypervisorLost, InstanceChanged, Listed, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import hypervisor
@@ -240,6 +240,28 @@ def test_a_resume_that_nobody_waits_for_counts_as_running(qemu: Qemu) -> None:
             assert (await qemu.suspend(vm)).result is Result.DONE
             assert qemu.domain(vm).state()[0] == libvirt.VIR_DOMAIN_PAUSED
             await qemu.see(vm, SUSPENDED, 1)
+
+    asyncio.run(story())
+
+
+def test_a_suspend_that_nobody_waits_for_is_reported_as_late(qemu: Qemu) -> None:
+    """QEMU hangs, as in an isolation. The pause that follows must not count as a failure of the VM."""
+
+    async def story() -> None:
+        async with opened(qemu):
+            vm = await running(qemu, "web")
+            pid = qemu.libvirtd.processes()[vm.name]
+            domain = qemu.domain(vm)
+            os.kill(pid, signal.SIGSTOP)
+            try:
+                suspend = asyncio.create_task(qemu.suspend(vm))
+                await eventually(lambda: domain.controlInfo()[0] == libvirt.VIR_DOMAIN_CONTROL_OCCUPIED, "libvirt asks QEMU")
+                suspend.cancel()
+                await eventually(lambda: qemu.effect_._flights.rogue(vm.name, SuspendVm), "the call is given up")
+            finally:
+                os.kill(pid, signal.SIGCONT)
+            await qemu.see(vm, SUSPENDED, 1)
+            assert qemu.told.instances[vm.name].late
 
     asyncio.run(story())
 
