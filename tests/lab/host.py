@@ -15,8 +15,9 @@ bridge, and it can change neither this machine's kernel settings nor its clock.
 
 `add_hosts(3, layer)` gives hosts on which more is installed: "vms" (libvirt, QEMU, machined), "everyday" (also virtinst
 and other tools), "postgresql", "build" (what
-the package's build needs), "readme" (what the README installs), "pcs" (with Pacemaker), or "source" (libvirt, and what
-install.md#by-hand needs). These also have the cluster's storage. With LAB_RELEASE, the last two do not exist.
+the package's build needs), "readme" (what the README installs), "bridge" (ifupdown), "pcs" (with Pacemaker), or "source"
+(libvirt, and what install.md#by-hand needs). These also have the cluster's storage. With LAB_RELEASE, the last three do not
+exist.
 
 A test uses systemctl, not the units of `Machine.start`.
 """
@@ -77,7 +78,8 @@ if ! grep -q . sys/fs/cgroup/cgroup.controllers; then
 fi
 mount -t tmpfs -o mode=755 dev dev
 for each in null zero full random urandom tty; do : >dev/$each; mount --bind /dev/$each dev/$each; done
-mkdir dev/pts dev/shm
+mkdir dev/net dev/pts dev/shm
+[ ! -e /dev/net/tun ] || { : >dev/net/tun; mount --bind /dev/net/tun dev/net/tun; }
 mount -t devpts -o newinstance,ptmxmode=0666,mode=620,gid=5 devpts dev/pts
 mount -t tmpfs -o mode=1777 shm dev/shm
 for each in pts/ptmx:ptmx /proc/self/fd:fd fd/0:stdin fd/1:stdout fd/2:stderr; do ln -s "${each%:*}" "dev/${each#*:}"; done
