@@ -10,11 +10,11 @@ from typing import Any
 from lab import manual
 from lab.cluster import Cluster, Host, wait_for
 from lab.conftest import NEWER
-from lab.machine import LIMIT_S
+from lab.machine import LIMIT_S, SHARED
 from lab.packages import BUILD_LIMIT_S
 from lab.stories import PATIENT
 
-CLOUD_IP = "192.0.2.10"  # as in install.md
+CLOUD_IP = "192.0.2.100"  # as in install.md
 EXAMPLES, CONF = "/usr/share/corolistener/conf", "/etc/corosync/corosync.conf"
 UNSAFE = {"migrate_uri": "qemu+tls://{address}/system?unsafe=1"}  # libvirt cannot see that the lab's storage is shared
 # Records when the manager was started and stopped last, in ns.
@@ -39,9 +39,8 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 
 def commands() -> list[str]:
     """Return the commands of the installation with the package, in order and without their comments."""
-    return [
-        each for heading in ("The package", "A new cluster", "With a service") for each in manual.commands("install", heading)
-    ]
+    headings = ("The package", "A new cluster", "With a service")
+    return [each.replace("/srv/vms", SHARED) for heading in headings for each in manual.commands("install", heading)]
 
 
 def init_without_vms() -> str:
@@ -93,7 +92,7 @@ def invitation(said: str) -> tuple[list[str], str]:
 def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
     """Type the commands of install.md. Return what `init` has said."""
     build, _, libvirt, _, join, init_vms = commands()  # test_readme.py types the form without a service
-    assert (build, join) == ("scripts/package", "corolistener join ADDRESS")
+    assert (build, join) == ("scripts/package", "corolistener join 192.0.2.1")
     for each in hosts:
         install(each, package)
         if vms:
@@ -104,7 +103,7 @@ def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
     example.write_text(with_values(example.read_text(), **(UNSAFE if vms else {})))
     said = first.run((init_vms if vms else init_without_vms()).split()).stdout
     words, token = invitation(said)
-    assert words == join.replace("ADDRESS", first.address).split()
+    assert words == join.replace("192.0.2.1", first.address).split()
     for each in others:
         each.run(words, input=token)
     return said
