@@ -54,7 +54,7 @@ def _conflict(s: VmsScope, row: Placed | None, sharing: Iterable[VmName]) -> str
 def _freeing(s: VmsScope, row: Placed) -> str:
     """Return how to free the name of a managed VM."""
     if row.on:
-        return f"it belongs on {presence.called(s, row.node)}; delete it there, or choose another name"
+        return f"it belongs on {presence.called(s, row.node)}; undefine or rename the VM that you tried to start"
     forget = f"`{commands.about_vm('forget', row.vm.name)}` frees the name"
     nodes = member_reports.defining(s, row)
     return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget

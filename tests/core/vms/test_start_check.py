@@ -102,7 +102,7 @@ def test_a_vm_is_its_uuid_whatever_it_is_called() -> None:
     assert refusal(teller, 1, "renamed", "uuid-of-a") == ""
     assert refusal(teller, 2, "renamed", "uuid-of-a") == "a belongs on n1; `corolistener vm migrate --to NODE a` moves it"
     taken = "another VM of this name is managed by the cluster, with UUID uuid-of-a"
-    taken += ": it belongs on n1; delete it there, or choose another name"
+    taken += ": it belongs on n1; undefine or rename the VM that you tried to start"
     assert [refusal(teller, node, A, "uuid-of-another") for node in (1, 2)] == [taken] * 2
 
 
