@@ -77,15 +77,14 @@ def _cannot_be_master(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("node-absent", WARNING)
 def _node_absent(answers: Answers, names: Names) -> Iterator[Fault]:
-    proofs = {each["node"]: each["proof"] for each in answers["proven"]}
     unproven = {debt["node"] for debt in _unproven(answers)}
     for node in answers["nodes"]:
         starting = node["id"] == answers["node"]["id"] and node["status"] == "joined"
         if node["member"] or starting or node.get("held") or node["id"] in unproven:
             continue
         details = [f"it {why_text.missing(node).replace(': ', ', so ')}"]
-        if answers["quorate"] and node["id"] in proofs:
-            details = [f"it runs nothing ({render.word(render.PROOF, proofs[node['id']])})"]
+        if answers["quorate"] and (proof := node_text.proof(node, answers)):
+            details = [f"it runs nothing ({render.word(render.PROOF, proof)})"]
         text = f"{names(node['id'])} is {node_text.state(node, answers)}: {'; '.join([*details, *why_text.on_disk(node)])}"
         remedy = "start corolistener there" if node["status"] == "joined" else "bring it back"
         yield Fault(text, f"{remedy}; see `corolistener why node {names.word(node['id'])}`", node["id"])

@@ -29,4 +29,12 @@ def _absence(node: Node, answers: Answers) -> str:
         return "without a daemon"
     if not answers["quorate"]:
         return "unreachable"
-    return next((OFF.get(each["proof"], "lost") for each in answers["proven"] if each["node"] == node["id"]), "lost")
+    return OFF.get(proof(node, answers), "lost")
+
+
+def proof(node: Node, answers: Answers) -> str:
+    """Return the kind of proof that an absent node runs nothing, or ''."""
+    for each in answers["proven"]:
+        if each["node"] == node["id"]:
+            return each["proof"]
+    return "farewell" if node.get("farewell") else ""

@@ -77,6 +77,7 @@ def test_every_key_of_the_status_is_judged_or_is_information():
     read = set()
     for code in EXAMPLES:
         problems(Watched(answers(code), "", read))
+    problems(Watched(answers("node-absent") | {"proven": []}, "", read))
     assert set(unread(Status, read)) == {
         f"{part}.{key}".lstrip(".") for part, keys in INFORMATION.items() for key in keys.split()
     }

@@ -10,7 +10,7 @@ from corolistener.core.membership import cluster_identity, waiver
 from corolistener.core.membership.links import broken_pairs
 from corolistener.core.membership.verdict import Acts, Waits
 from corolistener.core.model import arming
-from corolistener.core.model.config import NodeEntry
+from corolistener.core.model.config import NodeEntry, ProofKind
 from corolistener.core.model.health import Condition
 from corolistener.core.model.levels import PROTOCOL
 from corolistener.core.model.view import NO_RING
@@ -151,8 +151,16 @@ def _node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: In
     }
     if notice := arming.notice_of(s.replica.ledger.known.get(entry.id)):
         node["disarmed"] = notice.step
+    if not node["member"] and _has_said_farewell(s, entry.id):
+        node["farewell"] = True
     disk.describe(s, node, now)
     return node
+
+
+def _has_said_farewell(s: StatusScope, node: NodeId) -> bool:
+    """The ledger has that proof only if a decision has needed it."""
+    known = s.replica.ledger.known.get(node)
+    return known is not None and bool(s.fencing.about(node, known.boot, (ProofKind.FAREWELL,)))
 
 
 def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
