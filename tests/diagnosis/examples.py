@@ -133,10 +133,10 @@ EXAMPLES = {
 }
 
 
-def answers(code=None):
-    """Return the answers of the healthy cluster, or of the cluster with this problem."""
+def answers(*codes):
+    """Return the answers of the healthy cluster, or of the cluster with these problems."""
     found, vm = copy.deepcopy(_healthy())
-    for path, value in EXAMPLES.get(code, {}).items():
+    for path, value in (change for code in codes for change in EXAMPLES[code].items()):
         *outer, last = (int(each) if each.isdigit() else each for each in path.split("."))
         functools.reduce(lambda part, key: part[key], outer, found)[last] = value(vm) if callable(value) else value
     return found

@@ -7,19 +7,16 @@ import msgspec
 import pytest
 from daemon.chronicled import Chronicled
 from diagnosis.examples import DUTY, answers
+from sequences.reader import diagnosis_of
 
-from corolistener.answers.members import Info
 from corolistener.core.model.levels import PROTOCOL
-from corolistener.core.status.vms import Selection
 from corolistener.diagnosis.lasting import Key, Lasting, look_ms
-from corolistener.diagnosis.problems import diagnosed, problems
+from corolistener.diagnosis.problems import problems
 from corolistener.diagnosis.rule import RULES
 from corolistener.history import outbox
 from corolistener.history.alerts import Alerts
 from corolistener.history.memory import Findings, Memory
 from corolistener.wire import notices
-from corolistener.wire.control.layout import layout_frame
-from corolistener.wire.control.older import filled
 from corolistener.wire.notices import Job, Outcome
 
 DELAY_MS = 60_000
@@ -40,24 +37,15 @@ class Member:
         now = self.daemon.now()
         if now >= self.looked_at + look_ms(DELAY_MS):
             self.looked_at = now
-            self.lasting.look(diagnosed(self.request), now, DELAY_MS)
+            self.lasting.look(diagnosis_of(self.daemon), now, DELAY_MS)
         return self.outbox.tick(self.alerts.look(now, DELAY_MS) | self.lasting.due, now, DELAY_MS, self.lasting.explained)
-
-    def request(self, verb, args):
-        core = self.daemon.pump.core
-        return {
-            "status": lambda: core.status(self.daemon.now()),
-            "vms": lambda: core.vms(Selection(most=0)),
-            "info": lambda: filled(Info, {}),
-            "failover": core.failover,
-            "layout": lambda: layout_frame(core),
-        }[verb]()
 
 
 class Notified(Chronicled):
     """The daemons of one ring are a group. `answer(node)` is the outcome of an attempt; None if the attempt hangs."""
 
-    def __init__(self, store, *begin):
+    def __init__(self, store, *begin, channel="mail"):
+        self.channel = channel
         self.members, self.kept, self.attempts, self.sent = {}, {}, [], []
         self.answer, self.without = lambda node: Outcome(True), set()
         super().__init__(store, *begin)
@@ -75,7 +63,7 @@ class Notified(Chronicled):
                 self.members[scribe] = Member(scribe, outbox.recalled(self.kept.get(me, {}), 0))
         alive, queue = [each for each in self.members.values() if each.daemon.alive], deque()
         for each in alive:
-            each.outbox.configure(["mail"], each.alerts.ended)
+            each.outbox.configure([self.channel], each.alerts.ended)
             old, each.group = each.group, {it for it in alive if it.daemon.pump.core.ring == each.daemon.pump.core.ring}
             if old != each.group:
                 joined = {it.me for it in each.group - old} if old else {each.me}
@@ -112,8 +100,28 @@ def test_a_failover_is_one_message_whoever_restarts_or_returns(cluster):
     assert cluster.run("power n1", "advance 20s", *restarts(1, 2, 3), "advance 90s") == ["incident"]
 
 
-def test_an_incident_without_an_end_is_reported_within_the_delay_and_so_is_its_vm(cluster):
-    assert cluster.run("agent n1 fails", "kill n1", "advance 55s") == []
+def test_a_vm_that_waits_for_a_proof_is_no_second_mail(cluster):
+    assert cluster.run("advance 20s", "agent n1 fails", "kill n1", "advance 160s") == ["incident-open"]
+    assert cluster.run("fence --confirm n1 at n2", "advance 100s") == ["incident", "incident-open"]
+
+
+@pytest.mark.long
+def test_a_vm_that_still_waits_after_the_proof_is_mailed(cluster):
+    cluster.run("vm create a on n2 memory=10G", "vm create b on n3 memory=10G", "vm create big on n1 memory=10G", "settle")
+    assert "vms-wait" not in cluster.run("advance 20s", "agent n1 fails", "kill n1", "advance 100s")
+    cluster.run("fence --confirm n1 at n2", "advance 90s")
+    assert [job.subjects for _, _, job in cluster.sent if job.topic == "vms-wait"] == [("big",)]
+
+
+@pytest.mark.long
+def test_a_dead_nas_is_one_mail_and_an_independent_problem_is_another(cluster):
+    assert cluster.run(*(f"fault storage-hangs n{node}" for node in (1, 2, 3)), "advance 200s") == ["incident-open"]
+    assert cluster.run("fault read-only n3", "advance 120s") == ["incident-open", "problem"]
+
+
+def test_a_webhook_gets_an_incident_without_an_end_within_the_delay_and_also_its_vm(tmp_path):
+    cluster = Notified(tmp_path / "store.db", *SMALL, channel="webhook")
+    assert cluster.run("advance 20s", "agent n1 fails", "kill n1", "advance 55s") == []
     assert cluster.run("advance 15s") == ["incident-open", "vms-wait"]
     cluster.kept.pop(3)  # a daemon without a record learns from the others
     assert cluster.run(*restarts(3), "advance 700s") == ["incident-open", "vms-wait"]
@@ -244,6 +252,31 @@ def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
         assert [topic for _, topic in sent] == ([] if RULES[code].level == "note" else ["problem", "problem-over"])
 
 
+def test_a_late_consequence_is_mailed_only_if_it_outlasts_its_cause():
+    lasting = Lasting(Findings(Memory()), 0)
+    phases = [answers("state-disk-failed"), answers("state-disk-failed", "reserve-too-small"), answers("reserve-too-small")]
+
+    def due_at(now):
+        if now % look_ms(DELAY_MS) == 0:
+            given = phases[now // 200_000]
+            lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+        return lasting.due
+
+    attempts, _ = alone(due_at, 600, explained=lambda: lasting.explained)
+    sent = [(at, *job.subjects) for at, job in attempts if job.topic == "problem"]
+    assert sent == [(60, "state-disk-failed 3 gamma"), (460, "reserve-too-small")]
+
+
+def test_the_incident_of_a_lost_node_does_not_cover_the_lack_of_a_proof_for_the_next():
+    incidents = Findings(Memory())
+    incidents.lost.add(3)
+    lasting = Lasting(incidents, -10 * DELAY_MS)
+    given = answers("node-absent", "failover-blocked", "reserve-too-small")
+    for now in (0, DELAY_MS):
+        lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+    assert lasting.due == {"problem": {"failover-blocked": DELAY_MS}}
+
+
 def test_a_broken_daemon_that_exits_is_an_incident(cluster):
     assert cluster.run("at 0ms poisoned n3 one", "advance 90s") == ["incident"]
 
@@ -257,12 +290,12 @@ def test_a_broken_daemon_without_a_hold_is_reported(cluster):
     assert (3, "no-quorum") in [(node, job.topic) for _, node, job in cluster.sent]
 
 
-def alone(due_at, seconds, why="", hears=True):
+def alone(due_at, seconds, why="", hears=True, explained=dict):
     """Run one outbox. Return the second and the job of each attempt, and the outbox."""
     box, attempts = outbox.Outbox(1, "c", "seed", outbox.Kept()), []
     box.configure(["mail"], ())
     for now in range(0, seconds * 1000, 1000):
-        decided = list(box.tick(due_at(now), now))
+        decided = list(box.tick(due_at(now), now, explained=explained()))
         for each in decided:
             if isinstance(each, Job):
                 attempts.append((now // 1000, each))

@@ -7,6 +7,7 @@ import traceback
 from collections import defaultdict
 from collections.abc import Callable, Collection
 from functools import partial
+from typing import TypeVar
 
 from .events import Event, Sequence
 from .judge import Ending, Judge
@@ -19,6 +20,7 @@ QUIET_MS = 8000
 PATIENCE_MS = 700_000
 """How long a VM may stay down before the ending counts as wrong: longer than every timer that is not divided."""
 Endings = dict[tuple[Event, ...], Ending]
+Result = TypeVar("Result")
 
 
 def endings(sequences: Collection[Sequence], divided_by: int) -> dict[Sequence, Ending]:
@@ -26,7 +28,7 @@ def endings(sequences: Collection[Sequence], divided_by: int) -> dict[Sequence, 
     found = {}
     for cluster in sorted({each.cluster for each in sequences}):
         room = Room(cluster, Timers.divided(divided_by), Judge)
-        _settle(room)
+        settle(room)
         played = _go_on(room, [each.events for each in sequences if each.cluster == cluster], 0)
         found |= {Sequence(cluster, events): ending for events, ending in played.items()}
     return found
@@ -37,10 +39,10 @@ def told(sequence: Sequence, divided_by: int) -> tuple[Room, Ending]:
     room = Room(sequence.cluster, Timers.divided(divided_by), Judge)
     for event in sequence.events:
         if not event.hasty:
-            _settle(room)
+            settle(room)
         _begin(room, event)
-    _settle(room)
-    return room, _end(room)
+    settle(room)
+    return room, end(room)
 
 
 def _go_on(room: Room, wanted: list[tuple[Event, ...]], played: int) -> Endings:
@@ -51,13 +53,13 @@ def _go_on(room: Room, wanted: list[tuple[Event, ...]], played: int) -> Endings:
     ended = by_next.pop(None, [])
     found = {}
     for event in [each for each in by_next if each.hasty]:
-        found |= _forked(partial(_branch, room, event, by_next.pop(event), played))
+        found |= forked(partial(_branch, room, event, by_next.pop(event), played))
     if played and (by_next or ended):
-        _settle(room)
+        settle(room)
     for event, longer in by_next.items():
-        found |= _forked(partial(_branch, room, event, longer, played))
+        found |= forked(partial(_branch, room, event, longer, played))
     if ended:
-        found[ended[0]] = _end(room)
+        found[ended[0]] = end(room)
     return found
 
 
@@ -69,7 +71,7 @@ def _branch(room: Room, event: Event, wanted: list[tuple[Event, ...]], played: i
         return dict.fromkeys(wanted, Ending((traceback.format_exc(),), (), (), ()))
 
 
-def _forked(work: Callable[[], Endings]) -> Endings:
+def forked(work: Callable[[], Result]) -> Result:
     reading, writing = os.pipe()
     if not (child := os.fork()):
         try:
@@ -90,7 +92,7 @@ def _begin(room: Room, event: Event) -> None:
     room.advance(HASTE_MS)
 
 
-def _settle(room: Room) -> None:
+def settle(room: Room) -> None:
     """Wait until the events are over, and the machines no longer change.
 
     If a VM is down, or a host has no daemon and might be reset, the wait has the length of a failover.
@@ -117,11 +119,11 @@ def _state(room: Room) -> list[object]:
     return [*instances, *map(room.is_on, room.hosts)]
 
 
-def _end(room: Room) -> Ending:
+def end(room: Room) -> Ending:
     """Return the ending. A VM that should run gets more time, because only an endless wait is wrong."""
     ends_at = room.now + PATIENCE_MS
     while room.now < ends_at and room.referee.owes():
         room.advance(QUIET_MS)
         if not room.referee.owes():
-            _settle(room)  # a host may be off only for its reset
+            settle(room)  # a host may be off only for its reset
     return room.referee.ending()

@@ -174,9 +174,14 @@ class Room:
         self._rewire(thing, 1)
         self.world.heap.after(ms, partial(self._rewire, thing, -1))
 
+    def end_outages(self) -> None:
+        """Bring cables, switch and NAS back before their time."""
+        for thing, count in (+self.outages).items():
+            self._rewire(thing, -count)
+
     def _rewire(self, thing: int | str, change: int) -> None:
         """Make ring, public link, storage and heartbeat file of each host follow the outages. Guests always write."""
-        self.outages[thing] += change
+        self.outages[thing] = max(0, self.outages[thing] + change)
         self.world.totem.cut([host] for host in self.hosts if not self.has_network(host))
         for host in self.hosts:
             self._fault("uplink-lost", host, not self.has_network(host))

@@ -1,0 +1,56 @@
+"""A consequence is folded under its cause, and nothing else is."""
+
+import pytest
+
+from corolistener.cli.notify.texts import subject_of
+from corolistener.diagnosis.causes import CAUSES, NEVER_SHORTENED, folded
+from corolistener.diagnosis.lasting import Key
+from corolistener.diagnosis.problems import problems
+from corolistener.diagnosis.rule import LEVELS, RULES
+
+from .examples import EXAMPLES, answers
+
+
+def codes(given):
+    return [[each["code"] for each in (group.cause, *group.consequences)] for group in folded(problems(given))]
+
+
+def test_the_table_names_only_codes_that_exist():
+    names = NEVER_SHORTENED.union(CAUSES, *(each for effects in CAUSES.values() for each in effects))
+    assert {name.partition("/")[0] for name in names} <= RULES.keys()
+
+
+def test_all_problems_at_once_are_each_shown_once_and_json_keeps_its_order():
+    found = problems(answers(*EXAMPLES))
+    shown = [each for group in folded(found) for each in (group.cause, *group.consequences)]
+    assert sorted(map(id, shown)) == sorted(map(id, found))
+    assert found == sorted(found, key=lambda each: LEVELS.index(each["level"]))
+
+
+def test_the_last_resort_comes_last():
+    ((first, *_, last),) = codes(answers("node-cut-off", "cannot-go-on-alone", "node-isolated"))
+    assert (first, last) == ("node-cut-off", "cannot-go-on-alone")
+
+
+def test_a_node_that_only_misses_the_others_does_not_blame_the_network():
+    given = answers("node-cut-off")
+    del given["nodes"][0]["disk_error"]
+    assert codes(given) == [["no-quorum", "node-absent", "node-absent"]]
+
+
+@pytest.mark.parametrize("code", ["vms-down", "vms-suspended", "failover-blocked", "storage-full", "heartbeat-disk-lost"])
+@pytest.mark.parametrize("cause", ["proof-missing", "storage-failed"])
+def test_a_problem_with_another_reason_or_on_another_node_stands_alone(cause, code):
+    assert codes(answers(cause, code)) == [[cause], [code]]
+
+
+def test_a_consequence_that_is_worse_than_its_cause_keeps_its_level_and_its_remedy():
+    (group,) = folded(problems(answers("maintenance", "no-room-for-failover")))
+    assert (group.cause["code"], group.level) == ("maintenance", "warning")
+    assert "plan --any 1" in list(group.lines())[-1]
+
+
+def test_the_subject_of_a_mail_names_the_cause_and_does_not_count_its_consequences():
+    found = problems(answers("cannot-be-master", "no-master", "storage-full"))
+    keys = [str(Key.of(each)) for each in found]
+    assert subject_of(found, keys) == "error (and 1 more): gamma cannot become master: it has no device"
