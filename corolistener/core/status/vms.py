@@ -18,7 +18,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import listed
-from corolistener.core.status import lost_locks, rules, storages
+from corolistener.core.status import rules, storages
 from corolistener.core.status.candidates import candidates_of
 from corolistener.core.status.carriers import carriers_of
 from corolistener.core.status.scope import StatusScope
@@ -172,7 +172,7 @@ def _instance(node: NodeId, report: Report) -> Instance:
 def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -> tuple[str, list[answers.Trouble]]:
     """Return the lock of a lost node for which the VM waits, and the troubles that this does not explain."""
     troubles = members.troubles[row.vm.name]
-    lock = lost_locks.lock_of(s, row, troubles.get(row.node)) if state == "starting" else ""
+    lock = storages.lock_of(s, row, troubles.get(row.node)) if state == "starting" else ""
     return lock, [
         {"node": node, "why": each.why, "given_up": each.given_up == row.generation}
         for node, each in sorted(troubles.items())

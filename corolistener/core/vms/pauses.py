@@ -53,7 +53,7 @@ def noticed(
         instance.pause_unreported = had is not Pause.USER
     if instance.pause is Pause.USER and instance.woken:
         instance.pause = Pause.CALL
-    if not observed.late and _new_failure(instance, was, had):
+    if _new_failure(instance, was, had, observed.late):
         _trouble(instance, now, timing)
 
 
@@ -71,10 +71,10 @@ def concluded(instance: Instance, outcome: Outcome) -> None:
         instance.pause = Pause.USER
 
 
-def _new_failure(instance: Instance, was: VmState | None, had: Pause) -> bool:
+def _new_failure(instance: Instance, was: VmState | None, had: Pause, late: bool) -> bool:
     """Return True if the pause counts as a failure (see `TROUBLES`) and was not reported before."""
     if instance.pause is Pause.OTHER:
-        return was is VmState.RUNNING and instance.operation is Operation.RESUME
+        return was is VmState.RUNNING and instance.operation is Operation.RESUME and not late
     return instance.pause in TROUBLES and (was is not VmState.SUSPENDED or had is not instance.pause)
 
 
