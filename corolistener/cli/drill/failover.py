@@ -56,7 +56,7 @@ class Failover:
         if self._proof_ms is None and self._due_ms is not None:
             yield f"{self._link.name} was back before its proof, which was due after {seconds(self._due_ms)} at the latest"
         elif self._proof_ms is None:
-            yield "no proof was due while it was down"
+            yield "no proof came while it was down"
         if not self._locks:
             yield "no lock could be tried on a share"
         elif self.of_locks is None and all(each.held_at for each in self._locks):
