@@ -16,6 +16,7 @@ from corolistener.sim.checkers.agreement import AgreementChecker
 from corolistener.sim.checkers.arbiter import ArbiterChecker
 from corolistener.sim.checkers.broken import BrokenChecker
 from corolistener.sim.checkers.commits import CommitChecker
+from corolistener.sim.checkers.countdowns import CountdownChecker
 from corolistener.sim.checkers.diagnosis import DiagnosisChecker, SettingsChecker
 from corolistener.sim.checkers.disk import DiskChecker
 from corolistener.sim.checkers.duties import DutyChecker
@@ -84,6 +85,7 @@ RULES: tuple[type[Rule], ...] = (
     HarmChecker,
     PassChecker,
     DiagnosisChecker,
+    CountdownChecker,
 )
 """All checkers, in the order in which they run. A `VmRule` runs only in a cluster with VMs."""
 
