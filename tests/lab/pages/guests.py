@@ -37,7 +37,7 @@ def playing(nodes: int, **settings: object) -> Iterator[tuple[Vms, Typist]]:
     conf = partial(encrypted_conf, quorum="\ttwo_node: 1\n" if nodes == 2 else "")
     with vms(nodes, verdict=False, before=wired, conf=conf, timers=TIMERS, fencing=PATIENT, vms=settings) as made:
         made.witness.stop()  # it reads neither qcow2 nor the VMs of virt-install
-        with Typist(made.cluster.nodes) as typist:
+        with Typist(made.cluster.nodes, {"vmbr0": "br0"}) as typist:  # the vmbr0 of a lab node carries the ring
             yield made, typist
 
 
