@@ -353,6 +353,7 @@ class Core(Questions):
         view_changes.shorten(s, config.timing.lease_ms)
         service_limits.shorten(s)
         address.configured(s, old.cloud)
+        health.configured(s, old.serving)
         uplink.measured(s, now)
         if reloaded:
             ability.clear(s)

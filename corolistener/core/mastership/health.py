@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from corolistener.core.mastership import ability, standby
 from corolistener.core.mastership.duties import Duty, DutyName, Watch
 from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model.config import Serving
 from corolistener.core.model.health import WHY_MOST, Condition, DutyHealth
 from corolistener.core.model.later import Extra
 from corolistener.core.model.lifecycle import Mode, Phase
@@ -64,6 +65,13 @@ def to_check(s: MastershipScope) -> dict[str, int]:
     """Return the duties that the daemon must check now, each with the number that `DutyChecked` must carry."""
     held = [duty for duty, _ in _hooks(s) if s.role.acting and duty.established and duty.ticket is None]
     return {duty.name.value: duty.watch.run for duty in held}
+
+
+def configured(s: MastershipScope, old: Serving) -> None:
+    """Start a service that the settings have just got. The master has taken that duty before, but nothing was started."""
+    added = old.hook is None and s.config.serving.hook is not None
+    if added and s.role.acting and s.duties.service.had is True:
+        s.duties.service.had = None
 
 
 def checked(s: MastershipScope, event: DutyChecked, now: Instant) -> None:
