@@ -19,7 +19,7 @@ from lab.cluster import Cluster
 from lab.guest import COUNTS, SECTOR
 from lab.host import Host
 from lab.machine import CHECKOUT, SHARED, Machine
-from lab.rack.computer import LIMIT_S, STORAGE, Computer
+from lab.rack.computer import LIMIT_S, RING, STORAGE, Computer
 from lab.rack.witness import sector_of
 
 SERVER = 10
@@ -34,8 +34,8 @@ class Served:
 
     serve = ""
 
-    def __init__(self, lab: Cluster) -> None:
-        self.server = Computer(lab, "server", SERVER)
+    def __init__(self, lab: Cluster, name: str = "server", number: int = SERVER) -> None:
+        self.server = Computer(lab, name, number)
         self._disk = self.server.directory / "data"
         with self._disk.open("wb") as file:
             file.truncate(128 << 20)
@@ -95,6 +95,15 @@ class Nfs(Served):
     def export(self, network: str, options: str) -> None:
         """Serve this network instead."""
         self.server.sh(f"echo '/srv/vms {network}({options})' >/etc/exports; exportfs -ra; sync")
+
+
+class SecondNas(Served):
+    """Another NFS server with an empty share, on the ring's network."""
+
+    serve = Nfs.serve.replace(STORAGE.prefix, RING.prefix)
+
+    def __init__(self, lab: Cluster) -> None:
+        super().__init__(lab, "second", SERVER + 1)
 
 
 class Ganesha(Nfs):
