@@ -64,7 +64,6 @@ def test_a_volume_follows_its_vm(machine_can: None) -> None:
 
             wait_for(lambda: found() == list(nodes), f"the volume is active on {[node.name for node in nodes]}")
 
-        lab.cluster.storage.create_image("web")
         for node in (one, three):
             node.run([HOOK, "activate", WEB])
         three.hypervisor.define("web", domain_xml("web", WEB))
@@ -101,6 +100,7 @@ def test_a_volume_follows_its_vm(machine_can: None) -> None:
 
 
 def _install(cluster) -> None:
+    cluster.storage.create_image("web")  # a running daemon would notice a new volume only after 10 s
     for node in cluster.nodes:
         node.run(["sh", "-ec", OWN_DEV])
         node.path(HOOK).write_text(LINKS)

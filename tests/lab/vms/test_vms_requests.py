@@ -285,6 +285,7 @@ def test_a_migration_uses_the_ring_link_that_works() -> None:
         n1, n2, _ = made.cluster.nodes
         made.start("web", n1)
         cut_link_0(n2)
-        wait_for(lambda: noted(n1, "ring-link-down", node=2), "n1 knows that link 0 is down")
+        down = [{"node": 1, "other": 2, "link": 0}, {"node": 2, "other": 3, "link": 0}]
+        wait_for(lambda: status(n1)["health"]["links"] == down, "n1 knows that link 0 is down")
         n1.cli("vm", "migrate", "web", "--to", "n2")
         made.runs_on("web", n2)
