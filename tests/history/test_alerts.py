@@ -272,9 +272,9 @@ def test_the_incident_of_a_lost_node_does_not_cover_the_lack_of_a_proof_for_the_
     incidents.lost.add(3)
     lasting = Lasting(incidents, -10 * DELAY_MS)
     given = answers("node-absent", "failover-blocked", "reserve-too-small")
-    for now in (0, DELAY_MS):
+    for now in (0, 10 * DELAY_MS):
         lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
-    assert lasting.due == {"problem": {"failover-blocked": DELAY_MS}}
+    assert lasting.due == {"problem": {"failover-blocked": 10 * DELAY_MS}}
 
 
 def test_a_broken_daemon_that_exits_is_an_incident(cluster):
