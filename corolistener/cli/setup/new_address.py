@@ -69,7 +69,7 @@ def give(config: str | None, node: int, addresses: Sequence[str]) -> None:
     print(f"{name} has the address {shown}" + "".join(f"; {told}" for told in [render.probation(answer)] if told))
     if (entry := read_facts(parse(move.moved())).node(node)) is not None and entry.name in addresses:
         complain(f"{name} is now called {entry.name}: replace each agent that uses its name (`corolistener fence agent list`)")
-    print(f"On {name}, as root: give the machine this address, then")
+    print(f"On {name}, give the machine this address, and reboot it. Without NFS mounts, this is enough instead:")
     print("  corolistener config pull")
     print("  systemctl start corosync corolistener")
 
