@@ -1,0 +1,50 @@
+"""The README's two hosts as lab nodes: watchdogs, a heartbeat disk that decides between them, no service, and the VM web."""
+
+import contextlib
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from lab import disk, pairs, sites
+from lab.cluster import Node, wait_for
+from lab.stories import status
+from lab.texts import encrypted_conf
+from lab.vm_stories import Vms, vms
+
+NO_SERVICE = {"cloud": {"ip": None, "device": None, "mask": None}, "service": {"hook": None, "unit": "none"}}
+
+
+def conf(*words: Any, **timers: Any) -> str:
+    text = encrypted_conf(*words, quorum="\ttwo_node: 1\n", **timers)
+    return text.replace("VMmanager", "lab").replace("replication: on", "replication: off")
+
+
+def state_of_web(node: Node) -> str:
+    listed = json.loads(node.cli("vm", "list", "--json", check=False).stdout or '{"vms": []}')
+    return "".join(each["state"] for each in listed["vms"])
+
+
+def whole(made: Vms) -> None:
+    """Wait until web runs, and either node could be lost."""
+
+    def ready(node: Node) -> bool:
+        arbiter = status(node).get("arbiter") or {}
+        return arbiter.get("state") == "ready" and state_of_web(node) == "running" and pairs.survivable(node, node)
+
+    wait_for(lambda: all(map(ready, made.cluster.nodes)), "the pair is whole", sites.LIMIT_S, every=1)
+
+
+@contextlib.contextmanager
+def pair() -> Iterator[Vms]:
+    """Provide the cluster. n1 is master, and web runs on n2."""
+    if why := disk.cannot():
+        pytest.skip(f"no shared disk here: {why}")
+    fencing = sites.DEFAULTS | {"agent": None, "watchdog_timeout_ms": 20_000}
+    returning = {"return_after_maintenance": True, "hold_off_s": 5}
+    settings = {"fencing": fencing, "disk": disk.USUAL, "vms": returning, **NO_SERVICE}
+    with vms(2, conf=conf, timers=sites.TIMERS, dogs=True, **settings) as made:
+        made.start("web", made.node(2))
+        whole(made)
+        yield made

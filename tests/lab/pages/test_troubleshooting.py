@@ -1,0 +1,118 @@
+"""The faults of troubleshooting.md on the README's pair, each with the remedy that the page gives.
+
+tests/lab/install/test_manual.py plays exit status 78, and a cluster without fencing.
+"""
+
+import contextlib
+from collections.abc import Iterator
+from functools import partial
+
+import pytest
+
+from lab import manual
+from lab.disk import Manner
+from lab.machine import SHARED
+from lab.pages.pair import pair, whole
+from lab.sites import LIMIT_S, processes
+from lab.typist import Typist
+from lab.vm_stories import Vms
+
+pytestmark = [pytest.mark.long, pytest.mark.usefixtures("machine_can")]
+steps = partial(manual.steps, "troubleshooting")
+SILENT_SERVER = f"""
+exec 3<>/dev/fuse
+mount -i -c -t fuse -o fd=3,rootmode=40000,user_id=0,group_id=0,allow_other nas {SHARED}
+exec sleep infinity
+"""
+"""Covers the share with a mount that never answers. Files that are open still work."""
+
+
+@contextlib.contextmanager
+def without_the_nas(made: Vms) -> Iterator[None]:
+    nodes = made.cluster.nodes
+    for node in nodes:
+        node.start("nas", ["sh", "-ec", SILENT_SERVER])
+    made.cluster.disk.set(Manner.HANGS, *nodes)
+    yield
+    for node in nodes:
+        node.run(["umount", "-i", "-c", "--lazy", SHARED])
+        node.stop("nas")
+    made.cluster.disk.set(Manner.WORKS, *nodes)
+
+
+def web_on_n2(made: Vms, typist: Typist) -> None:
+    whole(made)
+    if made.witness.running_on("web") != ["n2"]:
+        typist.type("corolistener vm migrate web --to n2")
+        whole(made)
+
+
+def lose_the_switch_and_then_the_nas(made: Vms, typist: Typist) -> None:
+    before = processes(*made.on)
+    look, listing = steps("The switch is away")
+    with without_the_nas(made):
+        for node in made.on:
+            node.cut()
+        typist.repeat(look)
+        made.cluster.heal()
+    typist.repeat(listing)
+    whole(made)
+    with without_the_nas(made):
+        typist.repeat(*steps("The NAS is away"))
+    whole(made)
+    assert processes(*made.on) == before, "web has kept its memory"
+
+
+def lose_a_daemon(made: Vms, typist: Typist) -> None:
+    n1, n2 = made.cluster.nodes
+    healthy, broken, fence = steps("The daemon is dead, hangs or cannot start")
+    n2.pause_daemon()
+    typist.repeat(healthy)
+    typist.repeat(broken, code=1)
+    assert made.witness.running_on("web") == ["n2"]
+    typist.type(fence)
+    made.runs_on("web", n1)
+    n2.power_off()
+    made.power.switch_on(n2)
+    whole(made)
+    typist.repeat(*steps("A host was reset"))
+
+
+def lose_an_image(made: Vms, typist: Typist) -> None:
+    show, start = steps("A VM does not start")
+    typist.type("corolistener vm stop web --force")
+    typist.type("mv /srv/vms/web.qcow2 /srv/vms/renamed")
+    typist.type(start.command, code=1)
+    typist.repeat(show)
+    typist.type("mv /srv/vms/renamed /srv/vms/web.qcow2")
+    typist.type(start)
+
+
+def lose_a_host_and_then_the_survivor(made: Vms, typist: Typist) -> None:
+    n1, n2 = made.cluster.nodes
+    n2.power_off()
+    for step in steps("A host is dead"):
+        typist.repeat(step)
+    made.runs_on("web", n1)
+    look, recover, listing = steps("The majority is lost")
+    n1.power_off()
+    made.power.switch_on(n2)
+    typist.repeat(look, limit_s=LIMIT_S)
+    typist.type(recover)
+    typist.repeat(listing)
+    made.power.switch_on(n1)
+    whole(made)
+
+
+def test_each_fault_looks_as_shown_and_its_remedy_works() -> None:
+    with pair() as made, Typist(made.cluster.nodes, {"web.qcow2": "web.img"}) as typist:
+        typist.play("troubleshooting", "First look")
+        on_n1, _ = typist.play("troubleshooting", "You fear a split brain")
+        assert not on_n1.strip()
+        typist.play("troubleshooting", "Report a bug")
+        assert "the ledger is open" in typist.type(*steps("The ledger does not open"), code=1)
+        lose_the_switch_and_then_the_nas(made, typist)
+        lose_a_daemon(made, typist)
+        lose_an_image(made, typist)
+        web_on_n2(made, typist)
+        lose_a_host_and_then_the_survivor(made, typist)
