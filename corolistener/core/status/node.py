@@ -151,16 +151,17 @@ def _node(s: StatusScope, entry: NodeEntry, obstacles: list[str] | None, now: In
     }
     if notice := arming.notice_of(s.replica.ledger.known.get(entry.id)):
         node["disarmed"] = notice.step
-    if not node["member"] and _has_said_farewell(s, entry.id):
-        node["farewell"] = True
+    _describe_farewell(s, node)
     disk.describe(s, node, now)
     return node
 
 
-def _has_said_farewell(s: StatusScope, node: NodeId) -> bool:
+def _describe_farewell(s: StatusScope, node: Node) -> None:
     """The ledger has that proof only if a decision has needed it."""
-    known = s.replica.ledger.known.get(node)
-    return known is not None and bool(s.fencing.about(node, known.boot, (ProofKind.FAREWELL,)))
+    node_id = NodeId(node["id"])
+    known = s.replica.ledger.known.get(node_id)
+    if not node["member"] and known is not None and s.fencing.about(node_id, known.boot, (ProofKind.FAREWELL,)):
+        node["farewell"] = True
 
 
 def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
