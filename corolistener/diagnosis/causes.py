@@ -147,9 +147,9 @@ class Folded(NamedTuple):
 
 def folded(problems: list[Problem]) -> list[Folded]:
     """Return all problems of a diagnosis, each once. The most urgent are first, and among those the deepest causes."""
-    groups = {at: Folded(each, []) for at, each in enumerate(problems) if each["cause"] is None}
+    groups = {at: Folded(each, []) for at, each in enumerate(problems) if each.get("cause") is None}
     for each in sorted(problems, key=lambda it: (it["code"] in LAST_RESORTS, it["code"] not in NEVER_SHORTENED)):
-        if each["cause"] is not None:
-            groups[each["cause"]].consequences.append(each)
+        if (cause := each.get("cause")) is not None:  # after a downgrade, the daemon runs a `status` that lacks this key
+            groups[cause].consequences.append(each)
     depths = {name.partition("/")[0]: at for at, name in enumerate(CAUSES)}
     return sorted(groups.values(), key=lambda it: (LEVELS.index(it.level), depths.get(it.cause["code"], len(CAUSES))))

@@ -45,6 +45,8 @@ OF_MANY_CAUSES = {"failover-blocked", "vms-unprotected", "vms-suspended", "vms-i
 OF_WAITING = {"vms-down", "vms-held-up"}
 """The problems of the VMs that the topic `vms-wait` lists."""
 LOOK_MOST_MS = 20_000
+FOLLOWS_WITHIN = 2
+"""A problem that begins more than this many delays after its cause is news: it may be a coincidence."""
 
 
 class Key(NamedTuple):
@@ -88,6 +90,7 @@ class Lasting:
     def __init__(self, incidents: Findings, now: int, sent: Iterable[str] = ()) -> None:
         self._incidents = incidents
         self._watched = {Key.parsed(each): Watched(now, now, due=True) for each in sent}
+        self._began: dict[Key, int] = {}
         self._started = now
         self._all_seen = False
         self.due: Due = {}
@@ -112,15 +115,17 @@ class Lasting:
     def _explain(self, status: Diagnosed, now: int, delay_ms: int) -> None:
         """Put off the mail about each consequence of a reported cause. One that outlasts its cause by the delay is mailed."""
         covered = self._covered(status)
+        self._began = {key: self._began.get(key, now) for key in map(Key.of, status["problems"])}
         explained = set[tuple[str, str]]()
         news = set[tuple[str, str]]()
         for group in folded(status["problems"]):
             is_incident = group.cause["code"] in covered
             watched = self._watched.get(Key.of(group.cause))
             is_sent = watched is not None and watched.due
+            latest = self._began[Key.of(group.cause)] + FOLLOWS_WITHIN * delay_ms
             news |= _subjects(group.cause)
             for each in group.consequences:
-                if stands_out(each, group.cause):
+                if stands_out(each, group.cause) or self._began[Key.of(each)] > latest:
                     news |= _subjects(each)
                 elif is_incident or (is_sent and each["code"] not in OF_WAITING):  # a VM may stop days after `disarm`
                     explained |= _subjects(each)
@@ -140,7 +145,7 @@ class Lasting:
         current = {}
         for problem in (each for each in status["problems"] if each["level"] != NOTE):
             key = Key.of(problem)
-            independent = key.code in OF_MANY_CAUSES and problem["cause"] is None
+            independent = key.code in OF_MANY_CAUSES and problem.get("cause") is None
             watched = self._watched.get(key) or Watched(now, now + delay_ms)
             if key.code in planned:
                 watched.due_at = min(now + delay_ms, watched.since + STARTING * delay_ms)

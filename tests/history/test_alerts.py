@@ -1,5 +1,6 @@
 """Who sends which notification, and when: history/alerts and history/outbox on the daemons of a simulated cluster."""
 
+from bisect import bisect
 from collections import deque
 from itertools import pairwise
 
@@ -252,19 +253,31 @@ def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
         assert [topic for _, topic in sent] == ([] if RULES[code].level == "note" else ["problem", "problem-over"])
 
 
-def test_a_late_consequence_is_mailed_only_if_it_outlasts_its_cause():
+def test_the_status_of_an_older_program_names_no_causes():
+    lasting = Lasting(Findings(Memory()), 0)
+    given = answers("state-disk-failed", "failover-blocked")
+    found = problems(given)
+    for each in found:
+        del each["cause"]
+    for now in (0, DELAY_MS):
+        lasting.look(given | {"problems": found}, now, DELAY_MS)
+    assert set(lasting.due["problem"]) == {"state-disk-failed 3 gamma", "failover-blocked"}
+
+
+@pytest.mark.parametrize(("begins_s", "mailed_s"), [(100, 460), (200, 260)])
+def test_a_consequence_is_mailed_if_it_outlasts_its_cause_or_begins_much_later(begins_s, mailed_s):
     lasting = Lasting(Findings(Memory()), 0)
     phases = [answers("state-disk-failed"), answers("state-disk-failed", "reserve-too-small"), answers("reserve-too-small")]
 
     def due_at(now):
         if now % look_ms(DELAY_MS) == 0:
-            given = phases[now // 200_000]
+            given = phases[bisect([begins_s, 400], now // 1000)]
             lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
         return lasting.due
 
     attempts, _ = alone(due_at, 600, explained=lambda: lasting.explained)
     sent = [(at, *job.subjects) for at, job in attempts if job.topic == "problem"]
-    assert sent == [(60, "state-disk-failed 3 gamma"), (460, "reserve-too-small")]
+    assert sent == [(60, "state-disk-failed 3 gamma"), (mailed_s, "reserve-too-small")]
 
 
 def test_the_incident_of_a_lost_node_does_not_cover_the_lack_of_a_proof_for_the_next():
