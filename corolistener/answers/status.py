@@ -117,7 +117,8 @@ class Debt(TypedDict):
     agent_said: NotRequired[Annotated[str, "Why a fence agent could not switch the node off. Missing if none has failed."]]
     witness: NotRequired[Annotated[str, "Why the VM witness holds back the fence agent. Missing if it does not."]]
     witness_ms: NotRequired[Annotated[int, "With `witness`: the longest time for which it still does, in milliseconds."]]
-    proof_ms: NotRequired[Annotated[int, "The longest time until the proof, in milliseconds. Missing if no limit is known."]]
+    proof_ms: NotRequired[Annotated[int, "Time until a timeout is a proof, in milliseconds. Missing if no timeout will be."]]
+    limit_ms: NotRequired[Annotated[int, "The longest time until the master has the proof. Missing if no limit is known."]]
 
 
 class Verdict(TypedDict):

@@ -45,8 +45,8 @@ def _proof_missing(answers: Answers, names: Names) -> Iterator[Fault]:
         if debt["agent_waits_ms"]:
             grace = f"{render.at_most(debt['grace_ms'])} more" if "grace_ms" in debt else "time"
             details.append(f"it gets {grace} to appear, after a start or an outage of the network")
-        if "proof_ms" in debt:
-            details.append(f"a timeout proves it in {render.at_most(debt['proof_ms'])}")
+        if "limit_ms" in debt:
+            details.append(f"a timeout proves it in {render.at_most(debt['limit_ms'])}")
         if "agent_said" in debt:
             details.append(f"its fence agent failed: {debt['agent_said']}")
         details += (line for each in answers["nodes"] if each["id"] == node for line in why_text.on_disk(each))

@@ -23,6 +23,7 @@ DEBT = {
     "agent_waits_ms": 1000,
     "grace_ms": 1000,
     "proof_ms": 2000,
+    "limit_ms": 2000,
     "agent_said": "no route",
 }
 FINDING = {"node": 3, "subject": "web", "text": "/srv/vms/web.qcow2: it cannot be opened"}

@@ -164,8 +164,8 @@ def _countdown(vm: Vm, debt: Debt | None) -> Iterator[str]:
     """Yield the limit of the wait for a proof. Without one, yield that of the wait before a fence."""
     if debt is None or vm["why"] != "no-proof":
         return
-    if "proof_ms" in debt:
-        yield f"proof in {render.at_most(debt['proof_ms'])}"
+    if "limit_ms" in debt:
+        yield f"proof in {render.at_most(debt['limit_ms'])}"
     elif "grace_ms" in debt:
         yield f"its node gets {render.at_most(debt['grace_ms'])} more to appear"
     elif "witness_ms" in debt:

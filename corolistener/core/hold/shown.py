@@ -35,6 +35,7 @@ def describe(s: MastershipScope, status: Status, now: Instant) -> None:
     for debt in status["owed"]:
         if debt["node"] in held:
             debt.pop("proof_ms", None)
+            debt.pop("limit_ms", None)
 
 
 def _own(s: MastershipScope, now: Instant) -> str:

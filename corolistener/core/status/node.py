@@ -2,7 +2,17 @@
 
 import corolistener
 from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
-from corolistener.core.fencing import agents, countdown, drill_results, proofs, side, side_text, start_grace, vm_witness
+from corolistener.core.fencing import (
+    agents,
+    countdown,
+    drill_results,
+    proofs,
+    schedule,
+    side,
+    side_text,
+    start_grace,
+    vm_witness,
+)
 from corolistener.core.hold import shown
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.mastership import address, differences, election, mastership, possible_holders
@@ -246,6 +256,14 @@ def _debt(s: StatusScope, node: NodeId, now: Instant) -> Debt:
         debt["witness_ms"] = vm_witness.left_ms(s, node, now)
     if (awaited_until := countdown.awaited_until(s, node, now)) is not None:
         debt["grace_ms"] = awaited_until - now
-    if proof is None and (proven_by := countdown.proven_by(s, node, now)) is not None:
-        debt["proof_ms"] = proven_by - now
+    if proof is None and s.quorate and node in s.fencing.gone:
+        _describe_timeout(s, debt, now)
     return debt
+
+
+def _describe_timeout(s: StatusScope, debt: Debt, now: Instant) -> None:
+    node = NodeId(debt["node"])
+    if (proof_at := schedule.proof_at(s, node, now, half=start_grace.is_half(s))) is not None:
+        debt["proof_ms"] = max(0, proof_at - now)
+    if (proven_by := countdown.proven_by(s, node, now)) is not None:
+        debt["limit_ms"] = proven_by - now

@@ -133,7 +133,7 @@ def _waits(status: Status) -> Iterator[tuple[str, int | None]]:
         yield f"the end of {verdict['why']} about {verdict['nodes']}", verdict["wait_ms"] if verdict.get("limited") else None
     for debt in status["owed"]:
         if debt["proof"] is None:
-            yield f"the proof about node {debt['node']}", debt.get("proof_ms")
+            yield f"the proof about node {debt['node']}", debt.get("limit_ms")
         if debt["agent_waits_ms"]:
             yield f"the end of the grace of node {debt['node']}", debt.get("grace_ms")
         if "witness" in debt:
