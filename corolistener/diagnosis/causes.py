@@ -50,11 +50,13 @@ CAUSES = {
         NO_HEARTBEAT | {"storage-failed", "storage-slow", "vms-cut-off", "uplink-down", "cannot-be-master"},
     ),
     "no-quorum": Effects(NO_QUORUM),
+    "state-disk-failed": Effects(
+        NO_TARGET | {"failover-blocked/state-disk", "needs-operator/state-disk"}, {"cannot-be-master"}
+    ),
     "proof-missing": Effects(FEWER_NODES | TAKEOVER | {"vms-down/no-proof"}, OF_ABSENT_NODE),
     "node-absent": Effects(FEWER_NODES | TAKEOVER, OF_ABSENT_NODE),
     "no-lease": Effects(NO_LEASE),
     "node-disallowed": Effects(FEWER_NODES, NO_LEASE | {"storage-failed"}),
-    "state-disk-failed": Effects(NO_TARGET | {"failover-blocked/state-disk"}, {"cannot-be-master"}),
     "storage-failed/everywhere": Effects(on_subject={"storage-failed"}),
     "storage-failed": Effects(NO_TARGET, NO_HEARTBEAT | {"vms-down/storage", "vms-suspended/storage"}),
     "heartbeat-disk-lost": Effects(NO_ARBITER, NO_HEARTBEAT),

@@ -68,7 +68,8 @@ def _node_cut_off(answers: Answers, names: Names) -> Iterator[Fault]:
         return
     if sign := next(_signs_of_a_cut(answers, me), ""):
         text = f"{names(me)} is cut off from the network: it reaches no other node, and {sign}"
-        yield Fault(text, f"bring the network back: look at the switch, and at the cable of {names(me)}", me)
+        remedy = f"bring the network back: look at the switch, and at the cable of {names(me)}"
+        yield Fault(text, f"{remedy}; if both work, start the storage and the other nodes", me)
 
 
 def _signs_of_a_cut(answers: Answers, me: int) -> Iterator[str]:
@@ -118,7 +119,7 @@ def _needs_operator(answers: Answers, names: Names) -> Iterator[Fault]:
     if verdict["why"] == "held" or _is_on_hold(answers):
         return
     if verdict["why"] != "no-proof" or not answers["owed"]:
-        yield Fault(f"the members cannot take over: {verdict['text']}", "waiting does not end that")
+        yield Fault(f"the members cannot take over: {verdict['text']}", "waiting does not end that", kind=str(verdict["why"]))
 
 
 @rule("waits-to-go-on", WARNING, local=True)

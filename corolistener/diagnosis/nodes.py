@@ -119,7 +119,8 @@ def _maintenance(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if (maintenance := each["maintenance"]) is None:
             continue
-        how, remedy = "given no VMs", f"`corolistener maintenance {names.word(each['id'])} off` ends it"
+        how = "given no VMs"
+        remedy = f"when the work there is done, `corolistener maintenance {names.word(each['id'])} off` ends it"
         kind = ""
         if maintenance["leaving"]:
             kind = "leaving"

@@ -39,6 +39,7 @@ INFORMATION = {
     "arbiter": "holders without",
     "drills": "at",
     "verdict": "nodes",
+    "owed": "proof_ms",
 }
 """The keys that no rule reads, by their objects. A new key needs a rule, or a place here."""
 

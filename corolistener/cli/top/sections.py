@@ -126,11 +126,17 @@ def _load(carrier: Carrier | None) -> tuple[str, str, str]:
 
 
 def _problems(status: Diagnosed) -> Iterator[Row]:
-    """The consequences share a row, so that they cannot push another cause off the screen."""
+    """Ordinary consequences share a row, so that they cannot push another cause off the screen."""
     for group in folded(status["problems"]):
         yield Row([group.cause["code"]], sentence(group.cause), group.level)
-        if group.consequences:
-            yield Row(["  consequences"], "; ".join(map(group.brief, group.consequences)))
+        ordinary = []
+        for each in group.consequences:
+            if each["code"] == "reset-coming":
+                yield Row([f"  {each['code']}"], group.brief(each), each["level"])
+            else:
+                ordinary.append(group.brief(each))
+        if ordinary:
+            yield Row(["  consequences"], "; ".join(ordinary))
 
 
 def _facts(status: Diagnosed) -> Iterator[Row]:

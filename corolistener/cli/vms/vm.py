@@ -39,7 +39,7 @@ def arguments(parser: Parser) -> None:
     start.add_argument("--blank-state", action="store_true", help="like --force, and give up its UEFI variables and TPM state")
     waiting.overcommit(start)
     waiting.arguments(start)
-    stop = _named(verbs, "stop", "shut down a VM and keep it stopped")
+    stop = _named(verbs, "stop", "shut down a VM, by force after 60 s, and keep it stopped")
     stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
     waiting.arguments(stop)
     for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):

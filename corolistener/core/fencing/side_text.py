@@ -51,11 +51,12 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
     if held := [node for node in absent if holds.may_go_on(s, node) or holds.is_held(s, node, s.pace.last_step)]:
         unknown = f"the VMs of {presence.listed(s, held)} may run without a daemon; repair the daemon, do not reboot"
     unvoted = s.quorum.exclusive and not s.quorum.device
+    voter = "the heartbeat disk" if s.local_file.cluster.arbiter else "the quorum device"
     return {
         Need.COROSYNC: "corosync does not run with this cluster's corosync.conf; run `corolistener check`",
         Need.REMOVED: "the other nodes have removed this node; run `corolistener leave --forget`, and join again",
         Need.TOO_FEW: f"too few nodes are present; start {names}, or repair the network",
-        Need.NO_VOTE: f"the quorum device does not vote for this node, and {unknown}" if unvoted else unknown,
+        Need.NO_VOTE: f"{voter} does not vote for this node, and {unknown}" if unvoted else unknown,
         Need.OUTDATED: unknown,
         Need.INCOMPLETE: unknown,
         Need.NO_NETWORK: f"this node has booted, and listens for {names} until its public link works; if it is off, "
