@@ -171,11 +171,12 @@ def test_a_daemon_crashes_while_no_libvirt_has_the_records(made, crashes):
     n1, n2, n3 = made.on
     start(made, n1, "db", xml_of("db"))
     n1.hypervisor.virsh("snapshot-create-as", "db", "before")
-    n2.hypervisor.pause()
+    no_answers_of_libvirt = "ipproto tcp sport 16509 blackhole"
+    n2.ip(f"rule add {no_answers_of_libvirt}")
     n3.cli("vm", "migrate", "db", "--to", "n2", "--timeout", "1", check=False)
     wait_for(lambda: not any(n1.path("/var/lib/libvirt/qemu/snapshot/db").glob("*")), "the record is handed over")
     made.node(crashes).kill_daemon()
-    n2.hypervisor.resume()
+    n2.ip(f"rule del {no_answers_of_libvirt}")
     wait_for(lambda: made.capable(made.node(crashes)), "the daemon is back")
     wait_for(lambda: records(holder(made, "db")) == ["before"], "the record is back")
 
