@@ -18,7 +18,7 @@ NO_SERVICE = {"cloud": {"ip": None, "device": None, "mask": None}, "service": {"
 
 def conf(*words: Any, **timers: Any) -> str:
     text = encrypted_conf(*words, quorum="\ttwo_node: 1\n", **timers)
-    return text.replace("VMmanager", "lab").replace("replication: on", "replication: off")
+    return text.replace("VMmanager", "lab").replace("replication: on", "replication: off").replace("hires", "on")
 
 
 def state_of_web(node: Node) -> str:
