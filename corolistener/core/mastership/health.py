@@ -71,7 +71,7 @@ def configured(s: MastershipScope, old: Serving) -> None:
     """Start a service that the settings have just got. The master has taken that duty before, but nothing was started."""
     added = old.hook is None and s.config.serving.hook is not None
     if added and s.role.acting and s.duties.service.had is True:
-        s.duties.service.had = None
+        s.duties.service.had = False
 
 
 def checked(s: MastershipScope, event: DutyChecked, now: Instant) -> None:
