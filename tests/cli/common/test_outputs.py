@@ -124,6 +124,16 @@ def of_networks(typed: Type, root: Path) -> set[tuple[str, str]]:
         return asked(typed, ("vm show a", "plan --lose n1", "plan --any 1"))
 
 
+def of_absent_nodes(typed: Type, root: Path) -> set[tuple[str, str]]:
+    """Return the keys about a node that was shut down, and about one that is late after a power cut."""
+    with simulated(str(root / "run"), "nodes 3", "vms agents boots=never", "boot", "vm create a on n3", "settle") as scene:
+        scene.play("fault host-shuts-down n2", "advance 10s")
+        found = asked(typed, ("status",))
+    power_cut = ("vm create a on n3", "settle", "kill n1", "kill n2", "kill n3", "power n1", "power n2", "advance 5s")
+    with simulated(str(root / "run"), "nodes 3", "vms agents boots=never", "boot", *power_cut):
+        return found | asked(typed, ("status",))
+
+
 @pytest.fixture
 def journal(root: Path) -> Path:
     """Create a journal in which one recorded decision differs from what the current code decides."""
@@ -195,6 +205,7 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("plan --any 2",))
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "vm create a b on n1 apart=g prefer=n2:5", "settle"):
         found |= asked(typed, ("balance --dry-run", "vm list"))
+    found |= of_absent_nodes(typed, root)
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith(ELSEWHERE)}
     assert found - known == set(), "these keys are missing in the types"
