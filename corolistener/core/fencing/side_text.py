@@ -46,7 +46,8 @@ def _need(s: FencingScope, found: NeedsOperator) -> str:
     absent = [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]
     overrule = f"`corolistener recover --without {presence.argument(s, *sorted({*absent, *found.nodes}))}`"
     unknown = (
-        f"{names} may have gone on alone; bring the network back, or start it; only if it is off and stays off, run {overrule}"
+        f"{names} may have gone on alone; bring the network back, or start {names}; "
+        f"only if it is off and stays off, run {overrule}"
     )
     if held := [node for node in absent if holds.may_go_on(s, node) or holds.is_held(s, node, s.pace.last_step)]:
         unknown = f"the VMs of {presence.listed(s, held)} may run without a daemon; repair the daemon, do not reboot"

@@ -289,7 +289,9 @@ def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
         raise Refusal("frozen", f"{request.name} is frozen: it {row.frozen}")
     if row.to:
         source, target = presence.called(s, row.node), presence.called(s, row.to)
-        raise Refusal("moves", f"{request.name} is on its way from {source} to {target}")
+        raise Refusal(
+            "moves", f"{request.name} is on its way from {source} to {target}: repeat the command when it has arrived"
+        )
     if row.node not in s.group.present and presence.here(s, row.node):
         why = f"{request.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
         raise Refusal("busy", f"{why}; ask again in a moment")
