@@ -29,12 +29,16 @@ def _state_disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("storage-failed", ERROR)
 def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
-    for each in answers["health"]["storages"]:
+    """If no member reaches a storage, the node with the most VMs on it stands for all."""
+    failures = answers["health"]["storages"]
+    for each in failures:
         text = health_text.storage(each, names.by_id)
         if each["reached_by"]:
             yield Fault(text, "repair that node's path to it", each["node"], each["storage"])
         else:
-            yield Fault(text, "repair the server, and the VMs continue", each["node"], each["storage"], "everywhere")
+            most = max(other["count"] for other in failures if other["storage"] == each["storage"])
+            kind = "everywhere" if each["count"] == most else ""
+            yield Fault(text, "repair the server, and the VMs continue", each["node"], each["storage"], kind)
 
 
 @rule("device-failed", ERROR)
