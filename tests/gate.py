@@ -166,7 +166,7 @@ def mark(item: pytest.Function) -> None:
 
 
 def is_first(item: pytest.Function) -> bool:
-    """Return whether a test of the gate belongs to its first ten minutes."""
+    """Return whether a test of the gate belongs to its first part, `scripts/test`."""
     path = item.path.relative_to(TESTS)
     if path.is_relative_to("lab"):
         return bool({(path.name, ""), (path.name, item.originalname)} & IN_FIRST)

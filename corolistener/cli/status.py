@@ -189,7 +189,7 @@ def _vms(status: Diagnosed) -> Iterator[tuple[str, str]]:
 def tolerated(found: Tolerance) -> str:
     """Return the losses that the cluster survives."""
     if not found["any"]:
-        return "no loss for certain; see `corolistener plan --any 1`"
+        return "perhaps not even the loss of one node; see `corolistener plan --any 1`"
     if not found["pinned"]:
         return loss_of(found["any"])
     if not found["covered"]:
