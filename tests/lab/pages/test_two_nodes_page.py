@@ -4,7 +4,7 @@ import pytest
 
 from lab import disk, manual, pairs, qdevice
 from lab.cluster import wait_for
-from lab.pages.test_fencing import AS_AFTER_INIT
+from lab.pages.test_fencing_page import AS_AFTER_INIT
 from lab.stories import in_force
 from lab.typist import Typist
 from lab.vm_stories import vms
