@@ -3,6 +3,7 @@
 import pytest
 
 from corolistener.cli.notify.texts import subject_of
+from corolistener.cli.top import sections
 from corolistener.diagnosis.causes import CAUSES, NEVER_SHORTENED, folded
 from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import problems
@@ -54,3 +55,19 @@ def test_the_subject_of_a_mail_names_the_cause_and_does_not_count_its_consequenc
     found = problems(answers("cannot-be-master", "no-master", "storage-full"))
     keys = [str(Key.of(each)) for each in found]
     assert subject_of(found, keys) == "error (and 1 more): gamma cannot become master: it has no device"
+
+
+def test_a_storage_that_no_member_reaches_is_shown_first_where_vms_use_it():
+    given = answers("storage-failed")
+    used = given["health"]["storages"][0] | {"reached_by": []}
+    unused = used | {"node": 1, "vms": [], "count": 0}
+    given["health"]["storages"] = [unused, used]
+    (group,) = folded(problems(given))
+    assert group.cause["node"] == used["node"] != unused["node"]
+
+
+def test_top_gives_a_coming_reset_a_row_of_its_own():
+    given = answers("node-cut-off", "reset-coming")
+    _, reset, _ = sections._problems(given | {"problems": problems(given)})
+    assert "will be reset" in reset.text
+    assert reset.level == "error"
