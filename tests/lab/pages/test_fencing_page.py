@@ -28,7 +28,7 @@ def await_loss(asked, lost):
 
 def test_the_page(machine_can):
     if reason := bmc.cannot():
-        pytest.skip(reason)
+        pytest.skip(f"no lab with a BMC here: {reason}")
     with vms(disk=disk.USUAL, **AS_AFTER_INIT) as made, Typist(made.cluster.nodes, BMC) as typist:
         n1, n2, n3 = made.cluster.nodes
         made.start("web", n3)
