@@ -9,7 +9,7 @@ from daemon.test_let_go import claimed, held
 
 from corolistener.core.model.hold.records import NO_REPORT, HoldReport, Permit, Sighting, Voters
 from corolistener.core.model.quorum import Whole
-from corolistener.effects.keeper import files, hold_files
+from corolistener.effects.keeper import files, hold_files, resets
 
 VOTERS = Voters((Whole(((1, 1), (2, 3)), 1),), (frozenset({2}),))
 PERMIT = Permit(voters=VOTERS, lease_ms=5000, beat_ms=500, granted=True, leased_until=7, serves_until=9, watchdog_ms=8)
@@ -54,6 +54,20 @@ def test_the_keys_never_change_and_later_keys_are_ignored(run: str) -> None:
     Path(run, "hold/permit").write_bytes(line(PERMIT_TEXT))
     Path(run, "hold/report").write_bytes(line(REPORT_TEXT))
     assert both(run) == (PERMIT, REPORT)
+
+
+def test_the_keys_of_the_last_feed_never_change(run: str) -> None:
+    text = b'{"fed_at":1,"timeout_ms":2,"rounds":3,"state":"/state","starves":"no-lease","starves_at":4,"later":1}'
+    Path(run, "hold/feeding").write_bytes(line(text))
+    assert hold_files.read_feeding(run) == hold_files.Feeding(1, 2, 3, "/state", "no-lease", 4)
+
+
+def test_the_keys_of_a_reset_never_change(run: str) -> None:
+    reset = hold_files.Reset("2026-01-02T03:04:05Z", "no-daemon")
+    Path(run, "hold/last-reset").write_bytes(line(b'{"at":"2026-01-02T03:04:05Z","why":"no-daemon","later":1}'))
+    assert hold_files.read_last_reset(run) == reset
+    Path(run, "reset").write_bytes(b'{"boot": "another-boot", "at": "2026-01-02T03:04:05Z", "why": "no-daemon", "later": 1}')
+    assert resets.noted(run) == reset
 
 
 @pytest.mark.parametrize("content", [b"", b"garbage", line(b"[]"), line(b"{}"), line(PERMIT_TEXT, b"another-boot")], ids=len)
