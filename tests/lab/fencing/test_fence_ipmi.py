@@ -22,7 +22,7 @@ FLAGS = {"use_sudo": False, "ipmitool_path": "/usr/bin/ipmitool", "sudo_path": "
 @pytest.fixture
 def made(machine_can: None) -> Iterator[Vms]:
     if reason := bmc.cannot():
-        pytest.skip(reason)
+        pytest.skip(f"no lab with a BMC here: {reason}")
     with vms(fencing={"agent": None}) as made:
         yield made
 
