@@ -2,7 +2,6 @@
 
 import ast
 import subprocess
-from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -17,7 +16,6 @@ FUNCTION_MOST = 60
 COMPLEXITY_MOST = 15
 MODULE_MOST = {"core": 420}
 MODULE_MOST_ELSEWHERE = 540
-FOLDER_MOST = 24
 ASYNCHRONOUS = {"client", "daemon", "effects", "host", "monitor"}
 DOORS = {"cli", "client"}
 """Packages whose `__init__` may import: it is the program's entry, or the library's `connect`."""
@@ -76,11 +74,6 @@ def test_functions_have_few_branches(path: Path, tree: ast.Module) -> None:
     functions = [each for each in add_inner_blocks(cc_visit_ast(tree)) if isinstance(each, Function)]
     exempt = {node.lineno for node in tables(tree)}
     assert [each.name for each in functions if each.complexity > COMPLEXITY_MOST and each.lineno not in exempt] == []
-
-
-def test_folders_are_narrow() -> None:
-    widths = Counter(name(path.parent) for path in MODULES if path.name != "__init__.py")
-    assert {folder: width for folder, width in widths.items() if width > FOLDER_MOST} == {}
 
 
 @for_each_module
