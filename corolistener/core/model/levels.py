@@ -6,7 +6,7 @@ constant `..._SINCE` here, and writes the new data only if the level of the view
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
-PROTOCOL = 7
+PROTOCOL = 8
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/transport)."""
