@@ -1,7 +1,7 @@
 """What operators are told about holds (safety rule 49)."""
 
 from corolistener.answers.status import Status
-from corolistener.core.fencing import holds
+from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.mastership.scope import MastershipScope
 from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.ids import Instant, NodeId
@@ -11,17 +11,8 @@ UNCONFIRMED_MS = 60_000
 
 
 def held_nodes(s: MastershipScope) -> frozenset[NodeId]:
-    """Return the held nodes as of the last step. A node that was fenced a moment ago has a recent beat, and a proof."""
-    now = s.pace.last_step
-    found = {*holds.held(s, now), *_heard_lately(s, now)}
-    return frozenset(node for node in found if s.replica.ledger.proven(node) is None)
-
-
-def _heard_lately(s: MastershipScope, now: Instant) -> list[NodeId]:
-    """`holds.held` waits for a beat from after the daemon's loss. The VMs must not look lost in that second."""
-    recent = (each.node for each in s.hold.report.sightings if now < each.before + s.config.timing.lease_ms)
-    daemonless = (node for node in recent if node in s.group.ring_nodes and not s.group.includes(node))
-    return [node for node in daemonless if s.group.gone.get(node) == "lost"]
+    """Return the nodes that views show as held."""
+    return frozenset(node for node in s.group.ring_nodes if state_of(s, node) is NodeState.HELD)
 
 
 def describe(s: MastershipScope, status: Status, now: Instant) -> None:
