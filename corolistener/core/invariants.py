@@ -105,7 +105,7 @@ def _misplaced(s: State, action: StartVm | ResumeVm | MigrateVm, now: Instant) -
     row, instance = s.replica.ledger.placements.get(name), s.instances.vms.get(name)
     if row is None and instance is not None:
         row = s.replica.ledger.row_of(instance.vm)  # the VM was renamed, and the ledger has its former name
-    if not admission.may_run_vms(s, now) or s.instances.held or _undecided(s, row, action):
+    if not admission.may_run_vms(s, now) or s.instances.unadmitted or _undecided(s, row, action):
         return f"{action} while this node may not run VMs, or not this one"
     if isinstance(action, ResumeVm) and instance is not None and instance.foreign:
         return None
@@ -153,7 +153,9 @@ def _resigns(s: State, rows: Rows) -> bool:
 def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, FeedWatchdog) and not s.arming.unwatched:
-            leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held)
+            leased = (
+                action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.unadmitted)
+            )
             if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46

@@ -117,7 +117,7 @@ def _is_routine(s: State, ticket: Ticket, outcome: Outcome) -> bool:
 
 
 def _reads_holds(s: State) -> bool:
-    return s.instances.held or len(s.group.peers) != len(s.group.ring_nodes)
+    return s.instances.unadmitted or len(s.group.peers) != len(s.group.ring_nodes)
 
 
 def _written_later(s: State, rows: Rows) -> bool:
@@ -200,7 +200,9 @@ def may_batch(s: State, before: tuple[int, ...], now: Instant) -> bool:
     """
     if now >= min(s.pace.due or s.pace.batch_at, s.pace.batch_at) or before[-1] != s.disk.turn or s.out.hello:
         return False
-    stable = s.lease.ends is not None and s.quorate and s.group.settled and s.mode is Mode.RUNNING and not s.instances.held
+    stable = (
+        s.lease.ends is not None and s.quorate and s.group.settled and s.mode is Mode.RUNNING and not s.instances.unadmitted
+    )
     if not stable or s.departure.emptying is not None or s.replica.ledger.moving or s.requests.followed or s.config.xapi:
         return False
     return not any(_awaits_start(s, name) for name in s.instances.waiting)

@@ -135,7 +135,7 @@ MIGRATE = MigrateVm(T, A.name, OTHER, "192.0.2.2", UNTIL, Reason.ORDERED)
 @pytest.mark.parametrize(
     ("row", "action", "change"),
     [
-        (ROW, RESUME, lambda s: setattr(s.instances, "held", True)),
+        (ROW, RESUME, lambda s: setattr(s.instances, "unadmitted", True)),
         (ROW, RESUME, lambda s: setattr(s.replica.ledger, "panic", Panic("drill"))),
         (ROW, RESUME, lambda s: setattr(s, "mode", Mode.LEAVING)),
         (ROW, RESUME, lambda s: s.replica.changed.update({A.name: 8})),
@@ -182,7 +182,7 @@ def test_the_watchdog_is_fed_under_a_lease_or_with_everything_suspended() -> Non
     core.state.instances.vms[A.name] = Instance(A, VmState.RUNNING)
     assert said(core, FeedWatchdog(T, UNTIL)) == ""
     assert said(core, FeedWatchdog(T, None)) == "fed-lawfully"
-    core.state.instances.held = True
+    core.state.instances.unadmitted = True
     assert said(core, FeedWatchdog(T, UNTIL)) == "fed-lawfully"
 
 

@@ -138,10 +138,10 @@ def _without_panic(step: Callable[..., None]) -> Callable[..., None]:
 
 
 def _fed_by_a_timer(s: State, now: Instant) -> None:
-    held, ends = s.instances.held, s.lease.ends
-    s.instances.held, s.lease.ends = False, Instant(now + 5000)
+    held, ends = s.instances.unadmitted, s.lease.ends
+    s.instances.unadmitted, s.lease.ends = False, Instant(now + 5000)
     _feed(s, now)
-    s.instances.held, s.lease.ends = held, ends
+    s.instances.unadmitted, s.lease.ends = held, ends
 
 
 def _lowest_opens(s: State, now: Instant) -> None:

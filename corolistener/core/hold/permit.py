@@ -114,7 +114,7 @@ def _goes_on(s: MastershipScope, until: Instant, now: Instant) -> bool:
     """
     if s.hold.permit is not None and not s.hold.permit.granted:
         return False
-    return now < until or (s.lease.valid(now) and not s.instances.held)
+    return now < until or (s.lease.valid(now) and not s.instances.unadmitted)
 
 
 def _leased_until(s: MastershipScope, admitted: bool) -> Instant:
@@ -145,6 +145,6 @@ def _beat_ms(s: MastershipScope) -> int:
 
 def deadline(s: MastershipScope, now: Instant) -> list[Instant]:
     """Return when to read the report again, if the VMs depend on it. The keeper may end the hold early."""
-    if not s.hold.covers(now) or (s.lease.valid(now) and not s.instances.held):
+    if not s.hold.covers(now) or (s.lease.valid(now) and not s.instances.unadmitted):
         return []
     return [s.hold.until, Instant(now + s.config.timing.send_ms)]

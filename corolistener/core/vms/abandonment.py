@@ -93,7 +93,7 @@ def watch(s: VmsScope, now: Instant) -> None:
     The absent nodes may have run these VMs meanwhile. The recovery gives up the ledger that would show it.
     """
     instances = s.instances
-    instances.overdue = instances.held and (instances.overdue or _may_be_replaced(s, now))
+    instances.overdue = instances.unadmitted and (instances.overdue or _may_be_replaced(s, now))
     if instances.overdue and (s.replica.trusted or s.replica.version.recovery != instances.recovery):
         instances.outdated |= {name for name, each in instances.vms.items() if each.there and not each.foreign}
     instances.recovery = s.replica.version.recovery

@@ -183,7 +183,7 @@ def _next(s: VmsScope, rows: list[Placed], leased: bool, now: Instant) -> SetVol
 def _due(s: VmsScope, rows: list[Placed], active: frozenset[str]) -> set[str]:
     """Return the inactive volumes that these VMs need, and that this node may activate now."""
     upto = replication.committed(s)
-    if s.instances.held or not admission.admitted(s, upto):
+    if s.instances.unadmitted or not admission.admitted(s, upto):
         return set()
     missing = (row for row in rows if not volumes_of(row.vm) <= active and replication.is_committed(s, row.vm.name, upto))
     return {each for row in missing if not any(blockers(s, row)) for each in volumes_of(row.vm)} - active

@@ -36,7 +36,7 @@ def deadline(s: VmsScope) -> list[Instant]:
 
 def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
     """Forget what was known about a move that is over, or that this node has not watched all the time."""
-    instance.expected = instance.expected and row.to == s.me and not s.instances.held and not behind(s, now)
+    instance.expected = instance.expected and row.to == s.me and not s.instances.unadmitted and not behind(s, now)
     if instance.migrated and instance.tried != (row.generation, row.to):
         instance.migrated = False
         s.instances.turn += 1

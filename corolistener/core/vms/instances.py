@@ -21,7 +21,7 @@ class Instances:
     """All VM instances on this node.
 
     - `known`: True if the hypervisor answers and has listed the instances.
-    - `held`: True if the instances must stay suspended until this node is admitted to a primary view with a committed ledger.
+    - `unadmitted`: True if the instances must stay suspended until this node is in a primary view with a committed ledger.
     - `told`: the last inventory that this node sent.
     """
 
@@ -31,13 +31,13 @@ class Instances:
     """The hypervisor has listed the instances at least once."""
     young_until: Instant = Instant(0)
     """Until this time, pauses are not attributed to users, because the previous daemon process may have requested them."""
-    held: bool = False
+    unadmitted: bool = False
     taken_in: bool = False
     """True if this daemon process has been admitted to a view whose ledger is committed."""
     since: Instant | None = None
     """The time at which this node lost the right to run VMs; None while it has that right."""
     overdue: bool = False
-    """True if the instances have been held for so long that other nodes may have run their VMs."""
+    """True if the instances have been suspended for so long that other nodes may have run their VMs."""
     recovery: int = 0
     """The number of the last recovery that this node has seen in its ledger."""
     outdated: set[VmName] = field(default_factory=set)

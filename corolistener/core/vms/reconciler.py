@@ -70,13 +70,13 @@ def waiting(s: VmsScope, now: Instant) -> bool:
 def lease_expired(s: VmsScope, fact: LeaseExpired, now: Instant) -> None:
     """Keep all VMs on this node suspended until the node is admitted to a primary view again."""
     s.standing.hold(unlisted.responsible(s))
-    s.instances.held = s.instances.held or s.lease.ever_held
+    s.instances.unadmitted = s.instances.unadmitted or s.lease.ever_held
 
 
 def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
     """Keep all VMs suspended while this node is quarantined (`disallowed`)."""
     if s.me in fact.formed.peers and fact.formed.peers[s.me].disallowed:
-        s.instances.held = True
+        s.instances.unadmitted = True
 
 
 def messages_lost(s: VmsScope, fact: MessagesLost, now: Instant) -> None:
@@ -97,7 +97,7 @@ def seen(
 ) -> None:
     """Process a report of the hypervisor."""
     coming = _coming(s)
-    steady = admission.may_run_vms(s, now) and not s.instances.held and s.departure.emptying is None
+    steady = admission.may_run_vms(s, now) and not s.instances.unadmitted and s.departure.emptying is None
     before = s.instances.turn
     match event:
         case Listed(observed):
@@ -141,9 +141,9 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     abandonment.watch(s, now)
     _note_lapse(s, may_run, now)
     if not may_run:
-        instances.held = True
+        instances.unadmitted = True
     elif ready:
-        instances.held, s.instances.taken_in = False, True
+        instances.unadmitted, s.instances.taken_in = False, True
     ready = ready and not device.holds_back(s)
     here = (
         s.group.epoch,
@@ -164,10 +164,10 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     rows = (s.replica.concerned, min(upto, instances.upto), stored, s.replica.ledger.panic is None, ready)
     news = s.group.news - instances.unconcerned
     others = (news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
-    changed = instances.looked.changed(may_run, instances.held, instances.turn, here, rows, others)
+    changed = instances.looked.changed(may_run, instances.unadmitted, instances.turn, here, rows, others)
     if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
-        sweeps = instances.must_sweep(may_run, instances.held, here, rows, upto, s.replica.version, s.config)
-        _reconcile_some(s, sweeps, may_run, upto, ready and not instances.held, now)
+        sweeps = instances.must_sweep(may_run, instances.unadmitted, here, rows, upto, s.replica.version, s.config)
+        _reconcile_some(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
 
 
 def _note_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
@@ -180,7 +180,7 @@ def _note_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:
 
 def _on_hold(s: VmsScope, now: Instant) -> bool:
     """Return True if only the hold keeps the VMs from being suspended."""
-    return s.instances.held and s.hold.covers(now)
+    return s.instances.unadmitted and s.hold.covers(now)
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +221,7 @@ def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: 
 
 def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: Instant) -> None:
     instances, ledger = s.instances, s.replica.ledger
-    free = instances.known and given.may_run and not instances.held and ledger.panic is None
+    free = instances.known and given.may_run and not instances.unadmitted and ledger.panic is None
     instances.restless = set()
     instances.waiting -= names
     isolated = s.isolation.uuids
@@ -300,24 +300,24 @@ def _given_up(s: VmsScope, instance: Instance, given: Conditions) -> bool:
 
 def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant) -> Target:
     """Return the instance's desired state according to its placement. Also update `rogue` and the failure state."""
-    held, other = s.instances.held, member_reports.counterpart(s, row)
+    unadmitted, other = s.instances.unadmitted, member_reports.counterpart(s, row)
     sure = (
         given.may_run
         and replication.is_committed(s, name if row is None else row.vm.name, given.upto)
-        and (given.ready or held)
+        and (given.ready or unadmitted)
     )
     if sure:
         _examine(s, instance, row, other, now)
     if instance.killed:
         return Target.DESTROY
-    target = targets.target_of(instance, row, s.me, given.may_run, held, sure, name in given.startable, other)
+    target = targets.target_of(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other)
     return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target
 
 
 def _examine(s: VmsScope, instance: Instance, row: Placed | None, other: Report | None, now: Instant) -> None:
     """Update the instance's record from the committed ledger."""
     if row is not None:
-        if not s.instances.held and rogues.by_hand(s, instance, row, other):
+        if not s.instances.unadmitted and rogues.by_hand(s, instance, row, other):
             rogues.found(s, instance, row)
         failures.troubled(s, instance, row)
         arrivals.follow(s, instance, row, now)
@@ -400,7 +400,7 @@ def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | 
 def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:
     if instance.rogue or s.mode is Mode.LEAVING:
         return Reason.ROGUE if instance.rogue else Reason.LEAVING
-    if s.instances.since is not None or s.instances.held:
+    if s.instances.since is not None or s.instances.unadmitted:
         return s.why_not
     return Reason.MOVED if row is not None and s.me not in row.holders else Reason.IN_DOUBT
 

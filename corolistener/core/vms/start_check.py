@@ -63,7 +63,7 @@ def _freeing(s: VmsScope, row: Placed) -> str:
 def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     """Return why a user must not start this managed VM on this node, or '' if the start is allowed."""
     name = row.vm.name
-    if s.instances.held or s.isolation.active:
+    if s.instances.unadmitted or s.isolation.active:
         return "this node lost its lease and has not been readmitted yet"
     if row.frozen:
         return f"{name} is frozen: it {row.frozen}"

@@ -12,7 +12,7 @@ def target_of(
     placed: Placed | None,
     me: NodeId,
     may_run_vms: bool,
-    held: bool,
+    unadmitted: bool,
     committed: bool,
     due: bool,
     other: Report | None = None,
@@ -20,7 +20,7 @@ def target_of(
     """Return the desired state of an instance. `placed` is the VM's row in the ledger. The first matching rule decides.
 
     - `may_run_vms`: True if this node has a lease.
-    - `held`: True if instances must stay suspended, because this node lost its lease and is not readmitted yet.
+    - `unadmitted`: True if instances must stay suspended, because this node lost its lease and is not readmitted yet.
     - `committed`: True if the placement is committed in an open ledger. An uncommitted placement never causes an instance to be
       started, resumed or destroyed.
     - `due`: True if the VM may be started now.
@@ -34,7 +34,7 @@ def target_of(
     if row is not None and me not in row.holders:
         # The instance is outdated: suspend it first, then destroy it.
         return Target.DESTROY if instance.quiet else Target.SUSPEND
-    if held:
+    if unadmitted:
         return Target.SUSPEND
     if instance.stopping and instance.state is not None:
         return Target.END

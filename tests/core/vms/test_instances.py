@@ -274,7 +274,7 @@ MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=F
     ],
 )
 def test_the_aim_of_what_moves_or_is_to_end(what: Instance, placed: Placed, other: Report | None, wanted: Target) -> None:
-    assert target_of(what, placed, ME, may_run_vms=True, held=False, committed=True, due=True, other=other) is wanted
+    assert target_of(what, placed, ME, may_run_vms=True, unadmitted=False, committed=True, due=True, other=other) is wanted
 
 
 def test_a_former_process_may_have_asked_what_is_there_to_shut_down() -> None:

@@ -43,7 +43,7 @@ def test_its_memory_is_up_to_date(row: Placed | None, generation: int, fresh: in
 )
 def test_only_what_is_up_to_date_goes_on_without_a_label(fresh: int, expected: Target) -> None:
     instance = Instance(A, VmState.SUSPENDED, fresh=fresh)
-    assert target_of(instance, ROW, ME, may_run_vms=True, held=False, committed=True, due=True) is expected
+    assert target_of(instance, ROW, ME, may_run_vms=True, unadmitted=False, committed=True, due=True) is expected
 
 
 def test_a_vm_that_is_adopted_before_its_node_has_a_lease_keeps_its_memory() -> None:
@@ -55,7 +55,10 @@ def test_a_vm_that_is_adopted_before_its_node_has_a_lease_keeps_its_memory() -> 
     first = replace(ROW, generation=1)
     s.replica.ledger.take(Rows(placed=(first,)))
     reconciler.seen(s, InstanceChanged(A.name, ObservedInstance(A, VmState.SUSPENDED, 0)), Instant(NOW))
-    assert target_of(s.instances.vms[A.name], first, ME, may_run_vms=True, held=False, committed=True, due=True) is Target.RUN
+    assert (
+        target_of(s.instances.vms[A.name], first, ME, may_run_vms=True, unadmitted=False, committed=True, due=True)
+        is Target.RUN
+    )
 
 
 def test_who_leaves_destroys_only_what_others_will_start() -> None:

@@ -40,7 +40,7 @@ def _leased_until(s: VmsScope, now: Instant) -> Until | None:
 
 
 def _is_leased(s: VmsScope, now: Instant) -> bool:
-    return admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.held or dangers.all_exempt(s, now))
+    return admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.unadmitted or dangers.all_exempt(s, now))
 
 
 def feed(s: VmsScope, now: Instant) -> None:

@@ -44,8 +44,8 @@ def _node_unsettled(world: World, vm_world: VmWorld, node: NodeId, s: State, ref
     if replication.committed(s) != first.version.index and not world.machines[node].memory.full:
         return f"node {node}: committed up to {replication.committed(s)} of {first.version}"
     mine = s.instances
-    if mine.held or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
-        return f"node {node}: instances held {mine.held}, known {mine.known}, or in doubt"
+    if mine.unadmitted or not mine.known or any(instance.doubt or instance.ticket for instance in mine.vms.values()):
+        return f"node {node}: instances unadmitted {mine.unadmitted}, known {mine.known}, or in doubt"
     return _unannounced(world, vm_world, node, s)
 
 
