@@ -7,7 +7,6 @@ release. Following a request changes nothing in the cluster.
 
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import NamedTuple
 
 from corolistener.core.ledger import copies, member_reports, replication
 from corolistener.core.membership import presence
@@ -15,6 +14,8 @@ from corolistener.core.model import arming, needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.operators import node_results
+from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import holds, inputs, storage
@@ -27,26 +28,10 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
-from corolistener.core.recovery import migration
-from corolistener.core.recovery.agenda import agenda_of
-from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
-from corolistener.ids import Instant, NodeId, VmName
+from corolistener.ids import Instant, NodeId
 
 FOLLOWED_MOST = 256
 """Limit for the followed requests of one node. A request stays here even if its client has disconnected."""
-NAMED_MOST = 3
-"""A failed drain gives the reasons for at most this number of VMs."""
-UNSTORED = "the members changed before the request was stored; ask again"
-
-
-class Done(NamedTuple):
-    """The result of a request that has reached its goal on `node`."""
-
-    node: NodeId
-
-
-Result = Done | str | None
-"""Done, or the reason for a failure, or None while the work continues."""
 
 
 def accepted(s: OperatorsScope, number: int, where: NodeId, warned: tuple[tuple[str, str], ...]) -> bool:
@@ -97,26 +82,19 @@ def _answer(number: int, each: Followed, result: Result) -> Answer:
 def _result(s: OperatorsScope, each: Followed) -> Result:
     request = each.request
     if isinstance(request, BalanceRequest):
-        result = _balanced(s, each, request)
+        result = node_results.balanced(s, each, request)
+    elif isinstance(request, MaintenanceRequest):
+        result = node_results.maintenance(s, each, request)
     else:
-        result = _maintenance(s, each, request) if isinstance(request, MaintenanceRequest) else _vm(s, each, request)
+        result = _vm(s, each, request)
     if isinstance(result, Done):
         # "Done" must outlast a loss of power, so it waits for the commit of the change that shows it.
         each.done_at = each.done_at if each.done_at and same_term(each.done_at, s.replica.version) else s.replica.version
         return result if replication.committed(s) >= each.done_at.index else None
     each.done_at = None
-    if result is None and s.replica.ledger.panic is not None and _stored(s, each):
+    if result is None and s.replica.ledger.panic is not None and stored(s, each):
         return "{}: the work continues after {}".format(*arming.halted(s.replica.ledger.panic))
     return result
-
-
-def _stored(s: OperatorsScope, each: Followed) -> bool:
-    """Return whether the ledger has the request's change, or will never get it.
-
-    The master sends the change right after `Granted`, and no other change is in flight then. Until the change arrives, the
-    ledger and the reports still show the failures of earlier requests.
-    """
-    return s.replica.version != each.granted_at
 
 
 # -- one VM
@@ -130,7 +108,7 @@ def _vm(s: OperatorsScope, each: Followed, request: StartRequest | StopRequest |
         return _stopped(s, row, each.before)
     if isinstance(request, StartRequest) and _runs(s, row):
         return Done(row.node)
-    if not _stored(s, each):
+    if not stored(s, each):
         return None
     if row.frozen:
         return f"{request.name} is frozen: it {row.frozen}"
@@ -158,9 +136,9 @@ def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
 
 def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Result:
     name = row.vm.name
-    _watch(s, each, row, source)
+    watch(s, each, row, source)
     if row.to:
-        return f"{name} was not moved from {presence.called(s, source)}: {why}" if (why := _hung(s, row)) else None
+        return f"{name} was not moved from {presence.called(s, source)}: {why}" if (why := hung(s, row)) else None
     if row.on and row.node == source and (presence.here(s, source) or not each.stranded):
         return f"{name} was not moved from {presence.called(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
     if _lost_on_the_way(s, each, row, source):
@@ -195,32 +173,10 @@ def _cancelled(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
     if row.to and not moves.cancelled(row):
         return f"the migration of {name} was not cancelled: another has begun, or {UNSTORED}"
     if row.to:
-        return f"the migration of {name} has not ended: {why}" if (why := _hung(s, row)) else None
+        return f"the migration of {name} has not ended: {why}" if (why := hung(s, row)) else None
     if row.node != source:
         return f"the migration of {name} was not cancelled in time: {name} is on {presence.called(s, row.node)}"
     return Done(source) if _runs(s, row) else _hopeless(s, row)
-
-
-def _hung(s: OperatorsScope, row: Placed) -> str:
-    """Return why the VM's move does not end although its migration was aborted or has failed, or ''."""
-    lag = member_reports.lag_of(s, row)
-    return lag.why if lag is not None and lag.lag == moves.HUNG and member_reports.knows(s, row.vm.name, row.node) else ""
-
-
-def _watch(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> None:
-    """Record the VM's moves from `source`, and their failures. The source stops reporting an error when the move ends."""
-    name = row.vm.name
-    if row.to and row.node == source:
-        report = member_reports.report_of(s, name, source) if member_reports.knows(s, name, source) else None
-        why = moves.cancelled(row) or (report.stuck if report else "")
-        each.moving[name] = row.to, why or each.moving.get(name, (row.to, ""))[1]
-        if member_reports.fails_anywhere(s, row, report):
-            each.final.add(name)
-    elif name in each.moving:
-        to, why = each.moving.pop(name)
-        if row.node == source:
-            lost = next((f"{presence.called(s, node)} is lost" for node in (source, to) if not presence.here(s, node)), "")
-            each.failures.setdefault(name, []).append(why or lost or "the master's log says why")
 
 
 def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
@@ -252,80 +208,3 @@ def _given_up(s: OperatorsScope, row: Placed) -> str | None:
             why = f"{trouble.name} does not run: {where}: {trouble.why or 'it does not stay running'}, given up"
             return "; ".join(filter(None, (why, *more)))
     return None
-
-
-# -- balance
-
-
-def _balanced(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Result:
-    """A balance has ended when its agenda is gone. It is done if each VM is where the agenda wanted it."""
-    agenda, rows = agenda_of(s.replica.ledger), s.replica.ledger.placements
-    if not _stored(s, each):
-        return None
-    if agenda.by:
-        each.targets = each.targets or {name: move.to for move in agenda.moves for name, _ in move.vms}
-        return None
-    if not request.most:
-        return Done(each.where)
-    missed = sorted(name for name, to in each.targets.items() if name in rows and rows[name].node != to)
-    if missed:
-        names = ", ".join(missed[:NAMED_MOST]) + ", ..." * (len(missed) > NAMED_MOST)
-        return f"{len(missed)} of {len(each.targets)} VMs did not move ({names}); the master's log says why, as vm-not-moved"
-    return Done(each.where) if each.targets else UNSTORED
-
-
-# -- a node
-
-
-def _maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
-    node, name = request.node, presence.called(s, request.node)
-    found = s.replica.ledger.maintenance.get(node)
-    if not _stored(s, each):
-        return None
-    if (found is not None) != request.on or (request.drain and found is not None and not found.drained):
-        return f"the maintenance of {name} was changed by another request, or {UNSTORED}"
-    if not request.drain:
-        return Done(node)
-    if not presence.here(s, node):
-        return f"{name} is no longer a member"
-    return _drained(s, each, node)
-
-
-def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
-    """A drain is done when no VM should run on the node. It has failed when none of the remaining VMs can be moved."""
-    ledger = s.replica.ledger
-    for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
-        _watch(s, each, ledger.placements[name], node)
-    left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
-    if not left:
-        return Done(node)
-    if any(row.to and not row.frozen and not _hung(s, row) for row in left):
-        return None
-    stay = _staying(s, each, left, node)
-    if len(stay) < len(left):
-        return None
-    reasons = "; ".join(f"{name}: {why}" for name, why in sorted(stay.items())[:NAMED_MOST])
-    count = "1 VM is" if len(left) == 1 else f"{len(left)} VMs are"
-    return f"{count} left on {presence.called(s, node)}; {reasons}; the cluster will retry"
-
-
-def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId) -> dict[VmName, str]:
-    """Return those of the VMs `left` that this drain cannot move, with the reasons."""
-    stay = {row.vm.name: f"frozen: it {row.frozen}" for row in left if row.frozen}
-    for row in left:
-        failures = each.failures.get(row.vm.name, [])
-        spent = len(failures) >= DRAIN_ATTEMPTS or (bool(failures) and row.vm.name in each.final)
-        if why := _hung(s, row) or (failures[-1] if spent else ""):
-            stay[row.vm.name] = f"it could not be moved: {why}"
-    rest = [row for row in left if row.vm.name not in stay and not _obstacle_may_end(s, each, row)]
-    return stay | {owed.vm.name: inputs.shown(owed.refusals) for owed in inputs.choose(s, rest, {node}, live=True).owed}
-
-
-def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
-    """Return whether the drain waits for a VM that cannot be migrated.
-
-    A job that has paused its VM ends soon. Any other obstacle may have ended just before the request.
-    """
-    if not inputs.immovable(s, row):
-        return False
-    return each.stale_until is not None or bool(migration.busy(s, row))

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import assert_never
 
-from corolistener.core.fencing import drill_results, hold_ending, holds
+from corolistener.core.fencing import drill_results
 from corolistener.core.ledger import member_reports
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
@@ -13,7 +13,7 @@ from corolistener.core.model.levels import REPORTS_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import EMPTY, Placed, Rows
-from corolistener.core.operators import maintenance, move_requests, policies, results, start_requests
+from corolistener.core.operators import fence_requests, maintenance, move_requests, policies, results, start_requests
 from corolistener.core.operators.overcommit import Admission, Judge
 from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -250,7 +250,7 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
     if s.replica.ledger.panic is not None:
         raise Refusal("panic", "{}: run {} first".format(*arming.halted(s.replica.ledger.panic)))
     if isinstance(request, FenceRequest):
-        return _fenced(s, request.node), request.node
+        return fence_requests.decided(s, request.node), request.node
     if isinstance(request, CancelRequest):
         row = _cancelled(s, request.name, message.by)
         return Rows(placed=(row,)), row.node
@@ -349,28 +349,6 @@ def _cancelled(s: OperatorsScope, name: VmName, by: str) -> Placed:
     if not s.config.vms.migration.watched:
         raise Refusal("unsupported", f"the migration of {name} cannot be cancelled: this hypervisor cannot abort a migration")
     return moves.cancel(voluntary.cancelled(s, row), by)
-
-
-def _fenced(s: OperatorsScope, node: NodeId) -> Rows:
-    held = holds.may_go_on(s, node) and not presence.here(s, node)
-    if held and hold_ending.can_end(s, node):
-        s.fencing.request(node)
-        return EMPTY
-    if not held and (node in s.group.peers or node in s.group.ring_nodes):
-        hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
-        raise Refusal("member", f"{presence.called(s, node)} is here: only a node that is lost is fenced{hint}")
-    if node not in s.config.vms.agents:
-        mend = f"`corolistener fence agent add {presence.argument(s, node)} PROGRAM` adds one"
-        raise Refusal("no-agent", f"no fence agent is configured for {presence.called(s, node)}: {mend}")
-    if node not in s.replica.ledger.known:
-        raise Refusal("unknown-node", f"{presence.called(s, node)} never was part of this cluster's quorum")
-    if drill_results.has_failed(s.replica.ledger, node, drill_results.AGENT):
-        mend = f"`corolistener drill {presence.argument(s, node)} --clear` trusts it again"
-        raise Refusal("no-agent", f"the fence agent of {presence.called(s, node)} has failed its drill: {mend}")
-    s.fencing.request(node)
-    if (attempt := s.fencing.attempts.get(node)) is not None:
-        attempt.retry_at = Instant(0)
-    return EMPTY
 
 
 def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:

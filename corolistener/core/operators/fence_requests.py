@@ -1,0 +1,32 @@
+"""The master's answer to `fence`."""
+
+from corolistener.core.fencing import drill_results, hold_ending, holds
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import EMPTY, Rows
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import storage
+from corolistener.ids import Instant, NodeId
+
+
+def decided(s: OperatorsScope, node: NodeId) -> Rows:
+    """Begin to fence a node that is not a member. Raises Refusal."""
+    held = holds.may_go_on(s, node) and not presence.here(s, node)
+    if held and hold_ending.can_end(s, node):
+        s.fencing.request(node)
+        return EMPTY
+    if not held and (node in s.group.peers or node in s.group.ring_nodes):
+        hint = "; `corolistener vm relocate NAME` moves a VM now, by a fence if necessary" * bool(storage.stranded(s, node))
+        raise Refusal("member", f"{presence.called(s, node)} is here: only a node that is lost is fenced{hint}")
+    if node not in s.config.vms.agents:
+        mend = f"`corolistener fence agent add {presence.argument(s, node)} PROGRAM` adds one"
+        raise Refusal("no-agent", f"no fence agent is configured for {presence.called(s, node)}: {mend}")
+    if node not in s.replica.ledger.known:
+        raise Refusal("unknown-node", f"{presence.called(s, node)} never was part of this cluster's quorum")
+    if drill_results.has_failed(s.replica.ledger, node, drill_results.AGENT):
+        mend = f"`corolistener drill {presence.argument(s, node)} --clear` trusts it again"
+        raise Refusal("no-agent", f"the fence agent of {presence.called(s, node)} has failed its drill: {mend}")
+    s.fencing.request(node)
+    if (attempt := s.fencing.attempts.get(node)) is not None:
+        attempt.retry_at = Instant(0)
+    return EMPTY

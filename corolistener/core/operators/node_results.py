@@ -1,0 +1,93 @@
+"""The results of `balance`, `maintenance` and `drain` (core/operators/results)."""
+
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import Placed
+from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
+from corolistener.core.operators.pending import Followed
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import inputs
+from corolistener.core.protocol.requests import (
+    BalanceRequest,
+    MaintenanceRequest,
+)
+from corolistener.core.recovery import migration
+from corolistener.core.recovery.agenda import agenda_of
+from corolistener.core.recovery.planning import DRAIN_ATTEMPTS
+from corolistener.ids import NodeId, VmName
+
+# -- balance
+
+
+def balanced(s: OperatorsScope, each: Followed, request: BalanceRequest) -> Result:
+    """A balance has ended when its agenda is gone. It is done if each VM is where the agenda wanted it."""
+    agenda, rows = agenda_of(s.replica.ledger), s.replica.ledger.placements
+    if not stored(s, each):
+        return None
+    if agenda.by:
+        each.targets = each.targets or {name: move.to for move in agenda.moves for name, _ in move.vms}
+        return None
+    if not request.most:
+        return Done(each.where)
+    missed = sorted(name for name, to in each.targets.items() if name in rows and rows[name].node != to)
+    if missed:
+        names = ", ".join(missed[:NAMED_MOST]) + ", ..." * (len(missed) > NAMED_MOST)
+        return f"{len(missed)} of {len(each.targets)} VMs did not move ({names}); the master's log says why, as vm-not-moved"
+    return Done(each.where) if each.targets else UNSTORED
+
+
+# -- a node
+
+
+def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) -> Result:
+    """A maintenance is done when the ledger has it, and a drain when the VMs have left too."""
+    node, name = request.node, presence.called(s, request.node)
+    found = s.replica.ledger.maintenance.get(node)
+    if not stored(s, each):
+        return None
+    if (found is not None) != request.on or (request.drain and found is not None and not found.drained):
+        return f"the maintenance of {name} was changed by another request, or {UNSTORED}"
+    if not request.drain:
+        return Done(node)
+    if not presence.here(s, node):
+        return f"{name} is no longer a member"
+    return _drained(s, each, node)
+
+
+def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
+    """A drain is done when no VM should run on the node. It has failed when none of the remaining VMs can be moved."""
+    ledger = s.replica.ledger
+    for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
+        watch(s, each, ledger.placements[name], node)
+    left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
+    if not left:
+        return Done(node)
+    if any(row.to and not row.frozen and not hung(s, row) for row in left):
+        return None
+    stay = _staying(s, each, left, node)
+    if len(stay) < len(left):
+        return None
+    reasons = "; ".join(f"{name}: {why}" for name, why in sorted(stay.items())[:NAMED_MOST])
+    count = "1 VM is" if len(left) == 1 else f"{len(left)} VMs are"
+    return f"{count} left on {presence.called(s, node)}; {reasons}; the cluster will retry"
+
+
+def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId) -> dict[VmName, str]:
+    """Return those of the VMs `left` that this drain cannot move, with the reasons."""
+    stay = {row.vm.name: f"frozen: it {row.frozen}" for row in left if row.frozen}
+    for row in left:
+        failures = each.failures.get(row.vm.name, [])
+        spent = len(failures) >= DRAIN_ATTEMPTS or (bool(failures) and row.vm.name in each.final)
+        if why := hung(s, row) or (failures[-1] if spent else ""):
+            stay[row.vm.name] = f"it could not be moved: {why}"
+    rest = [row for row in left if row.vm.name not in stay and not _obstacle_may_end(s, each, row)]
+    return stay | {owed.vm.name: inputs.shown(owed.refusals) for owed in inputs.choose(s, rest, {node}, live=True).owed}
+
+
+def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
+    """Return whether the drain waits for a VM that cannot be migrated.
+
+    A job that has paused its VM ends soon. Any other obstacle may have ended just before the request.
+    """
+    if not inputs.immovable(s, row):
+        return False
+    return each.stale_until is not None or bool(migration.busy(s, row))
