@@ -1,6 +1,7 @@
 """The ground truth of a simulation: which VM ran on which node, and when. The simulated nodes cannot read this record."""
 
 from dataclasses import dataclass, field, replace
+from enum import Enum
 
 from corolistener.ids import NodeId, VmName
 
@@ -26,6 +27,27 @@ class Interval:
     by_hand: bool = False
 
 
+class Ending(Enum):
+    """How a guest has ended."""
+
+    CLEAN = "shut down cleanly"
+    CUT = "had its power cut"
+    """The cluster has destroyed the instance."""
+    BY_HAND = "was ended by its user"
+    CRASH = "crashed"
+    WITH_HOST = "died with its host"
+
+
+@dataclass(frozen=True, slots=True)
+class End:
+    """The end of a guest that has run. A migration is no end."""
+
+    vm: VmName
+    node: NodeId
+    at: int
+    how: Ending
+
+
 @dataclass(slots=True)
 class Executions:
     """Records which VM runs on which node.
@@ -34,12 +56,14 @@ class Executions:
     - `at`: the names of the running VMs, by node.
     - `past`: the finished intervals, ordered by end time.
     - `twice`: the VMs that are running on more than one node.
+    - `ends`: the ends of guests, ordered by time.
     """
 
     now: dict[VmName, dict[NodeId, Interval]] = field(default_factory=dict)
     at: dict[NodeId, set[VmName]] = field(default_factory=dict)
     past: list[Interval] = field(default_factory=list)
     twice: set[VmName] = field(default_factory=set)
+    ends: list[End] = field(default_factory=list)
 
     def begin(self, vm: VmName, node: NodeId, when: int, rogue: bool, by_hand: bool = False) -> None:
         where = self.now.setdefault(vm, {})

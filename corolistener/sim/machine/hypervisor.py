@@ -26,12 +26,12 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine import vm_jobs as times
-from corolistener.sim.machine.executions import Executions
+from corolistener.sim.machine.executions import Ending, Executions
+from corolistener.sim.machine.guests import GuestHost
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.machine.vm_events import Tell
 from corolistener.sim.machine.vm_jobs import LATENCY_MS, Answer, Copy, Guest, Job, VmAction, kind_of, name_of
 from corolistener.sim.machine.vm_refusals import start_refusal
-from corolistener.sim.machine.vm_storage import StorageClient
 
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
 """A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
@@ -39,15 +39,15 @@ True, the function returns the hypervisor even then."""
 LOCKED = 'Failed to get "write" lock: is another process using the image?'
 
 
-class Hypervisor(StorageClient):
+class Hypervisor(GuestHost):
     """The hypervisor of one machine. `faults` is the set of active faults, shared with the machine. For example, `vm-start`
     makes VM starts hang, and `vm-start-fails` makes them fail."""
 
     def __init__(
         self, node: NodeId, heap: Heap, chance: Chance, executions: Executions, faults: set[str], reach: Reach
     ) -> None:
-        super().__init__(heap, chance, faults)
-        self.node, self.executions, self.reach = node, executions, reach
+        super().__init__(node, heap, chance, executions, faults)
+        self.reach = reach
 
     def disconnect(self) -> None:
         """Disconnect the daemon. The first job of each VM can still finish, even if it hangs now. The others are dropped."""
@@ -201,6 +201,10 @@ class Hypervisor(StorageClient):
             return Outcome(Result.DONE) if gone else Outcome(Result.FAILED, "another VM of this name is here")
         if isinstance(action, EditVm) and instance is not None:
             instance.edit(action.policy)
+        if isinstance(action, EditVm) and action.policy.managed is not None and name in self.defined:
+            self.set_managed(name, action.policy.managed)
+            if instance is None:
+                return Outcome(Result.DONE)
         return self._apply(action, name, instance)
 
     def _apply(self, action: VmAction, name: VmName, instance: Instance | None) -> Outcome:
@@ -223,7 +227,7 @@ class Hypervisor(StorageClient):
             case MigrateVm():
                 return self._migrated(action, instance)
             case ShutDownVm() if instance is not None:
-                self.heap.after(self.chance.vary(*times.GUEST_ENDS_MS), lambda: self._guest_ends(name, instance))
+                self.press_button(instance)
             case ShutDownVm() | EditVm() | MarkVm() if instance is None:
                 return Outcome(Result.FAILED, "no such domain")
             case _:
@@ -273,19 +277,11 @@ class Hypervisor(StorageClient):
         """Destroy the instance, and undefine the VM if it has moved to another node."""
         if instance is not None:
             self._halt(instance)
+            self._record_end(instance, Ending.CUT)
             del self.instances[action.name]
         if action.reason is Reason.MOVED and action.uuid == self.defined.get(action.name):
             self.define(action.name, "")
         self._stopped(action.name)
-
-    def _guest_ends(self, name: VmName, instance: Instance) -> None:
-        """Complete a guest's shutdown by removing its instance. A guest that is held up goes on with it later."""
-        if self.instances.get(name) is not instance:
-            return
-        if instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
-            self.end_by_hand(name)
-        else:
-            self.heap.after(times.GUEST_ENDS_MS[0], lambda: self._guest_ends(name, instance))
 
     # Migration: copy the memory, pause the source instance, hand over to the target instance, remove the source instance
 
@@ -312,6 +308,7 @@ class Hypervisor(StorageClient):
         self._halt(instance)
         self.belongings.send(action.uuid, other.belongings)
         arrived.arriving, arrived.since = False, self.heap.now
+        other.take_guest(instance, arrived)
         if not action.paused:
             other._run(arrived, rogue=False)
         other.changed(name)
@@ -366,21 +363,16 @@ class Hypervisor(StorageClient):
     def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:
         self.switched(instance)
         instance.running = instance.ran = True
+        instance.booted_at = instance.booted_at or self.heap.now
         if self.full or self.cut(instance.vm) == "fails":
             self.heap.after(self.chance.vary(*times.STUMBLES_MS), lambda: self.stumble(instance, resumed=True))
         self.executions.begin(image_of(instance.vm), self.node, self.heap.now, rogue, by_hand)
-
-    def _halt(self, instance: Instance, pause: Pause = Pause.OTHER) -> None:
-        if instance.running:
-            self.switched(instance)
-        instance.running, instance.pause, instance.since = False, pause, self.heap.now
-        self.executions.end(image_of(instance.vm), self.node, self.heap.now)
 
     # User actions and spontaneous events
 
     def start_by_hand(self, vm: Vm, rogue: bool) -> None:
         """Simulate a manual start of a VM on this node. A suspended instance is resumed."""
-        instance = self.instances.setdefault(vm.name, Instance(vm))
+        instance = self.instances.setdefault(vm.name, Instance(vm, let_go=vm.name in self.released))
         if not instance.arriving:
             self.define(vm.name, vm.uuid)
             self._run(instance, rogue, by_hand=True)
@@ -392,7 +384,7 @@ class Hypervisor(StorageClient):
             self.start_by_hand(vm, rogue)
             return
         self.define(vm.name, vm.uuid)
-        instance = self.instances[vm.name] = Instance(vm, pause=Pause.STARTING)
+        instance = self.instances[vm.name] = Instance(vm, pause=Pause.STARTING, let_go=vm.name in self.released)
         self.changed(vm.name)
 
         def over() -> None:
@@ -444,20 +436,6 @@ class Hypervisor(StorageClient):
             instance.reverted = True
             self.be_busy(name, lasts)
 
-    def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
-        """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
-        if name in self.writing and name in self.instances:
-            self.linger(name, partial(self.end_by_hand, name, by_user, late_ms))
-        elif (instance := self.instances.pop(name, None)) is not None:
-            self._halt(instance)
-            self._ended(name, by_user, late_ms)
-
-    def linger(self, name: VmName, end: Callable[[], None]) -> None:
-        """Show an instance as busy until its writes have landed."""
-        self.lingering.setdefault(name, end)
-        self._halt(self.instances[name], Pause.BUSY)
-        self.changed(name)
-
     # Start and stop of the hypervisor
 
     def stop(self) -> None:
@@ -494,6 +472,7 @@ class Hypervisor(StorageClient):
         self._vanish(job for jobs in self.jobs.values() for job in jobs)
         for instance in self.instances.values():
             self._halt(instance)
+            self._record_end(instance, Ending.WITH_HOST)
         self.instances.clear()
         self.writing.clear()
         self.lingering.clear()

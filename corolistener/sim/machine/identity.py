@@ -12,6 +12,7 @@ def put_right(hypervisor: Hypervisor, ledger: Ledger) -> set[str]:
     """
     ended = set()
     hypervisor.hidden.clear()
+    hypervisor.released.clear()
     for instance in list(hypervisor.instances.values()):
         instance.let_go = False
         if instance.vm.uuid != uuid_of(instance.vm.name.removesuffix("-renamed")) and ledger.row_of(instance.vm) is None:

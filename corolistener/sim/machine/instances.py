@@ -14,6 +14,7 @@ from corolistener.core.protocol.requests import Policy
 from corolistener.ids import VmName
 from corolistener.wire import values
 
+LET_GO = "its metadata says manage no"
 UUID = "uuid-of-"
 REVISED = "-at-"
 """The separator in a simulated VM definition between the hash and the time of the last change."""
@@ -35,6 +36,9 @@ class Instance:
     - `ran`: True once the VM has executed in this instance.
     - `adopted_at`: when a call wrote the first generation on the instance.
     - `reverted`: True from a revert to a snapshot until the next label.
+    - `asleep`: True while the guest has suspended itself to memory. It counts as running, because it may wake by itself.
+    - `booted_at`: when the guest first ran, here or before a migration.
+    - `ends_at`: when the guest will have shut down. `finished` is True once it has.
     """
 
     vm: Vm
@@ -51,6 +55,10 @@ class Instance:
     adopted_at: int = 0
     ran: bool = False
     reverted: bool = False
+    asleep: bool = False
+    booted_at: int = 0
+    ends_at: int | None = None
+    finished: bool = False
 
     def mark(self, generation: int, suspended: str, now: int) -> None:
         """Write the label."""
@@ -69,12 +77,16 @@ class Instance:
             failback if policy.failback is None else policy.failback,
         )
         self.vm = replace(vm, **given, nodes=vm.nodes if policy.nodes is None else policy.nodes or None, later=later)
+        if policy.managed is not None:
+            self.let_go = not policy.managed
 
     def observed(self, hidden: bool = False) -> ObservedInstance:
-        why = "its metadata says manage no" if self.let_go else "the settings say so" if hidden else ""
+        why = LET_GO if self.let_go else "the settings say so" if hidden else ""
         vm = replace(self.vm, definition="") if why else self.vm
         if needs.state_of(vm):
             vm = with_tpm(vm)
+        elif origin.recorded(vm):
+            vm = with_disks(vm)
         state = VmState.RUNNING if self.running else VmState.SUSPENDED
         pause = Pause.OTHER if self.running else Pause.BUSY if self.arriving else self.pause
         labelled = self.labelled and pause in (Pause.OTHER, Pause.CALL)
@@ -84,7 +96,11 @@ class Instance:
 
 def with_tpm(vm: Vm) -> Vm:
     """Return the VM as a hypervisor reports it if it has a TPM: without what the cluster has added to its row."""
-    vm = needs.extended(needs.migrating(with_copy(vm, None)), [needs.TPM_STATE])
+    return with_disks(needs.extended(needs.migrating(with_copy(vm, None)), [needs.TPM_STATE]))
+
+
+def with_disks(vm: Vm) -> Vm:
+    """Return the VM with a fingerprint of its disks, from which the cluster derives the origin of its definition."""
     later = tuple(pair for pair in vm.later if pair[0] not in (origin.KEY, origin.SEEN_KEY))
     return replace(vm, later=origin.seen(later, "disks"))
 

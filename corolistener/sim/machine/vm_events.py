@@ -4,13 +4,15 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
+from corolistener.core.model.reports import Report
+from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import MigrateVm, StartVm, SteerMigration
 from corolistener.core.protocol.events import DefinitionSeen, Event, InstanceChanged, Listed, ObservedInstance, Outcome, Result
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine import vm_jobs as times
 from corolistener.sim.machine.executions import NEWS_MS
-from corolistener.sim.machine.instances import Instance, defined
+from corolistener.sim.machine.instances import LET_GO, Instance, defined, with_disks
 from corolistener.sim.machine.vm_jobs import Answer, Guest, Job
 
 Tell = Callable[[Event], None]
@@ -25,6 +27,8 @@ class EventSource:
         self.instances: dict[VmName, Instance] = {}
         self.hidden: set[VmName] = set()  # the VMs that this node's settings exclude from adoption
         self.defined: dict[VmName, str] = {}
+        self.released: set[VmName] = set()
+        """The VMs whose definition here says that the cluster must not manage them."""
         self.jobs: dict[VmName, deque[Job]] = {}
         self.cause_due: dict[VmName, int] = {}
         """When the late event with the cause of each VM's last stop is sent."""
@@ -55,7 +59,8 @@ class EventSource:
                     if self.observed(instance).vm.definition:
                         listener(defined(instance.vm))
                 told = tuple(self.observed(instance) for _, instance in sorted(self.instances.items()))
-                listener(Listed(told, tuple(sorted(self.defined.items()))))
+                written = tuple(report for name in sorted(self.released) if (report := self._written(name)))
+                listener(Listed(told, tuple(sorted(self.defined.items())), written=written))
                 for name, by_user in sorted(self.unheard.items()):
                     if name not in self.instances:
                         self._ended(name, by_user)
@@ -95,6 +100,8 @@ class EventSource:
         if self.listener is None:
             self.unheard[name] = by_user
             return
+        if name in self.released:
+            self._tell_definition(name)
         turn = self.turns.get(name, 0)
 
         def cause() -> Event | None:
@@ -147,4 +154,22 @@ class EventSource:
         """Define a VM, or undefine it if `uuid` is empty."""
         if self.defined.get(name, "") != uuid:
             self.defined.update({name: uuid}) if uuid else self.defined.pop(name)
+            self.released.discard(name)
             self._tell(lambda: DefinitionSeen(name, uuid))
+
+    def set_managed(self, name: VmName, managed: bool) -> None:
+        """Write into the VM's definition whether the cluster may manage it."""
+        if managed:
+            self.released.discard(name)
+        else:
+            self.released.add(name)
+        self._tell_definition(name)
+
+    def _tell_definition(self, name: VmName) -> None:
+        self._tell(lambda: DefinitionSeen(name, self.defined.get(name, ""), written=self._written(name)))
+
+    def _written(self, name: VmName) -> Report | None:
+        """Return the definition of a released VM without an instance. The simulator has no other edits of such VMs."""
+        if name not in self.released or name in self.instances:
+            return None
+        return Report(with_disks(Vm(name, 0, uuid=self.defined[name])), None, unmanaged=LET_GO, let_go=True)

@@ -2,6 +2,7 @@
 
 from corolistener.core.model.needs import volumes_of
 from corolistener.core.model.vm import Vm
+from corolistener.sim.machine.instances import LET_GO
 from corolistener.sim.machine.vm_storage import StorageClient
 
 
@@ -9,6 +10,8 @@ def start_refusal(host: StorageClient, vm: Vm) -> str:
     """Return why the start of the VM must be refused (hidden VM, name or UUID conflict); '' if there is no reason."""
     if vm.name in host.hidden:
         return "it would not be ours: the settings say so"
+    if vm.name in host.released:
+        return f"it would not be ours: {LET_GO}"
     if not volumes_of(vm) <= host.volumes:
         return f"cannot access {min(volumes_of(vm) - host.volumes)}"
     if host.defined.get(vm.name, vm.uuid) != vm.uuid:

@@ -53,12 +53,15 @@ from corolistener.core.protocol.requests import (
     StopRequest,
 )
 from corolistener.ids import Instant, NodeId, VmName
+from corolistener.settings.words import milliseconds
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
 from corolistener.sim.faults.ledger import goes_back
 from corolistener.sim.faults.site import cold_start
 from corolistener.sim.machine.agents import Manner
+from corolistener.sim.machine.guests import Button
+from corolistener.sim.machine.instances import Instance
 from corolistener.sim.runs import cluster
-from corolistener.sim.world import serving, vocabulary
+from corolistener.sim.world import by_hand, serving, vocabulary
 from corolistener.sim.world.options import STORAGE, read_options, read_policy, read_vm, span_ms
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
@@ -147,7 +150,9 @@ class VmVerbs:
 
         - `vm create NAME ... on n1 [memory=4G] [priority=N] [order=N] [together=G] [apart=G] [nodes=n1,n2]`
         - `vm start|stop|suspend|destroy|crash|vanish NAME ... [on n1]`
+        - `vm shutdown|resume|sleep|wake NAME ... on n1`
 
+        `stop` ends the VM at once, and `shutdown` only presses its power button. With `sleep`, the guest suspends itself.
         `vanish` destroys the VM. The VM disappears from the hypervisor's list at once, but the event with the cause arrives 1 s
         later.
         """
@@ -176,6 +181,12 @@ class VmVerbs:
                 vm_world.start(name, node)
             case "suspend":
                 vm_world.suspend(name)
+            case "resume":
+                by_hand.resume(vm_world, name, node)
+            case "shutdown":
+                by_hand.press_button(vm_world, name, node)
+            case "sleep" | "wake":
+                vm_world.nodes[node].hypervisor.set_asleep(name, verb == "sleep")
             case "destroy":
                 vm_world.nodes[node].hypervisor.end_by_hand(name)
             case "crash":
@@ -185,6 +196,20 @@ class VmVerbs:
                 vm_world.shut_down(name, LATE_MS)
             case _:
                 raise ValueError(f"nobody can {verb!r} a vm")
+
+    def do_guest(self, name: str, *words: str) -> None:
+        """Set how a guest reacts to its power button: `guest a [boots=15s] [ends=30s] [deaf]`.
+
+        The guest misses the button while it boots or is paused, and always if it is deaf. Its shutdown takes the time `ends`.
+        """
+        named = dict(word.partition("=")[::2] for word in words)
+        boots_ms = None if "deaf" in named else milliseconds(named.get("boots", "0s"))
+        self.vm_world.users.buttons[VmName(name)] = Button(boots_ms, milliseconds(named.get("ends", "2s")))
+
+    def do_ends(self) -> None:
+        """Show how each guest has ended so far."""
+        lines = [f"{end.vm} {end.how.value} on n{end.node}" for end in self.vm_world.executions.ends]
+        self.extra.extend(lines or ["no guest has ended"])
 
     def do_hypervisor(self, name: str, state: str) -> None:
         """Stop or start a node's hypervisor: `hypervisor n1 stop|start`."""
@@ -274,7 +299,7 @@ class VmVerbs:
         self.vm_world.confirm(_node(at), _node(node))
 
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
-        """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2]`,
+        """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2] [force]`,
         `order n1 stop VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain] [stay]`,
         `order n1 readmit n3 [stay]`, `order n1 balance MOST`, `order n1 fence n3`, `order n1 cancel VM`.
 
@@ -283,7 +308,7 @@ class VmVerbs:
         overcommit = "overcommit" in words
         requests: dict[str, Callable[[], OperatorRequest]] = {
             "move": lambda: MoveRequest(VmName(what), node, "cold" not in words, overcommit),
-            "start": lambda: StartRequest(VmName(what), node, overcommit=overcommit),
+            "start": lambda: StartRequest(VmName(what), node, "force" in words, overcommit),
             "stop": lambda: StopRequest(VmName(what), "force" in words),
             "policy": lambda: PolicyRequest(VmName(what), read_policy(words)),
             "maintenance": lambda: MaintenanceRequest(
@@ -300,7 +325,11 @@ class VmVerbs:
             raise ValueError(f"no request is named {verb!r}; there are: {', '.join(requests)}")
         vocabulary.check(words, f"wait= {vocabulary.ORDERS.get(verb, '')}")
         wait_ms = next((span_ms(word.removeprefix("wait=")) for word in words if word.startswith("wait=")), None)
-        self.vm_world.request(_node(name), requests[verb](), wait_ms)
+        request = requests[verb]()
+        if isinstance(request, PolicyRequest):
+            by_hand.set_policy(self.vm_world, _node(name), request)
+        else:
+            self.vm_world.request(_node(name), request, wait_ms)
 
     def do_cold_start(self, *words: str) -> None:
         """Cut the power of all nodes and restore it: `cold-start n1 n2 n3+8000`, where n3 needs 8 s longer to boot. With
@@ -357,11 +386,17 @@ class VmVerbs:
                 where += f" moves to n{row.to}" * bool(row.to)
                 where += " shut down" * (not row.on) + f" frozen: {row.frozen}" * bool(row.frozen)
             instances = [
-                f"{'runs' if instance.running else 'suspended'} on n{node} generation={instance.generation}"
+                f"{_doing(instance)} on n{node} generation={instance.generation}"
                 for node, at in sorted(self.vm_world.nodes.items())
                 if (instance := at.hypervisor.instances.get(name)) is not None
             ]
             self.extra.append(f"{name}: {where}; {', '.join(instances) or 'no instance'}")
+
+
+def _doing(instance: Instance) -> str:
+    if instance.asleep:
+        return "sleeps"
+    return "runs" if instance.running else "suspended"
 
 
 def _node(name: str) -> NodeId:

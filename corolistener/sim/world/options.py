@@ -235,7 +235,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
 def read_policy(words: Sequence[str]) -> Policy:
     """Parse a change of a VM's policy. `none` clears a list. Raises ValueError.
 
-    `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no]`
+    `[priority=N] [together=G,...] [apart=G,...] [nodes=n1,...] [prefer=n1:100,...] [failback=yes|no] [manage=yes|no]`
     """
     given = {key: listed(text) for key, _, text in (word.partition("=") for word in words)}
     scores = (each.removeprefix("n").replace("=", ":").partition(":") for each in given.get("prefer", ()))
@@ -248,7 +248,8 @@ def read_policy(words: Sequence[str]) -> Policy:
         "prefer": tuple(sorted((int(node), int(score or 100)) for node, _, score in scores)),
         "failback": given.get("failback") == ["yes"],
     }
-    return Policy(**{key: value for key, value in values.items() if key in given})
+    managed = given["manage"] == ["yes"] if "manage" in given else None
+    return Policy(managed=managed, **{key: value for key, value in values.items() if key in given})
 
 
 def span_ms(text: str) -> int | None:

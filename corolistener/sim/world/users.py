@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.machine.guests import Button
 from corolistener.sim.machine.instances import Instance
 from corolistener.sim.machine.vm_jobs import Guest
 
@@ -31,6 +32,7 @@ class Users:
     - `to_forget`: the VM that each `vm forget` request names, by request number.
     - `crashed`: the times at which each VM's guest or process has crashed.
     - `guests`: how the guests use their memory, if that is not the usual.
+    - `buttons`: how the guests react to the power button, if that is not the usual.
     - `paused`: the instances that a user has suspended.
     - `asked_up`: the suspended instances that an operator asked to start, each with the request number. The cluster may refuse
       the request.
@@ -49,6 +51,7 @@ class Users:
     to_forget: dict[int, VmName] = field(default_factory=dict)
     crashed: dict[VmName, list[int]] = field(default_factory=dict)
     guests: dict[VmName, Guest] = field(default_factory=dict)
+    buttons: dict[VmName, Button] = field(default_factory=dict)
     downs: dict[VmName, "Down"] = field(default_factory=dict)
     paused: dict[VmName, "Rest"] = field(default_factory=dict)
     asked_up: dict[VmName, tuple["Rest", int]] = field(default_factory=dict)

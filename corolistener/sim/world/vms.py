@@ -127,6 +127,7 @@ class VmWorld:
         hypervisor = Hypervisor(node, world.heap, world.chance, self.executions, world.machines[node].hung, reach)
         hypervisor.storages |= self.options.storages
         hypervisor.guests = self.users.guests if self.options.progress else None
+        hypervisor.buttons = self.users.buttons
         hypervisor.locked = partial(self._locked, node)
         if self.options.state:
             hypervisor.switched = partial(self.belongings.switched, node)

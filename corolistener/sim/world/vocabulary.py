@@ -54,6 +54,7 @@ COMMANDS = {
     "reload": "_ refused works",
     "settings": "_ lease= cloud= database=on database=off",
     "show": "vms",
+    "guest": "_ boots= ends= deaf",
     "share": f"_ {TIMING}",
     "database-server": "_ on off",
     "vm": f"_ NAME {VM}",
@@ -67,9 +68,9 @@ COMMANDS = {
 """A command that is not listed checks its own words."""
 ORDERS = {
     "move": "NODE cold live overcommit",
-    "start": "NODE overcommit",
+    "start": "NODE force overcommit",
     "stop": "force",
-    "policy": POLICY,
+    "policy": f"{POLICY} manage=yes manage=no",
     "maintenance": "drain stay overcommit",
     "readmit": "stay",
     "balance": "overcommit",

@@ -1,0 +1,105 @@
+"""The guests of a virtual hypervisor: their power button, their sleep, and their end."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+
+from corolistener.core.model.reports import Pause
+from corolistener.ids import NodeId, VmName
+from corolistener.sim.heap import Chance, Heap
+from corolistener.sim.machine import vm_jobs as times
+from corolistener.sim.machine.executions import End, Ending, Executions
+from corolistener.sim.machine.instances import Instance, image_of
+from corolistener.sim.machine.vm_storage import StorageClient
+
+
+@dataclass(frozen=True, slots=True)
+class Button:
+    """How a guest reacts to its power button.
+
+    - `boots_ms`: the guest misses the button for this long after its start; None if it always does.
+    - `ends_ms`: how long its shutdown takes.
+    """
+
+    boots_ms: int | None = 0
+    ends_ms: int = times.GUEST_ENDS_MS[0]
+
+
+class GuestHost(StorageClient):
+    """The guests of one hypervisor."""
+
+    def __init__(self, node: NodeId, heap: Heap, chance: Chance, executions: Executions, faults: set[str]) -> None:
+        super().__init__(heap, chance, faults)
+        self.node = node
+        self.executions = executions
+        self.buttons: dict[VmName, Button] = {}
+        """A guest that is not listed needs a random time to shut down, and remembers a press during a pause."""
+
+    def press_button(self, instance: Instance) -> bool:
+        """Press the power button. Returns whether the guest has noticed it."""
+        name = instance.vm.name
+        button = self.buttons.get(name)
+        if instance.asleep:
+            return False
+        if button is None:
+            self.heap.after(self.chance.vary(*times.GUEST_ENDS_MS), partial(self._guest_ends, name, instance))
+            return True
+        if not instance.running or button.boots_ms is None or self.heap.now < instance.booted_at + button.boots_ms:
+            return False
+        if instance.ends_at is None:
+            self._end_at(instance, self.heap.now + button.ends_ms)
+        return True
+
+    def _end_at(self, instance: Instance, when: int) -> None:
+        instance.ends_at = when
+        self.heap.at(max(when, self.heap.now), partial(self._guest_ends, instance.vm.name, instance))
+
+    def take_guest(self, source: Instance, arrived: Instance) -> None:
+        """Let a migrated guest go on with its boot or its shutdown."""
+        arrived.booted_at = source.booted_at
+        if source.ends_at is not None:
+            self._end_at(arrived, source.ends_at)
+
+    def set_asleep(self, name: VmName, asleep: bool) -> None:
+        """Let a running guest suspend itself to memory, or wake it."""
+        instance = self.instances.get(name)
+        if instance is not None and instance.running and instance.asleep != asleep:
+            instance.asleep = asleep
+            self.changed(name)
+
+    def _guest_ends(self, name: VmName, instance: Instance) -> None:
+        """Complete a guest's shutdown by removing its instance. A guest that is held up goes on with it later."""
+        if self.instances.get(name) is not instance:
+            return
+        if instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
+            instance.finished = True
+            self.end_by_hand(name)
+        else:
+            self.heap.after(times.GUEST_ENDS_MS[0], lambda: self._guest_ends(name, instance))
+
+    def _halt(self, instance: Instance, pause: Pause = Pause.OTHER) -> None:
+        if instance.running:
+            self.switched(instance)
+        instance.running, instance.pause, instance.since = False, pause, self.heap.now
+        instance.asleep = False  # effects/vm wakes a guest in order to pause it
+        self.executions.end(image_of(instance.vm), self.node, self.heap.now)
+
+    def _record_end(self, instance: Instance, how: Ending) -> None:
+        if instance.ran:
+            end = End(image_of(instance.vm), self.node, self.heap.now, Ending.CLEAN if instance.finished else how)
+            self.executions.ends.append(end)
+
+    def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
+        """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
+        if name in self.writing and name in self.instances:
+            self.linger(name, partial(self.end_by_hand, name, by_user, late_ms))
+        elif (instance := self.instances.pop(name, None)) is not None:
+            self._halt(instance)
+            self._record_end(instance, Ending.BY_HAND if by_user else Ending.CRASH)
+            self._ended(name, by_user, late_ms)
+
+    def linger(self, name: VmName, end: Callable[[], None]) -> None:
+        """Show an instance as busy until its writes have landed."""
+        self.lingering.setdefault(name, end)
+        self._halt(self.instances[name], Pause.BUSY)
+        self.changed(name)
