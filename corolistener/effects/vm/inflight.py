@@ -29,7 +29,7 @@ from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.operations import Call, Guard, Keep
 from corolistener.effects.vm.settings import VmSettings, target
 from corolistener.effects.vm.starting import Text
-from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
+from corolistener.effects.vm.stop_causes import STOPPED_S, Ends
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
 from corolistener.host.threads import detached, started
@@ -124,7 +124,7 @@ class CallsInFlight:
             case SteerMigration():
                 return await self._steer(action, call)
             case ShutDownVm():
-                ends.ask(action.name, SHUT_DOWN_S)
+                ends.press(action.name)
                 return await self._fly(action, call, lambda: operations.shut_down(call, action), slow=True)
             case EditVm():
                 return await self._fly(action, call, lambda: operations.edit(call, action), slow=True)

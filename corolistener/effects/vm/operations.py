@@ -249,11 +249,15 @@ def mark(call: Call, action: MarkVm) -> Outcome:
 
 
 def resume(call: Call, action: ResumeVm) -> Outcome:
-    """Resume the VM. Fails during an incoming migration, because a part of its memory is still missing."""
+    """Resume or wake the VM. Fails during an incoming migration, because a part of its memory is still missing."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not (standing := call.driver.standing(domain)).active:
             raise EffectError("ResumeVm", "the VM has no instance on this node")
         state, reason = standing.state, standing.reason
+        if state == libvirt.VIR_DOMAIN_PMSUSPENDED:
+            call.step("ResumeVm")
+            domain.pMWakeup(0)
+            return DONE
         if state != libvirt.VIR_DOMAIN_PAUSED:
             if state == libvirt.VIR_DOMAIN_CRASHED:
                 raise EffectError("ResumeVm", "its system has crashed")
@@ -400,7 +404,7 @@ def undefine(domain: Domain) -> str:
 
 
 def shut_down(call: Call, action: ShutDownVm) -> Outcome:
-    """Request a shutdown by pressing the VM's virtual power button. The guest can ignore the request."""
+    """Wake the guest if it sleeps, and press the VM's virtual power button. The guest can ignore the request."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.active(domain):
             return ABSENT
@@ -408,7 +412,14 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
         # Record the request in the label, so that a restarted daemon does not attribute the shutdown to a user.
         with contextlib.suppress(libvirt.libvirtError):
             _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation, ending=True)
-        domain.shutdown()
+        if call.driver.state(domain)[0] == libvirt.VIR_DOMAIN_PMSUSPENDED:
+            domain.pMWakeup(0)
+        try:
+            domain.shutdown()
+        except libvirt.libvirtError as error:
+            # The guest does not run: it is still waking up, or has just obeyed an earlier press.
+            if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):
+                raise
     return DONE
 
 

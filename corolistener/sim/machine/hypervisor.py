@@ -227,6 +227,8 @@ class Hypervisor(GuestHost):
             case MigrateVm():
                 return self._migrated(action, instance)
             case ShutDownVm() if instance is not None:
+                instance.asleep = False
+                instance.ending = True
                 self.press_button(instance)
             case ShutDownVm() | EditVm() | MarkVm() if instance is None:
                 return Outcome(Result.FAILED, "no such domain")
@@ -263,6 +265,7 @@ class Hypervisor(GuestHost):
         if not instance.running and instance.pause in (Pause.BUSY, Pause.PANICKED):
             return "cannot acquire state change lock" if instance.pause is Pause.BUSY else "its system has crashed"
         instance.noted = False
+        instance.asleep = False
         self._run(instance, rogue=False)
         return ""
 

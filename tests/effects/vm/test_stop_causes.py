@@ -58,12 +58,18 @@ def test_what_we_asked_for_is_ours(ends: Ends, watch: Watch) -> None:
 
 
 def test_a_system_that_was_asked_and_took_its_time(ends: Ends, watch: Watch) -> None:
-    ends.ask(WEB, SHUT_DOWN_S)
+    ends.press(WEB)
     watch.now += SHUT_DOWN_S - 1
     ends.shutdown(WEB, GUEST)
     ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
     assert ends.take(WEB) is False
-    ends.ask(WEB, SHUT_DOWN_S)
+    ends.press(WEB)
     ends.begin(WEB)
     ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
     assert ends.take(WEB) is True, "another copy"
+
+
+def test_a_press_of_the_button_explains_no_destroy(ends):
+    ends.press(WEB)
+    ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
+    assert ends.take(WEB) is True
