@@ -81,6 +81,7 @@ _policies = st.builds(
 )
 _orders = st.one_of(
     st.builds(requests.StartRequest, _names, _ids),
+    st.builds(requests.RestartRequest, _names, st.booleans(), st.booleans()),
     st.builds(requests.StopRequest, _names, st.booleans()),
     st.builds(requests.MoveRequest, _names, _ids, st.booleans()),
     st.builds(requests.PolicyRequest, _names, _policies),

@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 from lab.systemd_guest import AFTER_219
 
+from corolistener.core.model.config import VmConfig
 from corolistener.core.vms.departure import EMPTYING_MS
-from corolistener.core.vms.instance import SHUT_DOWN_MS
-from corolistener.host.systemd import LEAVE_S
+from corolistener.host.systemd import LEAVE_S, stop_s
 
 ROOT = Path(__file__).parents[1]
 UNIT = ROOT / "conf/corolistener.service"
@@ -148,4 +148,6 @@ def test_a_daemon_that_ends_again_and_again_is_started_ever_more_seldom(tmp_path
 
 def test_systemd_waits_for_the_last_guest():
     (timeout_s,) = options(UNIT)["TimeoutStopSec"]
-    assert (EMPTYING_MS + 2 * SHUT_DOWN_MS) / 1000 < int(timeout_s) < LEAVE_S
+    assert int(timeout_s) == stop_s(VmConfig().shutdown_ms // 1000)
+    for shutdown_s in (10, 600):
+        assert EMPTYING_MS / 1000 + 2 * shutdown_s < stop_s(shutdown_s) < LEAVE_S

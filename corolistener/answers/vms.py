@@ -143,6 +143,9 @@ class Vm(Wishes):
     on: Annotated[bool, "Whether the VM should run."]
     state: Annotated[str, "running, suspended, starting, none (no instance), in-doubt, or lost or held (as its node is)."]
     pause: Annotated[str, "Why the VM is suspended. Empty if it is not, or the reason is unknown.", "text.vm_text.PAUSES"]
+    asleep: Annotated[bool, "Whether the guest has suspended itself to RAM. Its `state` is running."]
+    wish: Annotated[str, "An operator's command that is not fulfilled yet: run, stop, restart, or an empty string."]
+    ending: Annotated[bool, "Whether the cluster has asked the guest to shut down, and still expects that."]
     frozen: Annotated[str, "Why the cluster makes no decisions about the VM, or an empty string."]
     owed: Annotated[bool, "True if the VM should be running, but no node is starting it."]
     why: Annotated[
@@ -358,6 +361,7 @@ class Accepted(TypedDict):
 
     node: Annotated[int | None, "Id of the VM's node, or of its target node."]
     done: NotRequired[Annotated[bool, "Only with `wait_ms`. True: the work is done. False: it continues after that time."]]
+    forced: NotRequired[Annotated[bool, "Only with `done`. True: the VM's power was cut, and its guest has not shut down."]]
     warning: NotRequired[
         Annotated[str, "What the request gives up, such as `[vms] tolerate`. With `wait_ms`, the progress `accepted` has it."]
     ]

@@ -121,12 +121,17 @@ def _undecided(s: State, row: Placed | None, action: StartVm | ResumeVm | Migrat
 
 
 def _acts_on(row: Placed, action: StartVm | ResumeVm | MigrateVm) -> NodeId | None:
-    """Return the node that may take this action. During a live move, the source migrates and the target resumes."""
+    """Return the node that may take this action. During a live move, the source migrates and the target resumes.
+
+    In any other move, the source may resume a guest, so that it can shut down.
+    """
     if isinstance(action, MigrateVm):
         return row.node if row.to else None
-    if row.to:
-        return row.to if row.live and isinstance(action, ResumeVm) else None
-    return row.node
+    if not row.to:
+        return row.node
+    if isinstance(action, StartVm):
+        return None
+    return row.to if row.live else row.node
 
 
 def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | None:

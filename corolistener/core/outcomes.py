@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
-from corolistener.core.vms import activation, image_locks, reconciler
+from corolistener.core.vms import activation, image_locks, operations
 from corolistener.core.vms.belongings import custody, fetching
 from corolistener.core.vms.isolation import nfs_locks, stages
 from corolistener.core.vms.transfers import watch
@@ -42,7 +42,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.LOCAL_FILE: _local_file,
     Owner.RELOADS: reloads.finished,
     Owner.SETTINGS: shared_settings.finished,
-    Owner.INSTANCES: reconciler.finished,
+    Owner.INSTANCES: operations.finished,
     Owner.TRANSFERS: watch.finished,
     Owner.BELONGINGS: custody.finished,
     Owner.COPIES: fetching.finished,

@@ -138,7 +138,7 @@ def _awaits_store(s: State, node: NodeId) -> bool:
 
 def _reads_every_change(s: State) -> bool:
     """Return whether this node acts as master, follows a request to its result (core/operators/results), or serves xapi."""
-    return s.role.acting or bool(s.requests.followed) or s.config.xapi is not None
+    return s.role.acting or bool(s.requests.followed or s.requests.unconfirmed) or s.config.xapi is not None
 
 
 def _awaits_start_order(s: State) -> bool:

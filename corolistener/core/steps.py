@@ -39,7 +39,7 @@ from corolistener.core.mastership import (
 from corolistener.core.membership import connectivity, recount, uplink, view_changes
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Rows
-from corolistener.core.operators import ledger_requests, results, vm_requests
+from corolistener.core.operators import grants, ledger_requests, results, vm_requests
 from corolistener.core.recovery import disarming, migration, relocation, voluntary
 from corolistener.core.state import State
 from corolistener.core.status import reminders, tolerance
@@ -147,6 +147,7 @@ def _configuration(s: State, now: Instant) -> Deadlines:
 
 def _requests(s: State, now: Instant) -> Deadlines:
     """Answer operator requests that have ended or have timed out. No other step depends on this step."""
+    grants.confirm(s)
     unanswered = *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
     return *unanswered, *ledger_requests.answer(s, now), *results.answer(s, now)
 

@@ -49,6 +49,7 @@ from corolistener.effects.store import sharing
 from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.host import realtime
 from corolistener.host.corosync_conf import Versions
+from corolistener.host.systemd import stop_s
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.settings import last_good
@@ -373,6 +374,8 @@ class _Shell:
         """Leave the cluster gracefully. If the daemon is being restarted, exit without leaving: the next process takes over."""
         prepared = self._operators.prepared.is_set()
         jobs = {} if prepared else await asyncio.to_thread(stop_jobs)
+        if jobs and not restart_job(jobs):
+            self._node.notifier.extend(stop_s(self._node.settings.vms.shutdown_timeout_s))
         if prepared or restart_job(jobs):
             await self._node.cover_restart()
             await self._node.membership.announce_restart()

@@ -21,8 +21,13 @@ COROSYNC_PID = Path("/run/corosync.pid")
 ALONE = "--job-mode=ignore-dependencies"
 LIMIT_S = 200.0
 """Timeout of systemctl: longer than the start and stop timeouts of both units together."""
-LEAVE_S = 520.0
-"""Timeout of `systemctl stop` if the daemon first moves VMs to other nodes. It exceeds the unit's TimeoutStopSec=."""
+LEAVE_S = 1600.0
+"""Timeout of `systemctl stop` if the daemon first moves VMs to other nodes. It exceeds the longest `stop_s`."""
+
+
+def stop_s(shutdown_s: int) -> int:
+    """Return how long the daemon's stop may take if a guest gets this time. For the default, that is TimeoutStopSec=."""
+    return 390 + 2 * shutdown_s
 
 
 def systemd() -> bool:

@@ -1080,6 +1080,12 @@ CATALOGUE: dict[str, Entry] = {
         "Find out what has recreated the bridge or removed the port, such as a restart of the network.",
         fields=("vm", "port", "bridge"),
     ),
+    "vm-power-cut": Entry(
+        WARNING,
+        "A VM is switched off without a shutdown of its guest, for the reason shown. Unsaved data of the guest is lost.",
+        "Let the guest obey the power button, or install QEMU's guest agent. For a slow guest, raise `vms.shutdown_timeout_s`.",
+        fields=("vm", "why"),
+    ),
     "vm-start-slow": Entry(
         WARNING,
         "A VM's start has taken a minute. It continues until its process has made no progress for 100 s.",

@@ -208,6 +208,7 @@ class Vms:
     activation: Annotated[Literal["none", "lvm"], RESTART | SAME] = "none"
     storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
     release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
+    shutdown_timeout_s: Annotated[int, kinds.whole(10, 600), LIVE | SAME] = VmConfig().shutdown_ms // 1000
     storage_timeout_s: Annotated[int, kinds.TIMEOUT_OR_NEVER, LIVE | SAME] = VmConfig().storage_ms // 1000
     tolerate: Annotated[int, kinds.whole(0, 64, "nodes"), LIVE | SAME] = 0
     on_overcommit: Annotated[Literal["refuse", "warn"], LIVE | SAME] = "refuse"
@@ -353,6 +354,7 @@ class Settings:
             witness_hold_ms=fencing.witness_hold_ms if fencing.witness == "ping" else 0,
             parallel_starts=vms.parallel_starts,
             on_shutdown=OnShutdown(vms.on_shutdown),
+            shutdown_ms=vms.shutdown_timeout_s * 1000,
             storage_ms=vms.storage_timeout_s * 1000,
             tolerate=vms.tolerate,
             refuses_overcommit=vms.on_overcommit == "refuse",

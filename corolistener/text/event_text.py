@@ -38,6 +38,7 @@ SENTENCES = {
     "vm-not-moved": "{vm} stays on {node}",
     "vm-owed": "no node can take {vm}",
     "vm-placed": "{vm} is placed on {node}",
+    "vm-power-cut": "the power of {vm} was cut",
     "vm-resumed": "{vm} runs",
     "vm-started": "{vm} has started",
     "vm-stopped": "{vm} has stopped",

@@ -56,6 +56,11 @@ def state(vm: Vm) -> str:
     return vm["state"]
 
 
+def shown_state(vm: Vm) -> str:
+    """Return the state for a reader. For counts and metrics, a sleeping guest runs."""
+    return "asleep" if vm["asleep"] else state(vm)
+
+
 def refusals(found: Iterable[Refusal]) -> str:
     """Return a text that explains why no node can take a VM. `found` lists the obstacles, the most frequent first."""
     return explained((each["obstacle"], each["subject"], each["nodes"]) for each in found)
@@ -91,6 +96,7 @@ def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
         yield hold_text.OF_VM
     if pause := vm["pause"]:
         yield f"suspended: {PAUSES.get(pause, pause)}"
+    yield from _power(vm)
     if problem := vm["storage_problem"]:
         yield problem
     if vm["frozen"]:
@@ -109,6 +115,19 @@ def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
     yield from _node_problems(vm, names)
     yield from _relocation_problems(vm)
     yield from _placement_problems(vm, names)
+
+
+def _power(vm: Vm) -> Iterator[str]:
+    """Yield whether the guest is on its way down, or sleeps."""
+    if vm["wish"] == "stop":
+        unreached = vm["state"] in ("held", "lost")
+        yield "will be stopped when its node's daemon is back, and does not fail over" if unreached else "is being stopped"
+    elif vm["wish"] == "restart":
+        yield "is being restarted"
+    elif vm["ending"] and vm["to"] is None:
+        yield "its power button was pressed; if the guest shuts down, it boots again"
+    elif vm["asleep"]:
+        yield "its guest sleeps; `corolistener vm start NAME` wakes it"
 
 
 def _placement_problems(vm: Vm, names: dict[int, str]) -> Iterator[str]:
@@ -164,7 +183,7 @@ def owed(vm: Vm) -> str:
 def standing(vm: Vm, names: dict[int, str]) -> str:
     """Return a progress line with the state, node and problems of a VM."""
     told = "; ".join(reasons(vm, names))
-    return f"{vm['name']} is {state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
+    return f"{vm['name']} is {shown_state(vm)} on {called(names, vm['node'])}" + (f"; {told}" if told else "")
 
 
 def table(answer: VmList) -> Iterator[str]:
@@ -174,7 +193,7 @@ def table(answer: VmList) -> Iterator[str]:
     for vm in answer["vms"]:
         node, size = called(names, vm["node"]), memory(vm["memory_mib"])
         told = "; ".join(reasons(vm, names))
-        rows.append((vm["name"], node, state(vm), str(vm["generation"]), size, str(vm["priority"]), told))
+        rows.append((vm["name"], node, shown_state(vm), str(vm["generation"]), size, str(vm["priority"]), told))
     for each in answer["unmanaged"]:
         node = "here" if each["node"] is None else called(names, each["node"])
         rows.append((each["name"], node, "unmanaged", "-", "-", "-", each["why"]))
@@ -185,7 +204,7 @@ def facts(vm: Vm, names: dict[int, str]) -> Iterator[tuple[str, str]]:
     """Yield (label, text) for everything known about one VM."""
     yield "name", vm["name"]
     yield "node", called(names, vm["node"]) + (f", goes to {called(names, vm['to'])}" if vm["to"] is not None else "")
-    yield "state", state(vm) + ("" if vm["on"] else ", marked as off")
+    yield "state", shown_state(vm) + ("" if vm["on"] else ", marked as off")
     for reason in reasons(vm, names):
         yield "reason", reason
     yield "generation", str(vm["generation"])

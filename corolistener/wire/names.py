@@ -40,10 +40,10 @@ NAMES: dict[type, str] = {
     layout.Layout: "hosts takers vms frozen absent leaving",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
-        "belongings? unprotected? unresumed? requested? tpm_kept?"
+        "belongings? unprotected? unresumed? requested? tpm_kept? forced?"
     ),
     reports.InventoryChange: "base inventory gone",
-    reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged?",
+    reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending?",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
     rows.Placed: "vm node generation to on frozen live tried asked later",
     rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",
@@ -113,6 +113,7 @@ NAMES: dict[type, str] = {
     messages.Able: "why unfenced health",
     requests.StartRequest: "name node force overcommit? blank_state?",
     requests.StopRequest: "name force",
+    requests.RestartRequest: "name force overcommit",
     requests.MoveRequest: "name to live overcommit?",
     requests.PolicyRequest: "name policy|wishes",
     requests.Policy: "priority start_order together apart nodes managed prefer? failback?",

@@ -91,6 +91,7 @@ REQUESTS: dict[int, type[requests.OperatorRequest]] = {
     37: requests.BalanceRequest,
     39: requests.CancelRequest,
     40: requests.DrillRequest,
+    41: requests.RestartRequest,
 }
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}

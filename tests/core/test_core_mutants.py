@@ -19,8 +19,8 @@ from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.recovery import adoption
 from corolistener.core.state import State
 from corolistener.core.status import reminders
-from corolistener.core.vms import inventory, reconciler
-from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance, Operation
+from corolistener.core.vms import inventory, operations, reconciler
+from corolistener.core.vms.instance import Instance, Operation, Shutdown
 from corolistener.ids import Instant, Ticket
 
 from .test_invariants import ME, NOW, OTHER, ROW, A, acting
@@ -40,10 +40,10 @@ def logged(s: State) -> list[NoteCode]:
 
 def test_the_end_of_an_orderly_shutdown_is_a_deadline() -> None:
     s = acting(ROW).state
-    s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4, asked_at=NOW)
-    assert Instant(NOW + SHUT_DOWN_MS) in reconciler.deadline(s)
-    s.instances.vms[A.name] = Instance(A, asked_at=NOW)
-    assert Instant(NOW + SHUT_DOWN_MS) not in reconciler.deadline(s), "the instance no longer exists"
+    s.instances.vms[A.name] = Instance(A, VmState.RUNNING, generation=4, shutdown=Shutdown(NOW))
+    assert Instant(NOW + s.config.vms.shutdown_ms) in reconciler.deadline(s)
+    s.instances.vms[A.name] = Instance(A, shutdown=Shutdown(NOW))
+    assert Instant(NOW + s.config.vms.shutdown_ms) not in reconciler.deadline(s), "the instance no longer exists"
 
 
 def test_the_next_reminder_is_a_deadline_of_the_master_only() -> None:
@@ -112,7 +112,7 @@ def test_a_conflict_is_answered_only_while_a_cloud_ip_is_configured(cloud: Cloud
 def test_a_superseded_operation_is_not_logged_as_a_failure(result: Result, codes: list[NoteCode]) -> None:
     s = acting(ROW).state
     s.instances.vms[A.name] = Instance(A, ticket=Ticket(7), operation=Operation.START)
-    assert reconciler.finished(s, Ticket(7), Outcome(result), NOW)
+    assert operations.finished(s, Ticket(7), Outcome(result), NOW)
     assert logged(s) == codes
 
 

@@ -12,7 +12,7 @@ from typing import Any, NoReturn
 from corolistener.answers.status import Status
 from corolistener.core.protocol.actions import Answer, CheckXapi
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
-from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
+from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequest, RestartRequest, StartRequest, StopRequest
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
 from corolistener.daemon.requests.drill import Drills
@@ -86,7 +86,7 @@ class VirtualNode:
                 vm_world.users.shut_down.add(name)
                 vm_world.users.ordered_down.add(name)
                 vm_world.users.wanted[name] = False
-            case StartRequest(name) if name in vm_world.users.vms:
+            case StartRequest(name) | RestartRequest(name) if name in vm_world.users.vms:
                 vm_world.users.wanted[name] = True
             case MaintenanceRequest(node, on):
                 vm_world.maintenance = (vm_world.maintenance | {node}) if on else (vm_world.maintenance - {node})

@@ -79,6 +79,7 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "open-ledger": ({},),
     "recover-without": ({"nodes": [NOBODY], "confirmed": False},),
     "vm-start": ({"vm": "fuzz", "node": 1},),
+    "vm-restart": ({"vm": "fuzz", "force": True, "overcommit": True},),
     "vm-stop": ({"vm": "fuzz", "force": True},),
     "vm-move": ({"vm": "fuzz", "live": True, "to": 2},),
     "vm-set": (

@@ -21,6 +21,7 @@ from corolistener.core.protocol.requests import (
     OperatorRequest,
     Policy,
     PolicyRequest,
+    RestartRequest,
     StartRequest,
     StopRequest,
 )
@@ -49,7 +50,7 @@ def requests(s: State) -> Iterator[tuple[object, list[OperatorRequest]]]:
         yield there, [FenceRequest(node), MaintenanceRequest(node, drain=True), MaintenanceRequest(node, on=False)]
     for name, row in s.replica.ledger.placements.items():
         vm = (situation_of(s, row.node), row.on, bool(row.to), bool(row.frozen))
-        yield vm, [StopRequest(name), ForgetRequest(name), PolicyRequest(name, Policy(priority=1))]
+        yield vm, [StopRequest(name), RestartRequest(name), ForgetRequest(name), PolicyRequest(name, Policy(priority=1))]
         for node, there in nodes.items():
             yield (vm, there), [StartRequest(name, node), MoveRequest(name, node), MoveRequest(name, node, live=False)]
 

@@ -11,7 +11,7 @@ from corolistener.core.broken import Broken
 from corolistener.core.mastership import mastership, possible_holders
 from corolistener.core.mastership.duties import Duty
 from corolistener.core.recovery import relocation
-from corolistener.core.vms import reconciler
+from corolistener.core.vms import operations
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.runs import script
@@ -52,7 +52,7 @@ def test_a_node_without_quorum_may_not_try_forever_to_remove_the_cloud_ip(tell: 
 
 
 def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reconciler, "_carry_out", lambda *_: None)
+    monkeypatch.setattr(operations, "carry_out", lambda *_: None)
     monkeypatch.setattr(VmChecker, "_known_since", lambda self, name, each: self.world.heap.now)  # the core claims not to know
     with pytest.raises(Violated, match="a still runs on node 2 beside its other instance after"):
         tell("vm start a on n2; advance 20s")

@@ -19,6 +19,7 @@ from corolistener.core.model.reports import Inventory, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed, ProofKind, Proven
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
+from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.state import State
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms.instance import Instance, Operation
@@ -53,7 +54,7 @@ INSTANCES = {
     "suspended, no label": Instance(VM, SUSPENDED),
     "is being started": Instance(VM, SUSPENDED, ticket=Ticket(1), operation=Operation.START),
     "rogue": Instance(VM, RUNNING, rogue=True),
-    "an operator ends it": Instance(VM, RUNNING, generation=GENERATION, stopping=True),
+    "an operator ends it": Instance(VM, RUNNING, generation=GENERATION),
     "exhausted": Instance(VM, exhausted=GENERATION),
     "exhausted, suspended": Instance(VM, SUSPENDED, generation=GENERATION, exhausted=GENERATION),
     "its user ended it": Instance(VM, ended=True),
@@ -64,15 +65,20 @@ INSTANCES = {
     "tried an earlier move": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION - 1, OTHER)),
     "tried another node": Instance(VM, RUNNING, generation=GENERATION, tried=(GENERATION, THIRD)),
 }
+WISHES = {"an operator ends it": Wish(Goal.STOP)}
 NODES = {
-    "This node has no lease.": {"may_run_vms": False, "held": False, "committed": True},
+    "This node has no lease.": {"may_run_vms": False, "unadmitted": False, "committed": True},
     "This node has a lease, and was not readmitted yet after an absence.": {
         "may_run_vms": True,
-        "held": True,
+        "unadmitted": True,
         "committed": True,
     },
-    "This node has a lease, and the placement is not committed.": {"may_run_vms": True, "held": False, "committed": False},
-    "This node has a lease, and the placement is committed.": {"may_run_vms": True, "held": False, "committed": True},
+    "This node has a lease, and the placement is not committed.": {
+        "may_run_vms": True,
+        "unadmitted": False,
+        "committed": False,
+    },
+    "This node has a lease, and the placement is committed.": {"may_run_vms": True, "unadmitted": False, "committed": True},
 }
 VARIANTS = {
     "the start is not due": (False, None),
@@ -103,7 +109,7 @@ def targets() -> str:
 
 def _targets(facts: dict[str, bool], due: bool, other: Report | None) -> dict[tuple[str, str], str]:
     return {
-        (name, placement): target_of(instance, placed, ME, due=due, other=other, **facts).value
+        (name, placement): target_of(instance, placed, ME, due=due, other=other, wish=WISHES.get(name), **facts).value
         for name, instance in INSTANCES.items()
         for placement, placed in PLACEMENTS.items()
     }

@@ -94,14 +94,15 @@ def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operati
 
     Raises RequestRefused if the request is refused or its work fails, and ClientError.
     """
-    progress, accepted = Progress(), False
+    progress = Progress()
+    accepted = ""
 
     def told(report: dict[str, Any]) -> None:
         nonlocal accepted
         if report["code"] == "accepted":
-            accepted = True
+            accepted = operation.begun(report["node"])
             warn(report)
-            print(operation.begun(report["node"]), flush=True)
+            print(accepted, flush=True)
         if accepted and (seen := operation.look(daemon)).status is None:
             progress.tell(seen)
 
@@ -111,7 +112,10 @@ def request(args: argparse.Namespace, verb: str, wanted: dict[str, Any], operati
         try:
             answer: Accepted = daemon.request(verb, {**wanted, **limit}, told)
             if answer.get("done"):
-                return _ended(progress, Seen(operation.done(daemon, answer["node"] or 0), 0))
+                line = operation.done(daemon, answer["node"] or 0)
+                if answer.get("forced") and not wanted.get("force"):
+                    line += "; its power was cut, because its guest did not shut down"
+                return 0 if line == accepted else _ended(progress, Seen(line, 0))
         except KeyboardInterrupt:
             return _interrupted(progress, hint)
         finally:

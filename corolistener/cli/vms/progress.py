@@ -24,6 +24,10 @@ def _sent(daemon: Client) -> dict[str, float]:
     return {each["vm"]: each["sent_bytes"] / (each["sent_bytes"] + each["left_bytes"]) for each in begun}
 
 
+def _is_steady(vm: Vm) -> bool:
+    return not (vm["wish"] or vm["ending"] or vm["asleep"])
+
+
 class _OneVm:
     """An operation on one VM. `before` is the VM's state before the request."""
 
@@ -45,7 +49,7 @@ class _OneVm:
 
     def status(self, vm: Vm) -> int | None:
         """Return the exit status that the VM's state suggests, or None."""
-        if vm["on"] and vm["to"] is None and vm["state"] == "running":
+        if vm["on"] and vm["to"] is None and vm["state"] == "running" and _is_steady(vm):
             return 0
         return 1 if vm["frozen"] else None
 
@@ -57,7 +61,24 @@ class Starting(_OneVm):
     """`vm start`."""
 
     def begun(self, node: int) -> str:
-        return f"{self.name} will start on {vm_text.called(self.names, node)}"
+        return self._already(node) or f"{self.name} will start on {vm_text.called(self.names, node)}"
+
+    def done(self, daemon: Client, node: int) -> str:
+        return self._already(node) or super().done(daemon, node)
+
+    def _already(self, node: int) -> str:
+        """The cluster cannot see a shutdown that a user has begun, so it does not promise that such a VM runs on."""
+        vm = self.before
+        if vm["state"] != "running" or not _is_steady(vm) or vm["node"] != node:
+            return ""
+        return f"{self.name} was running already on {vm_text.called(self.names, node)}"
+
+
+class Restarting(_OneVm):
+    """`vm restart`."""
+
+    def begun(self, node: int) -> str:
+        return f"{self.name} will be restarted on {vm_text.called(self.names, node)}"
 
 
 class Stopping(_OneVm):

@@ -16,7 +16,7 @@ from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE, clears
 from corolistener.text import render, vm_text
 
-ACTIONS = ("list", "show", "start", "stop", "migrate", "relocate", "set", "forget")
+ACTIONS = ("list", "show", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 POLICY_KEYS = ("priority", "order", "together", "apart", "nodes", "prefer", "failback", "manage")
 SCORE = 100
@@ -39,9 +39,13 @@ def arguments(parser: Parser) -> None:
     start.add_argument("--blank-state", action="store_true", help="like --force, and give up its UEFI variables and TPM state")
     waiting.overcommit(start)
     waiting.arguments(start)
-    stop = _named(verbs, "stop", "shut down a VM, by force after 60 s, and keep it stopped")
+    stop = _named(verbs, "stop", "shut down a VM, by force after vms.shutdown_timeout_s, and keep it stopped")
     stop.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
     waiting.arguments(stop)
+    restart = _named(verbs, "restart", "shut down a VM like stop, and start it again on its node")
+    restart.add_argument("--force", action="store_true", help="stop the VM at once, without a guest shutdown")
+    waiting.overcommit(restart)
+    waiting.arguments(restart)
     for action, text in (("migrate", "live-migrate a VM to another node"), ("relocate", "shut down a VM and")):
         move = _named(verbs, action, text if action == "migrate" else f"{text} start it on another node")
         to = move.add_argument("--to", metavar="NODE", help="target node (default: a preferred one, or the most free memory)")
@@ -115,7 +119,7 @@ def _groups(text: str) -> list[str]:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    actions = (_list, _show, _start, _stop, _move, _move, _set, _forget)
+    actions = (_list, _show, _start, _stop, _restart, _move, _move, _set, _forget)
     return dict(zip(ACTIONS, actions, strict=True))[args.action](args)
 
 
@@ -168,6 +172,10 @@ def _start(args: argparse.Namespace) -> int:
 
 def _stop(args: argparse.Namespace) -> int:
     return _order(args, "vm-stop", progress.Stopping(*_found(args)), force=args.force)
+
+
+def _restart(args: argparse.Namespace) -> int:
+    return _order(args, "vm-restart", progress.Restarting(*_found(args)), force=args.force, overcommit=args.overcommit)
 
 
 def _move(args: argparse.Namespace) -> int:

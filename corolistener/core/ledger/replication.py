@@ -10,7 +10,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from corolistener.core.ledger import abstention, recovered, sync, witnesses, writing
+from corolistener.core.ledger import abstention, recovered, sync, wishes, witnesses, writing
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership.facts import CorosyncGone, MessagesLost, RingLeft, ViewFormed, VotesChanged
 from corolistener.core.model.config import ProofKind
@@ -177,6 +177,7 @@ def term_delivered(s: LedgerScope, sender: NodeId, message: Term) -> None:
     rows = Rows(known=_announced(s), proven=message.proven, voided=present, extras=recovered.sync_rows(s, message, order))
     replica.take(_owned(s, rows, message.opener))
     replica.take(abstention.taken_out(s, message.abstaining))
+    replica.take(wishes.inherited(s, base))
     sync.track(s)
     if replica.doubt:
         replica.doubt, replica.whole = "", True

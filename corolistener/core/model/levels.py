@@ -71,3 +71,5 @@ HOLD_SINCE = 7
 """The first level that waits for the hold of a node without a daemon (core/fencing/holds)."""
 REVERTS_SINCE = 7
 """The first level that takes no origin from a suspended instance without a label (core/vms/rogues)."""
+WISHES_SINCE = 8
+"""The first level that keeps an operator's wish in the ledger (core/ledger/wishes), and knows `RestartRequest`."""

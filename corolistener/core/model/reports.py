@@ -12,7 +12,7 @@ from corolistener.ids import VmName
 
 
 class Pause(Enum):
-    """Why a SUSPENDED instance is paused. These are the values of `Report.pause`."""
+    """Why an instance executes no code. These are the values of `Report.pause`."""
 
     OTHER = ""
     """The reason for the pause is unknown, for example after a migration has ended."""
@@ -32,6 +32,8 @@ class Pause(Enum):
     PANICKED = "panicked"
     WATCHDOG = "watchdog"
     """The guest's virtual watchdog has stopped the instance."""
+    ASLEEP = "asleep"
+    """The guest has suspended itself to RAM. It may wake up at any moment, so its instance is RUNNING."""
 
 
 class VmState(OpenEnum):
@@ -55,6 +57,7 @@ class Report:
     - `unkept`: why the member cannot store the VM's definition. Other nodes need the definition to start the VM.
     - `immovable`: why the hypervisor would refuse to migrate the instance, and how to correct that.
     - `diverged`: True if the migration is `stuck` because it did not converge.
+    - `ending`: True if the member has asked the guest to shut down, and still expects that.
     """
 
     vm: Vm
@@ -68,6 +71,7 @@ class Report:
     unkept: str = ""
     immovable: str = ""
     diverged: bool = False
+    ending: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,6 +118,7 @@ class Inventory:
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
     `requested` names the VMs of any node whose stored definitions the node lacks.
+    `forced` names the VMs whose last shutdown on the node has ended with a cut of their power.
     `number` counts the inventories of one process. It is 0 if no `InventoryChange` may follow, and MISSED after a gap.
     """
 
@@ -135,6 +140,7 @@ class Inventory:
     unresumed: tuple[VmName, ...] = ()
     requested: tuple[VmName, ...] = ()
     tpm_kept: tuple[VmName, ...] = ()
+    forced: tuple[VmName, ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

@@ -9,7 +9,7 @@ of any partition that has lost quorum. So the highest version in a quorum contai
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from corolistener.core.model import preferences
+from corolistener.core.model import preferences, wish
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.later import Extra, Later
 from corolistener.core.model.vm import COPY_KEY, Vm
@@ -225,6 +225,7 @@ class Ledger:
     - `frozen`, `moving`: the names of the frozen VMs and of the moving VMs.
     - `returning`: the names of the VMs that have failback or a home (core/model/preferences).
     - `copied`: the names of the VMs that have a copy of their belongings.
+    - `wished`: the names of the VMs whose row has a wish, even an outdated one (core/ledger/wishes).
     - `names`: the VM names by UUID.
     - `orders`: the number of VMs with each start order.
     """
@@ -242,6 +243,7 @@ class Ledger:
     moving: set[VmName] = field(default_factory=set, compare=False)
     returning: set[VmName] = field(default_factory=set, compare=False)
     copied: set[VmName] = field(default_factory=set, compare=False)
+    wished: set[VmName] = field(default_factory=set, compare=False)
     orders: dict[int, int] = field(default_factory=dict, compare=False)
     names: dict[str, VmName] = field(default_factory=dict, compare=False)
 
@@ -304,6 +306,8 @@ class Ledger:
             self.returning.add(name)
         if COPY_KEY in dict(row.vm.later):
             self.copied.add(name)
+        if wish.KEY in dict(row.later):
+            self.wished.add(name)
 
     def _forget(self, name: VmName) -> None:
         """Remove the placement of this VM and its index entries."""
@@ -314,6 +318,7 @@ class Ledger:
         self.moving.discard(name)
         self.returning.discard(name)
         self.copied.discard(name)
+        self.wished.discard(name)
         if self.names.get(gone.vm.uuid) == name:
             del self.names[gone.vm.uuid]
         self._ordered(gone, -1)

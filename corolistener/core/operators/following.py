@@ -16,9 +16,10 @@ UNSTORED = "the members changed before the request was stored; ask again"
 
 
 class Done(NamedTuple):
-    """The result of a request that has reached its goal on `node`."""
+    """The result of a request that has reached its goal on `node`. `forced`: a guest has lost its power for that."""
 
     node: NodeId
+    forced: bool = False
 
 
 Result = Done | str | None

@@ -15,7 +15,12 @@ from corolistener.core.placement import storage
 from corolistener.core.placement.layout import Layout, layout_of
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import RequestForwarded
-from corolistener.core.protocol.requests import MaintenanceRequest, MoveRequest, StartRequest
+from corolistener.core.protocol.requests import (
+    MaintenanceRequest,
+    MoveRequest,
+    RestartRequest,
+    StartRequest,
+)
 from corolistener.ids import NodeId, VmName
 
 Judge = Callable[[Rows], Objection | None]
@@ -54,7 +59,8 @@ class Admission:
         if found is None:
             return
         self.warning = found.why
-        if found.binding and not (isinstance(request, StartRequest | MoveRequest | MaintenanceRequest) and request.overcommit):
+        overruled = isinstance(request, StartRequest | RestartRequest | MoveRequest | MaintenanceRequest) and request.overcommit
+        if found.binding and not overruled:
             raise Refusal("overcommit", f"{refused}: {found.why}; --overcommit does it anyway")
         self._s.out.note(NoteCode.OVERCOMMITTED, why=found.why, by=self._message.by)
 

@@ -4,9 +4,9 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.protocol.events import AlarmAsked, ConfirmAsked, LedgerAsked, RecoveryAsked
-from corolistener.core.protocol.messages import RequestForwarded
+from corolistener.core.protocol.messages import Granted, RequestForwarded
 from corolistener.core.protocol.open_requests import OpenRequests
-from corolistener.core.protocol.requests import FollowedRequest
+from corolistener.core.protocol.requests import FollowedRequest, VmRequest
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 LedgerRequest = ConfirmAsked | AlarmAsked | LedgerAsked | RecoveryAsked
@@ -49,6 +49,8 @@ class Followed:
     """A request whose operator waits for the result, at most until `until` (core/operators/results).
 
     - `granted_at`: the version of the ledger when the request was granted; None before that.
+    - `accepted`: True once the operator knows of the grant.
+    - `wished`: True if the ledger kept wishes at the time of the grant.
     - `where`, `before`: the node that the grant named, and the VM's row at that time.
     - `stranded`: True if the VM's storage had failed on its node. A move may then include a fence of that node.
     - `moving`: the moves in progress, each with its target and the error that the source has reported.
@@ -62,6 +64,8 @@ class Followed:
     request: FollowedRequest
     until: Instant
     granted_at: Version | None = None
+    accepted: bool = False
+    wished: bool = False
     where: NodeId = NodeId(0)
     before: Placed | None = None
     stranded: bool = False
@@ -74,19 +78,41 @@ class Followed:
 
 
 @dataclass(slots=True)
+class Unconfirmed:
+    """A request whose grant is passed on only when the ledger has committed it (core/operators/grants).
+
+    `grant` is None until it has arrived. `at` and `before` are the ledger's version and the VM's row at that time.
+    """
+
+    request: VmRequest
+    grant: Granted | None = None
+    at: Version = Version()
+    before: Placed | None = None
+
+
+@dataclass(slots=True)
 class PendingRequests:
     """The operator requests in progress.
 
     - `asked`: the unanswered requests that were made at this node.
     - `followed`: the requests of this node that are answered only when their work has ended, by number.
+    - `unconfirmed`: the requests of this node whose grant waits for a commit, by number.
     - `queue`: the requests that this node must handle as master, with their senders.
     - `held`: when to refuse each queued request that waits for a newer report, by sender and number.
+    - `queued_at`: when each queued request has arrived, by sender and number.
     - `edits`: the changes of VM policies that this node is writing, with the sender and number of each request.
     """
 
     asked: OpenRequests = field(default_factory=lambda: OpenRequests("vm list"))
     followed: dict[int, Followed] = field(default_factory=dict)
+    unconfirmed: dict[int, Unconfirmed] = field(default_factory=dict)
     queue: list[tuple[NodeId, RequestForwarded]] = field(default_factory=list)
     held: dict[tuple[NodeId, int], Instant] = field(default_factory=dict)
+    queued_at: dict[tuple[NodeId, int], Instant] = field(default_factory=dict)
     edits: dict[Ticket, tuple[NodeId, int]] = field(default_factory=dict)
     uncommitted: list[Uncommitted] = field(default_factory=list)
+
+    def discard_queue(self) -> None:
+        self.queue.clear()
+        self.held.clear()
+        self.queued_at.clear()

@@ -7,24 +7,29 @@ release. Following a request changes nothing in the cluster.
 
 from collections.abc import Iterable
 from dataclasses import replace
+from typing import assert_never
 
-from corolistener.core.ledger import copies, member_reports, replication
+from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.ledger import copies, member_reports, replication, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import arming, needs
 from corolistener.core.model.migration import moves
-from corolistener.core.model.reports import VmState
+from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.wish import Goal
 from corolistener.core.operators import node_results
 from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
 from corolistener.core.operators.pending import Followed
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.placement import holds, inputs, storage
 from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.messages import Granted
 from corolistener.core.protocol.requests import (
     BalanceRequest,
     CancelRequest,
     MaintenanceRequest,
     MoveRequest,
+    RestartRequest,
     StartRequest,
     StopRequest,
 )
@@ -32,19 +37,20 @@ from corolistener.ids import Instant, NodeId
 
 FOLLOWED_MOST = 256
 """Limit for the followed requests of one node. A request stays here even if its client has disconnected."""
+REPLACED = "a later command or a start by hand has replaced this one"
 
 
-def accepted(s: OperatorsScope, number: int, where: NodeId, warned: tuple[tuple[str, str], ...]) -> bool:
-    """Begin to follow a granted request. Return False if the operator does not wait for its result."""
-    each = s.requests.followed.get(number)
-    if each is None or s.requests.asked.until.pop(number, None) is None:
-        return False
-    each.where, each.granted_at = where, s.replica.version
+def granted(s: OperatorsScope, grant: Granted) -> None:
+    """Record the state before a granted request, if the operator waits for its result."""
+    each = s.requests.followed.get(grant.request)
+    if each is None or each.granted_at is not None:
+        return
+    each.where = grant.where
+    each.granted_at = s.replica.version
+    each.wished = wishes.are_kept(s)
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
-    s.out.do(Answer(number, False, "ok", (("stage", "accepted"), ("node", str(where)), *warned)))
-    return True
 
 
 def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
@@ -53,7 +59,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
     for number, each in list(followed.items()):
         if each.stale_until is not None and now >= each.stale_until:
             each.stale_until = None
-        if each.granted_at is None:
+        if not each.accepted:
             if number not in s.requests.asked:  # refused, or never answered
                 del followed[number]
             continue
@@ -66,7 +72,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
 def abandon(s: OperatorsScope) -> None:
     """Stop following after an invariant violation. The other members continue the work."""
     for number, each in s.requests.followed.items():
-        if each.granted_at is not None:
+        if each.accepted:
             s.out.do(_answer(number, each, None))
     s.requests.followed.clear()
 
@@ -76,6 +82,8 @@ def _answer(number: int, each: Followed, result: Result) -> Answer:
         return Answer(number, True, "failed", (("why", result),))
     if result is None:
         return Answer(number, True, "ok", (("node", str(each.where)), ("pending", "True")))
+    if result.forced:
+        return Answer(number, True, "ok", (("node", str(result.node)), ("forced", "True")))
     return Answer(number, True, "ok", (("node", str(result.node)),))
 
 
@@ -87,6 +95,8 @@ def _result(s: OperatorsScope, each: Followed) -> Result:
         result = node_results.maintenance(s, each, request)
     else:
         result = _vm(s, each, request)
+        if isinstance(result, Done) and _has_cut_power(s, each):
+            result = result._replace(forced=True)
     if isinstance(result, Done):
         # "Done" must outlast a loss of power, so it waits for the commit of the change that shows it.
         each.done_at = each.done_at if each.done_at and same_term(each.done_at, s.replica.version) else s.replica.version
@@ -100,13 +110,15 @@ def _result(s: OperatorsScope, each: Followed) -> Result:
 # -- one VM
 
 
-def _vm(s: OperatorsScope, each: Followed, request: StartRequest | StopRequest | MoveRequest | CancelRequest) -> Result:
+def _vm(
+    s: OperatorsScope, each: Followed, request: StartRequest | StopRequest | RestartRequest | MoveRequest | CancelRequest
+) -> Result:
     row = s.replica.ledger.placements.get(request.name)
     if row is None or each.before is None:
         return f"{request.name} is not managed any more"
     if isinstance(request, StopRequest):
-        return _stopped(s, row, each.before)
-    if isinstance(request, StartRequest) and _runs(s, row):
+        return _stopped(s, row, each.before, each.wished)
+    if isinstance(request, StartRequest) and _runs_on(s, row):
         return Done(row.node)
     if not stored(s, each):
         return None
@@ -116,6 +128,8 @@ def _vm(s: OperatorsScope, each: Followed, request: StartRequest | StopRequest |
         return _cancelled(s, row, each.where)
     if isinstance(request, MoveRequest):
         return _moved(s, each, row, each.before.node)
+    if isinstance(request, RestartRequest):
+        return _restarted(s, row, each.before)
     return f"{request.name} was not started: {UNSTORED}" if row == each.before and not row.on else _hopeless(s, row)
 
 
@@ -124,14 +138,59 @@ def _runs(s: OperatorsScope, row: Placed) -> bool:
     return row.on and not row.to and report is not None and report.state is VmState.RUNNING
 
 
-def _stopped(s: OperatorsScope, row: Placed, before: Placed) -> Result:
+def _runs_on(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether the VM runs, and its guest neither sleeps nor may obey an earlier press of its power button."""
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    if report is None or not _runs(s, row) or report.ending or wishes.of(s, row) is not None:
+        return False
+    return report.pause != Pause.ASLEEP.value or not wishes.are_kept(s)
+
+
+def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
+    """Return whether the request has ended an instance, and its guest has not shut down."""
+    request = each.request
+    ends = isinstance(request, StopRequest | RestartRequest) or (isinstance(request, MoveRequest) and not request.live)
+    if not ends or each.before is None or not each.before.on:
+        return False
+    peer = s.group.peers.get(each.before.node)
+    return peer is not None and each.before.vm.name in peer.inventory.forced
+
+
+def _stopped(s: OperatorsScope, row: Placed, before: Placed, wished: bool) -> Result:
     name = row.vm.name
-    if row.on:
-        anew = (row.node, row.generation) != (before.node, before.generation)
-        return f"{name} was not stopped: it was placed on {presence.called(s, row.node)} meanwhile" if anew else None
-    known = not presence.here(s, row.node) or (row.node in s.group.present and member_reports.complete(s, row.node))
-    gone = all(member_reports.report_of(s, name, node) is None for node in s.group.present)
-    return Done(row.node) if known and gone else None
+    if not row.on:
+        gone = all(member_reports.report_of(s, name, node) is None for node in s.group.present)
+        return Done(row.node) if gone and _is_known_off(s, row, before) else None
+    if (row.node, row.generation) != (before.node, before.generation):
+        return f"{name} was not stopped: it was placed on {presence.called(s, row.node)} meanwhile"
+    if wished and wishes.are_kept(s) and wishes.goal_of(s, row) is not Goal.STOP:
+        return f"{name} was not stopped: {REPLACED}"
+    return None
+
+
+def _is_known_off(s: OperatorsScope, row: Placed, before: Placed) -> bool:
+    """Return whether a row that says "off" can be trusted. An older master writes it for a held node's running VM."""
+    state = state_of(s, row.node)
+    match state:
+        case NodeState.MEMBER:
+            return member_reports.complete(s, row.node)
+        case NodeState.RESTARTING:
+            return False
+        case NodeState.HELD | NodeState.PERHAPS_HELD:
+            return wishes.are_kept(s) or not before.on
+        case NodeState.LOST | NodeState.OFF:
+            return True
+        case _:
+            assert_never(state)
+
+
+def _restarted(s: OperatorsScope, row: Placed, before: Placed) -> Result:
+    if row.generation != before.generation:
+        return Done(row.node) if _runs_on(s, row) else _hopeless(s, row)
+    if wishes.goal_of(s, row) is Goal.RESTART or row.to or not presence.here(s, row.node):
+        return _hopeless(s, row)
+    why = REPLACED if wishes.are_kept(s) else "a member with an older version has joined"
+    return f"{row.vm.name} was not restarted: {why}"
 
 
 def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Result:
@@ -184,6 +243,8 @@ def _hopeless(s: OperatorsScope, row: Placed) -> str | None:
     name, where = row.vm.name, presence.called(s, row.node)
     if not row.on:
         return f"{name} was shut down meanwhile"
+    if wishes.goal_of(s, row) is Goal.STOP:
+        return f"a later command stops {name}"
     if row.to:
         return None
     if not presence.here(s, row.node):

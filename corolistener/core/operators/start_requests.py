@@ -2,11 +2,13 @@
 
 from dataclasses import replace
 
-from corolistener.core.ledger import member_reports
+from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
-from corolistener.core.model.reports import Report
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.wish import Goal
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -27,7 +29,20 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
     admission.start(before, row)
     admission.warning = _blank(s, before, request) or admission.warning
     _note_start(s, before, row)
-    return homes.ordered(s, row) if row.node != before.node else row
+    if row.node != before.node:
+        return homes.ordered(s, wishes.cleared(row))
+    return wishes.made(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.cleared(row)
+
+
+def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether the VM's node may have to undo something: a stop, a pause, a sleep, or an unrecorded shutdown."""
+    if not wishes.are_kept(s) or state_of(s, row.node) is NodeState.OFF:
+        return False
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    if report is None:
+        return row.on
+    plain = report.state is VmState.RUNNING and report.pause != Pause.ASLEEP.value and not report.ending
+    return not plain or wishes.of(s, row) is not None
 
 
 def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
@@ -60,12 +75,16 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
 def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     name, instance = row.vm.name, member_reports.report_of(s, row.vm.name, row.node)
     anew = replace(row, on=True, tried=(), generation=row.generation + 1)
+    if node in (NodeId(0), row.node) and _may_run_unseen(s, row):
+        return replace(row, tried=())  # the node would destroy an instance of an older generation
     if not presence.here(s, row.node):
         return _started_elsewhere(s, anew, node)
     if node in (NodeId(0), row.node):
         return replace(row, on=True) if instance is not None else anew
     if instance is not None and instance.unmanaged:
         raise unmanaged(s, name, row.node, instance)
+    if wishes.goal_of(s, row) is Goal.STOP:
+        raise Refusal("runs", f"{name} is still shutting down on {presence.called(s, row.node)}: ask again when it is off")
     if instance is not None or not member_reports.released(s, row, node=row.node):
         raise Refusal(
             "runs", f"{name} is on {presence.called(s, row.node)}: `corolistener vm migrate NAME` or `relocate` moves it"
@@ -73,6 +92,15 @@ def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:
     if why := inputs.fits(s, row.vm, node):
         raise Refusal("no-room", f"{name} does not fit on {presence.called(s, node)}: {why}")
     return replace(anew, node=node)
+
+
+def _may_run_unseen(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether the VM may have an instance that its node cannot report."""
+    if not row.on or row.frozen:
+        return False
+    if row.node in s.group.present:
+        return not member_reports.complete(s, row.node)
+    return state_of(s, row.node) is not NodeState.OFF
 
 
 def _started_elsewhere(s: OperatorsScope, anew: Placed, node: NodeId) -> Placed:

@@ -1,27 +1,31 @@
 """Operator requests about VMs and nodes: any node accepts them, and the master or the VM's node carries them out."""
 
-from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.fencing import drill_results
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import CorosyncGone, MasterChanged, ViewFormed
 from corolistener.core.model import arming
 from corolistener.core.model.levels import REPORTS_SINCE
-from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import EMPTY, Placed, Rows
-from corolistener.core.operators import fence_requests, maintenance, move_requests, policies, results, start_requests
+from corolistener.core.operators import (
+    fence_requests,
+    grants,
+    maintenance,
+    move_requests,
+    policies,
+    results,
+    vm_decisions,
+    vm_guards,
+)
 from corolistener.core.operators.overcommit import Admission, Judge
 from corolistener.core.operators.pending import Followed, Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import inputs, storage
-from corolistener.core.protocol import commands
 from corolistener.core.protocol.actions import Answer, EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
-from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
 from corolistener.core.protocol.open_requests import level_needed, unknown_to_some, unreachable
 from corolistener.core.protocol.outbox import Owner
@@ -37,16 +41,17 @@ from corolistener.core.protocol.requests import (
     MoveRequest,
     OperatorRequest,
     PolicyRequest,
+    RestartRequest,
     ServiceRequest,
     StartRequest,
     StopRequest,
+    VmRequest,
 )
-from corolistener.core.recovery import migration, voluntary
+from corolistener.core.recovery import voluntary
 from corolistener.core.recovery.planning import REPORT_LAG_MS
-from corolistener.ids import Instant, NodeId, Ticket, VmName
+from corolistener.ids import Instant, NodeId, Ticket
 
 QUEUE_MOST = 64
-VmRequest = StartRequest | StopRequest | MoveRequest | PolicyRequest | ForgetRequest
 
 
 def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
@@ -68,6 +73,7 @@ def asked(s: OperatorsScope, event: RequestMade, now: Instant) -> None:
         why = "some members run an earlier release, so ask on the master"
         s.out.do(Answer(event.request, True, "ok", ()) if accepted else Answer(event.request, True, "refused", (("why", why),)))
         return
+    grants.expect(s, event)
     if event.wait_ms is not None and isinstance(event.body, FollowedRequest):
         until = Instant(now + event.wait_ms)
         stale_until = min(until, Instant(now + REPORT_LAG_MS))  # or a short timeout would turn a failure into "pending"
@@ -82,10 +88,9 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
     if message.node != s.me:
         return
     match message:
-        case Granted(where=where, warning=warning):
-            warned = (("warning", warning),) if warning else ()
-            if not results.accepted(s, message.request, where, warned):
-                s.requests.asked.answer(message.request, "ok", (("node", str(where)), *warned) if where else (), s.out)
+        case Granted():
+            results.granted(s, message)
+            grants.received(s, message)
         case Refused(code=code, why=why):
             s.requests.asked.answer(message.request, code, (("why", why),), s.out)
         case _:
@@ -96,12 +101,14 @@ def answered(s: OperatorsScope, message: Granted | Refused) -> None:
 
 
 def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> None:
-    """Handle a delivered request. The VM's node executes stop, resume and edit requests. The master queues the others."""
+    """Handle a delivered request. The master queues it, unless it is left to the VM's node."""
     request = message.body
     _noticed(s, message, now)
     if row := _left_to_its_node(s, request):
+        if isinstance(request, PolicyRequest):
+            voluntary.policy_changes(s, request, now)
         if row.node == s.me:
-            _here(s, sender, message, row, now)
+            _here(s, sender, message, row)
         return
     if s.elected.master != s.me:
         return
@@ -112,6 +119,7 @@ def delivered(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now:
         s.out.do(Multicast(Refused(sender, message.request, "busy", f"{why}; ask again in a moment")))
     else:
         s.requests.queue.append((sender, message))
+        s.requests.queued_at[sender, message.request] = now
 
 
 def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None:
@@ -121,17 +129,22 @@ def _noticed(s: OperatorsScope, message: RequestForwarded, now: Instant) -> None
         ability.clear(s)
     if isinstance(request, AcceptLossRequest):
         database.overrule(s, message.by, now)
-    if isinstance(request, PolicyRequest):
-        voluntary.policy_changes(s, request, now)
 
 
 def _left_to_its_node(s: OperatorsScope, request: OperatorRequest) -> Placed | None:
-    """Return the VM's row if the VM's node must carry out the request, and None if the master must."""
-    if isinstance(request, StopRequest | PolicyRequest) or (isinstance(request, StartRequest) and _sleeps(s, request)):
-        row = s.replica.ledger.placements.get(request.name)
-        if row is not None and row.node in s.group.present and s.replica.ledger.panic is None and not row.to:
-            return row
-    return None
+    """Return the VM's row if the VM's node must carry out the request, and None if the master must answer it.
+
+    Beside an older member, the node also stops and resumes the VM. All members must decide that like the older one.
+    """
+    if not isinstance(request, VmRequest) or s.replica.ledger.panic is not None:
+        return None
+    row = s.replica.ledger.placements.get(request.name)
+    if row is None or row.node not in s.group.present or vm_guards.refusal(s, request, row) is not None:
+        return None
+    if isinstance(request, PolicyRequest):
+        return row
+    local = isinstance(request, StopRequest) or (isinstance(request, StartRequest) and _sleeps(s, request))
+    return row if local and not wishes.are_kept(s) else None
 
 
 def _sleeps(s: OperatorsScope, request: StartRequest) -> bool:
@@ -147,11 +160,11 @@ def _sleeps(s: OperatorsScope, request: StartRequest) -> bool:
     return instance is not None and instance.pause == Pause.USER.value
 
 
-def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Placed, now: Instant) -> None:
+def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Placed) -> None:
     """Carry out a request about a VM that is placed on this node."""
     match message.body:
         case StopRequest(force=force):
-            s.instances.stop(row, force, now)
+            s.instances.stop(row, force)
             s.out.do(Multicast(Granted(sender, message.request, s.me)))
         case StartRequest():
             s.instances.wake(row)
@@ -162,6 +175,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Pla
             s.out.do(EditVm(ticket, name, policy, row.vm.uuid))
         case (
             MoveRequest()
+            | RestartRequest()
             | CancelRequest()
             | ForgetRequest()
             | MaintenanceRequest()
@@ -194,6 +208,7 @@ def finished(s: OperatorsScope, ticket: Ticket, outcome: Outcome, now: Instant) 
 
 def next_rows(s: OperatorsScope, judge: Judge, now: Instant) -> Rows:
     """Answer queued requests in order until a request changes the ledger, and return that change."""
+    _drop_expired(s, now)
     for sender, message in [each for each in s.requests.queue if not _awaits_copy(s, each[1].body)]:
         admission = Admission(s, message, judge)
         try:
@@ -206,6 +221,7 @@ def next_rows(s: OperatorsScope, judge: Judge, now: Instant) -> Rows:
             if admission.warning:  # one search in each pass; the delivery of this refusal causes the next pass
                 break
             continue
+        _refuse_overtaken(s, sender, message)
         _dequeue(s, sender, message)
         s.out.do(Multicast(Granted(sender, message.request, where, admission.warning)))
         if rows:
@@ -216,6 +232,26 @@ def next_rows(s: OperatorsScope, judge: Judge, now: Instant) -> Rows:
 def _dequeue(s: OperatorsScope, sender: NodeId, message: RequestForwarded) -> None:
     s.requests.queue.remove((sender, message))
     s.requests.held.pop((sender, message.request), None)
+    s.requests.queued_at.pop((sender, message.request), None)
+
+
+def _drop_expired(s: OperatorsScope, now: Instant) -> None:
+    """Drop the requests whose commands have timed out, so that they do not strike later. A drill's result stays true."""
+    for sender, message in list(s.requests.queue):
+        since = s.requests.queued_at.get((sender, message.request), now)
+        if now >= since + s.config.timing.request_ms and not isinstance(message.body, DrillRequest):
+            _dequeue(s, sender, message)
+
+
+def _refuse_overtaken(s: OperatorsScope, sender: NodeId, granted: RequestForwarded) -> None:
+    """Refuse the earlier requests about the same VM that still wait, because the last command must win."""
+    if not isinstance(granted.body, VmRequest):
+        return
+    name = granted.body.name
+    for node, message in s.requests.queue[: s.requests.queue.index((sender, granted))]:
+        if isinstance(message.body, VmRequest) and message.body.name == name:
+            _dequeue(s, node, message)
+            s.out.do(Multicast(Refused(node, message.request, "busy", f"a later command about {name} has replaced this one")))
 
 
 def _awaits_report(s: OperatorsScope, sender: NodeId, message: RequestForwarded, now: Instant) -> bool:
@@ -251,110 +287,16 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
         raise Refusal("panic", "{}: run {} first".format(*arming.halted(s.replica.ledger.panic)))
     if isinstance(request, FenceRequest):
         return fence_requests.decided(s, request.node), request.node
-    if isinstance(request, CancelRequest):
-        row = _cancelled(s, request.name, message.by)
-        return Rows(placed=(row,)), row.node
     if isinstance(request, BalanceRequest):
         return move_requests.balanced(s, request, message.by), s.me
-    return _about_vm(s, request, message.by, admission)
-
-
-def _about_vm(s: OperatorsScope, request: VmRequest, by: str, admission: Admission) -> tuple[Rows, NodeId]:
-    row, others = _changeable(s, request), list[Placed]()
-    match request:
-        case StartRequest():
-            row = start_requests.decided(s, row, request, admission)
-        case MoveRequest(to=to, live=live):
-            row, *others = _moved(s, row, to, live, admission)
-        case StopRequest():
-            row = replace(row, on=False)
-        case ForgetRequest():
-            return _forgotten(s, row, by), row.node
-        case PolicyRequest():
-            raise Refusal("node-lost", f"{request.name} is on {presence.called(s, row.node)}, which is not here")
-    s.planning.retry_now(request.name)  # runs after the checks, because a refused request must not end the VM's back-off
-    return Rows(placed=(row, *others)), row.to or row.node
-
-
-def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
-    """Return the row of the requested VM. Raises Refusal if the VM is unknown, or if the request must not change it now."""
-    row = s.replica.ledger.placements.get(request.name)
-    if row is None:
-        raise _unknown(s, request.name)
-    if (
-        row.frozen
-        and not isinstance(request, ForgetRequest)
-        and not (isinstance(request, StartRequest) and not presence.here(s, row.node))
-    ):
-        raise Refusal("frozen", f"{request.name} is frozen: it {row.frozen}")
-    if row.to:
-        source, target = presence.called(s, row.node), presence.called(s, row.to)
-        raise Refusal(
-            "moves", f"{request.name} is on its way from {source} to {target}: repeat the command when it has arrived"
-        )
-    if row.node not in s.group.present and presence.here(s, row.node):
-        why = f"{request.name} is on {presence.called(s, row.node)}, whose daemon is restarting"
-        raise Refusal("busy", f"{why}; ask again in a moment")
     if _left_to_its_node(s, request):
         raise Refusal("busy", f"the state of {request.name} has changed while the request waited; ask again")
-    return row
-
-
-def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
-    for node in s.group.present:
-        report = s.group.peers[node].inventory.by_name.get(name)
-        if report is not None and report.unmanaged:
-            return start_requests.unmanaged(s, name, node, report)
-    return Refusal("unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`")
-
-
-def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
-    """Return the change that removes a VM from the ledger. Raises Refusal if the VM would be adopted again at once."""
-    for node in s.group.present:
-        report = s.group.peers[node].inventory.instance_of(row.vm)
-        if report is not None and not report.unmanaged:
-            why = f"{row.vm.name} is on {presence.called(s, node)}, and would be adopted again"
-            raise Refusal("runs", f"{why}: `{commands.about_vm('set --manage no', row.vm.name)}` lets it go")
-    s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=f"asked for by {by}" if by else "asked for")
-    return Rows(forgotten=(row.vm.name,))
-
-
-def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
-    name = row.vm.name
-    if not row.on:
-        mend = commands.about_vm("start --on NODE", name)
-        raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
-    if row.node not in s.group.present:
-        why = f"{name} is on {presence.called(s, row.node)}, which is not here"
-        raise Refusal("node-lost", f"{why}: it is started elsewhere after a proof")
-    instance = member_reports.report_of(s, name, row.node)
-    if instance is not None and instance.unmanaged:
-        raise start_requests.unmanaged(s, name, row.node, instance)
-    if live and (why := "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)):
-        mend = commands.about_vm("relocate", name)
-        raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
-    if to == row.node:
-        raise Refusal("there-already", f"{name} is on {presence.called(s, to)} already")
-    return move_requests.moved(s, row, to, live, admission)
-
-
-def _cancelled(s: OperatorsScope, name: VmName, by: str) -> Placed:
-    row = s.replica.ledger.placements.get(name)
-    if row is None:
-        raise _unknown(s, name)
-    if not row.to:
-        raise Refusal("not-moving", f"{name} is not migrating: it is on {presence.called(s, row.node)}")
-    if not row.live:
-        raise Refusal("not-live", f"{name} is being shut down for a restart elsewhere; only a live migration can be cancelled")
-    if not s.config.vms.migration.watched:
-        raise Refusal("unsupported", f"the migration of {name} cannot be cancelled: this hypervisor cannot abort a migration")
-    return moves.cancel(voluntary.cancelled(s, row), by)
+    return vm_decisions.decided(s, request, message.by, admission)
 
 
 def corosync_gone(s: OperatorsScope, fact: CorosyncGone, now: Instant) -> None:
     """Discard queued requests, because this node cannot be master without corosync."""
-    s.requests.queue.clear()
-    s.requests.held.clear()
+    s.requests.discard_queue()
 
 
 def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
@@ -369,5 +311,4 @@ def view_formed(s: OperatorsScope, fact: ViewFormed, now: Instant) -> None:
 
 def master_changed(s: OperatorsScope, fact: MasterChanged, now: Instant) -> None:
     """Discard queued requests, because the master has changed. The requests time out and must be sent again."""
-    s.requests.queue.clear()
-    s.requests.held.clear()
+    s.requests.discard_queue()

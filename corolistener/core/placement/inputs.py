@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 
 from corolistener.core.disk import paths
-from corolistener.core.ledger import member_reports, state_disk
+from corolistener.core.ledger import member_reports, state_disk, wishes
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
@@ -14,6 +14,7 @@ from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.reports import Inventory, Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.wish import Goal
 from corolistener.core.placement import planner, storage
 from corolistener.core.placement.obstacles import Obstacle, Refusal, explained
 from corolistener.core.placement.planner import Placement, Plan, Unplaced
@@ -204,6 +205,7 @@ def companions(s: LedgerScope, row: Placed) -> list[Placed]:
 def what_if(s: LedgerScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
     """Plan where the VMs of these nodes would go if the nodes were lost or `drained` now, for `corolistener plan`."""
     rows = [row for _, row in sorted(s.replica.ledger.placements.items()) if row.on and not row.frozen and row.node in lost]
+    rows = [row for row in rows if wishes.goal_of(s, row) is not Goal.STOP]
     return choose(s, rows, lost, live=drained, sure=True)
 
 

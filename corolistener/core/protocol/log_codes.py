@@ -141,6 +141,7 @@ class NoteCode(Enum):
     VM_FROZEN = "vm-frozen"
     VM_ROGUE = "vm-rogue"
     VM_FAILED = "vm-failed"
+    VM_POWER_CUT = "vm-power-cut"
     VM_CRASHED = "vm-crashed"
     VM_PAUSED = "vm-paused"
     VM_GIVEN_UP = "vm-given-up"

@@ -3,7 +3,14 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from corolistener.core.model.levels import CANCEL_SINCE, DRILL_SINCE, FORGET_SINCE, VOLUNTARY_SINCE, WATCHING_SINCE
+from corolistener.core.model.levels import (
+    CANCEL_SINCE,
+    DRILL_SINCE,
+    FORGET_SINCE,
+    VOLUNTARY_SINCE,
+    WATCHING_SINCE,
+    WISHES_SINCE,
+)
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.messages import Proposed, RequestForwarded
 from corolistener.core.protocol.outbox import Out
@@ -14,6 +21,7 @@ from corolistener.core.protocol.requests import (
     ForgetRequest,
     OperatorRequest,
     PolicyRequest,
+    RestartRequest,
     ServiceRequest,
 )
 from corolistener.ids import Instant, NodeId
@@ -36,6 +44,8 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
             return WATCHING_SINCE, "watch the service"
         case CancelRequest():
             return CANCEL_SINCE, "cancel a migration"
+        case RestartRequest():
+            return WISHES_SINCE, "restart a VM"
         case DrillRequest():
             return DRILL_SINCE, "store a drill"
         case BalanceRequest():

@@ -47,6 +47,15 @@ class StopRequest:
 
 
 @dataclass(frozen=True, slots=True)
+class RestartRequest:
+    """Stop the VM like `StopRequest`, and start it again on its node. A VM that is off is only started."""
+
+    name: VmName
+    force: bool = False
+    overcommit: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class MoveRequest:
     """Move the VM to node `to`, or by default to the planner's choice. `live` selects live migration."""
 
@@ -139,6 +148,7 @@ OperatorRequest = (
     | AcceptLossRequest
     | StartRequest
     | StopRequest
+    | RestartRequest
     | MoveRequest
     | CancelRequest
     | PolicyRequest
@@ -148,5 +158,8 @@ OperatorRequest = (
     | ForgetRequest
     | DrillRequest
 )
-FollowedRequest = StartRequest | StopRequest | MoveRequest | CancelRequest | MaintenanceRequest | BalanceRequest
+VmRequest = StartRequest | StopRequest | RestartRequest | MoveRequest | CancelRequest | PolicyRequest | ForgetRequest
+FollowedRequest = (
+    StartRequest | StopRequest | RestartRequest | MoveRequest | CancelRequest | MaintenanceRequest | BalanceRequest
+)
 """The requests whose work continues after the grant, and whose result an operator can wait for."""

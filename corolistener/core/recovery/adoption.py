@@ -8,7 +8,7 @@ and neither VM is touched. See safety rules 1, 9 and 12.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
-from corolistener.core.ledger import adopted, member_reports
+from corolistener.core.ledger import adopted, member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
 from corolistener.core.membership.formation import Peer
@@ -269,7 +269,9 @@ def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
     s = draft.s
     for name in peer.inventory.ended:
         row = draft.named(name)
-        if row is not None and row.node == node and row.on and not row.to and member_reports.knows(s, name, node):
+        if row is None or wishes.of(s, row) is not None:
+            continue
+        if row.node == node and row.on and not row.to and member_reports.knows(s, name, node):
             draft.place(replace(row, on=False))
     for name in peer.inventory.undefined:
         row = draft.named(name)

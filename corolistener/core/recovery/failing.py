@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.log_codes import NoteCode
@@ -19,7 +19,7 @@ def given_up(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
     for node in s.group.present:
         for trouble in s.group.peers[node].inventory.troubles:
             row = rows.get(trouble.name)
-            if row is None or row.node != node or not row.on or row.frozen or row.to:
+            if row is None or row.node != node or not row.relocatable or wishes.ends(s, row):
                 continue
             if trouble.elsewhere == row.generation and (anew := _taken_off(s, row, trouble.why, now)) is not None:
                 return {trouble.name: anew}

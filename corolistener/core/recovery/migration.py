@@ -9,13 +9,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from corolistener.core.fencing import proofs, schedule
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
 from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
+from corolistener.core.model.wish import Goal
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol.log_codes import NoteCode
@@ -216,7 +217,7 @@ def move(s: RecoveryScope, row: Placed, to: NodeId, live: bool) -> Placed:
     instance = member_reports.report_of(s, row.vm.name, row.node)
     live = live and instance is not None and instance.state is VmState.RUNNING and not storage.hangs(s, row)
     s.out.note(NoteCode.VM_MOVES, vm=row.vm.name, node=row.node, to=to, live=live)
-    return replace(moves.cleared(homes.displaced(s, row)), to=to, live=live, asked=False, tried=())
+    return replace(moves.cleared(homes.displaced(s, wishes.cleared(row))), to=to, live=live, asked=False, tried=())
 
 
 def drained(s: RecoveryScope, now: Instant) -> dict[VmName, Placed]:
@@ -307,10 +308,14 @@ def _hindered(s: RecoveryScope, row: Placed, why: str, now: Instant) -> None:
 def busy(s: RecoveryScope, row: Placed) -> str:
     """Return why the VM cannot be moved yet, or '' if it can. The cause is usually temporary."""
     report = member_reports.report_of(s, row.vm.name, row.node)
+    if wishes.goal_of(s, row) is Goal.STOP:
+        return "it is being stopped"
     if storage.hangs(s, row):
         return ""  # it is restarted, whatever its state
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
+    if wishes.ends(s, row) or (report is not None and report.ending):
+        return "its guest may be shutting down"  # the target would take that for the user's shutdown
     if report is not None and _resumes(s, row, report):
         return "it is about to be resumed"
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""

@@ -17,7 +17,7 @@ from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
-from corolistener.core.recovery import adoption, calm, disarming, failing, homes, migration, stranded, voluntary
+from corolistener.core.recovery import adoption, calm, disarming, failing, fulfilment, homes, migration, stranded, voluntary
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
@@ -65,6 +65,8 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     due = [at for at in (*migration.due(s), *outages.expiries(s)) if now >= at]
     if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due, tuple(s.disk.apart)):
         lost = _proven_lost(s, proven)
+        fulfilled = fulfilment.fulfilled(s, lost)
+        placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed
         # Make only one kind of change at a time, because each plan assumes that no other change consumes capacity.
         adopts = bool(placed or forgotten)
         going = {} if adopts else _next_group(s, lost, now)

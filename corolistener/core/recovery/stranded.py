@@ -1,8 +1,9 @@
 """Moves VMs away from members on which their storage has failed, if other members reach it (safety rule 31)."""
 
-from corolistener.core.ledger import member_reports
+from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.wish import Goal
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import migration
@@ -34,6 +35,8 @@ def _due(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     """Return whether the VM must move now. A VM without an instance has no memory to lose, so it waits less."""
     report, limit_ms = member_reports.report_of(s, row.vm.name, row.node), s.config.vms.storage_ms
     if row.to or row.frozen or (report is not None and (report.unmanaged or report.pause == Pause.USER.value)):
+        return False
+    if wishes.goal_of(s, row) is Goal.STOP:
         return False
     down = report is None and member_reports.complete(s, row.node)
     return outages.overdue(s, row.vm, row.node, min(limit_ms, outages.NOTICE_MS) if down else limit_ms, now)

@@ -5,12 +5,14 @@ from dataclasses import dataclass, field
 
 from corolistener.answers.vms import Lack
 from corolistener.core.hold.shown import held_nodes
+from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
 from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
+from corolistener.core.model.wish import Goal
 from corolistener.core.placement import inputs, storage
 from corolistener.core.placement.obstacles import Refusal
 from corolistener.core.status.scope import StatusScope
@@ -226,6 +228,7 @@ def _state_in_operation(row: Placed, reports: list[Report]) -> str:
 def _state_without_instance(s: StatusScope, row: Placed, present: list[NodeId], members: MemberReports) -> str:
     """Return the state of a VM that certainly has no instance on the nodes in `present`."""
     ended = any(row.vm.name in s.group.peers[node].inventory.ended for node in present)
+    ended = ended or wishes.goal_of(s, row) is Goal.STOP
     waits = row.frozen or ended or _given_up(row, members) or own(row.vm, LAST_DISKS) or _without_storage(s, row)
     if not row.on or not s.quorate or waits:
         return "none"

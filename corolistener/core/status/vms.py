@@ -9,11 +9,11 @@ from itertools import starmap
 from corolistener.answers import vms as answers
 from corolistener.answers.vms import Instance, Notable, Unmanaged, Vm, Vms
 from corolistener.core.fencing import agents, vm_witness
-from corolistener.core.ledger import state_disk
+from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import addresses
 from corolistener.core.model.needs import LAST_DISKS, SAVED, own
-from corolistener.core.model.reports import Report, VmState
+from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
@@ -109,6 +109,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
     lock, troubles = _troubles(s, row, state, members)
     reports, lacks = members.reports[vm.name], lacks_of(row, members)
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
+    pause = _first(each.pause for each in held)
     instances = list(starmap(_instance, sorted(reports.items())))
     return {
         "name": vm.name,
@@ -116,7 +117,10 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "node_name": entry.name if entry is not None else "",
         "to": row.to or None,
         "state": state,
-        "pause": _first(each.pause for each in held) if state == VmState.SUSPENDED.value else "",
+        "pause": pause if state == VmState.SUSPENDED.value else "",
+        "asleep": pause == Pause.ASLEEP.value,
+        "wish": _wish(s, row),
+        "ending": any(each.ending for each in held),
         "on": row.on,
         "frozen": row.frozen,
         "generation": row.generation,
@@ -154,6 +158,11 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "kind": why or kind_of(s, row, state, members),
         "refusals": listed(refusals),
     }
+
+
+def _wish(s: StatusScope, row: Placed) -> str:
+    goal = wishes.goal_of(s, row)
+    return "" if goal is None else goal.value
 
 
 def _first(texts: Iterable[str]) -> str:

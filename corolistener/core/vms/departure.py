@@ -15,7 +15,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MaintenanceRequest
 from corolistener.core.vms import rogues, unlisted
 from corolistener.core.vms.belongings import standing
-from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance
+from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
 
@@ -23,8 +23,8 @@ EMPTYING_MS = 180_000
 """How long a leaving node waits for its VMs to be moved off before it shuts them down (ms)."""
 REBOOT_MS = 600_000
 """A node that left for a reboot longer ago than this is not expected back."""
-STAY_MS = SHUT_DOWN_MS + 30_000
-"""The maximum time (ms) that a node delays its leave so that other leaving nodes can shut down their VMs."""
+STAY_MS = 30_000
+"""How much longer than a guest's shutdown (ms) a node delays its leave, for the VMs of other leaving nodes."""
 
 
 def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
@@ -119,17 +119,17 @@ def _handing_over(s: VmsScope, now: Instant) -> bool:
 def empty(s: VmsScope, now: Instant) -> bool:
     """Return True if no VMs are left, or if the wait for them timed out. The node then suspends remaining VMs and leaves."""
     assert s.departure.emptying is not None
-    ends_at = s.departure.emptying + EMPTYING_MS + SHUT_DOWN_MS
+    ends_at = s.departure.emptying + EMPTYING_MS + s.config.vms.shutdown_ms
     over = now >= ends_at
-    if over and any(_may_still_shut_down(instance, now) for instance in _ours(s)):
-        over = now >= ends_at + SHUT_DOWN_MS
+    if over and any(_may_still_shut_down(s, instance, now) for instance in _ours(s)):
+        over = now >= ends_at + s.config.vms.shutdown_ms
     return (over and s.config.vms.on_shutdown is not OnShutdown.REFUSE) or not must_empty(s, now)
 
 
-def _may_still_shut_down(instance: Instance, now: Instant) -> bool:
+def _may_still_shut_down(s: VmsScope, instance: Instance, now: Instant) -> bool:
     """Return True if the guest has not had its time to shut down. It can be asked only after its migration has ended."""
     runs = instance.state is VmState.RUNNING or instance.sending
-    return runs and (instance.asked_at is None or now < instance.asked_at + SHUT_DOWN_MS)
+    return runs and (instance.asked_at is None or now < instance.asked_at + s.config.vms.shutdown_ms)
 
 
 def out_of_time(s: VmsScope, now: Instant) -> bool:
@@ -198,9 +198,9 @@ def needed(s: VmsScope, now: Instant) -> bool:
 
     Without quorum, those nodes would suspend their guests while the guests are shutting down. This node does not count on the
     vote of another leaving node, which may have decided to go at the same moment. This node delays its leave by at most
-    `STAY_MS`, which is enough for the other nodes to shut down their VMs.
+    `_stay_ms`, which is enough for the other nodes to shut down their VMs.
     """
-    if s.departure.staying is not None and now >= s.departure.staying + STAY_MS:
+    if s.departure.staying is not None and now >= s.departure.staying + _stay_ms(s):
         return False
     leaving, peers = _others_leaving(s), s.group.peers
     busy = [node for node in leaving if peers[node].inventory.instances or peers[node].inventory.belongings.unsaved]
@@ -208,6 +208,10 @@ def needed(s: VmsScope, now: Instant) -> bool:
     stays = bool(busy) and admission.may_run_vms(s, now) and s.replica.ledger.panic is None and not s.quorum.holds(rest)
     s.departure.staying = (s.departure.staying if s.departure.staying is not None else now) if stays else None
     return stays
+
+
+def _stay_ms(s: VmsScope) -> int:
+    return s.config.vms.shutdown_ms + STAY_MS
 
 
 def _others_leaving(s: VmsScope) -> list[NodeId]:
@@ -218,5 +222,5 @@ def _others_leaving(s: VmsScope) -> list[NodeId]:
 
 def deadline(s: VmsScope) -> list[Instant | None]:
     """Return when this node stops waiting for its lease, and for other leaving nodes that need its vote."""
-    stays_until = Instant(s.departure.staying + STAY_MS) if s.departure.staying is not None else None
+    stays_until = Instant(s.departure.staying + _stay_ms(s)) if s.departure.staying is not None else None
     return [stays_until, _lease_awaited_until(s) if s.lease.ends is None else None]

@@ -23,7 +23,7 @@ class Target(Enum):
     MOVE = "move"
     """Migrate the instance live to another node."""
     END = "end"
-    """Shut the VM down, and destroy the instance if that takes too long."""
+    """Let the guest shut down. core/vms/shutdowns replaces this target if the guest cannot, or takes too long."""
 
 
 class Operation(Enum):
@@ -44,10 +44,25 @@ CRASHES_MS = 600_000
 LOCKED_MOST, LOCKED_MS = 40, 5000
 """This number of starts that fail on the lock of an image do not count toward `STARTS_MOST`, and are at most `LOCKED_MS` apart.
 Every other node would fail on the same lock, and the VM's former node may release it at any moment."""
-SHUT_DOWN_MS = 60_000
-"""How long a guest may take to shut down (ms)."""
+PRESS_MS = 10_000
+"""The time between two presses of the power button. A guest misses it while it boots or wakes up."""
 CAUSE_MS = 3000
 """How long to wait for the hypervisor to report why an instance stopped (ms). After this time, a crash is assumed."""
+
+
+@dataclass(slots=True)
+class Shutdown:
+    """A shutdown that this node has asked of a guest (core/vms/shutdowns).
+
+    - `since`: since when the guest's time runs. None if the shutdown is called off or interrupted; the guest may go on with it.
+    - `pressed_at`: when the power button was last pressed. `presses` counts the presses that have succeeded.
+    - `lapsed`: True if the guest has evidently ignored it. Only the instance's label must still be corrected.
+    """
+
+    since: Instant | None = None
+    pressed_at: Instant | None = None
+    presses: int = 0
+    lapsed: bool = False
 
 
 @dataclass(slots=True)
@@ -77,7 +92,7 @@ class Instance:
     - `pause`: why the instance is suspended.
     - `labelled`: True if the instance has the label "paused by its user".
     - `ours`: True if this node requested the suspension.
-    - `woken`: True if an operator asked to resume the VM after its user had paused it.
+    - `woken`: True if an operator asked to resume the VM after its user had paused it, or to wake its guest.
     - `unseen`: True if this node resumed the VM and has had no hypervisor report since. The next report may be stale.
     - `pauses`: the number of consecutive pauses caused by failures. The last such pause began at `paused_at`.
     - `again_at`: the earliest time for the next resume or start.
@@ -85,9 +100,7 @@ class Instance:
     - `marks`: the number of consecutive label writes that the hypervisor's reports have not confirmed.
 
     Shutdown and migration:
-    - `asked_at`: when the guest was asked to shut down.
-    - `former`: if the instance stops before this time, the stop is attributed to the previous daemon process.
-    - `stopping`: True if an operator wants the VM to stay down.
+    - `shutdown`: the shutdown that this process or the previous one has asked of the guest.
     - `tried`: the generation and the destination of the last attempted move.
     - `migrated`: True if the migration of that move has succeeded.
     - `tpm_kept`: True if that migration has left the TPM state on this node.
@@ -125,9 +138,7 @@ class Instance:
     crashes: int = 0
     crashed_at: Instant = Instant(0)
     exhausted: int = 0
-    asked_at: Instant | None = None
-    former: Instant = Instant(0)
-    stopping: bool = False
+    shutdown: Shutdown | None = None
     tried: tuple[int, NodeId] | None = None
     migrated: bool = False
     tpm_kept: bool = False
@@ -192,10 +203,28 @@ class Instance:
         """Return True if a suspend is in flight. QEMU reports the pause first, and then waits for the pending writes."""
         return self.ticket is not None and self.operation is Operation.SUSPEND
 
-    def ends_by_us(self, now: Instant) -> bool:
-        """Return True if a stop at time `now` is expected, because this node has requested a shutdown or a destroy."""
+    @property
+    def asked_at(self) -> Instant | None:
+        """Return since when the guest's time to shut down runs."""
+        return None if self.shutdown is None else self.shutdown.since
+
+    @property
+    def press_at(self) -> Instant:
+        """Return the earliest time for the next press of the power button."""
+        if self.shutdown is None or self.shutdown.pressed_at is None:
+            return Instant(0)
+        return Instant(self.shutdown.pressed_at + PRESS_MS)
+
+    @property
+    def ending(self) -> bool:
+        """Return True if the guest may be shutting down because this node has asked for that."""
+        return self.shutdown is not None and not self.shutdown.lapsed
+
+    @property
+    def ends_by_us(self) -> bool:
+        """Return True if a stop is expected, because this node has requested a shutdown or a destroy."""
         destroying = self.killed or (self.ticket is not None and self.operation is Operation.DESTROY)
-        return self.asked_at is not None or now < self.former or destroying
+        return self.ending or destroying
 
     @property
     def resumable(self) -> bool:
@@ -308,19 +337,22 @@ class Instance:
                 self.gone()
             case Operation.MARK:
                 self.labelled = self.pause is Pause.USER  # the generation counts when the hypervisor reports it
+                if not self.ending:
+                    self.shutdown = None
+            case Operation.SHUT_DOWN if self.shutdown is not None:
+                self.shutdown.presses += 1
             case Operation.SUSPEND | Operation.SHUT_DOWN | None:
                 pass
 
     def gone(self) -> None:
         """Reset the fields that describe the instance, because it no longer exists."""
-        self.ended = self.ended or self.stopping
         self.state, self.generation, self.rogue, self.doubt, self.arriving = None, 0, False, False, False
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
         self.unseen = self.unheard = self.unsure = self.expected = self.migrating = False
         self.fresh = 0
         self.pauses = 0  # the pause count applied only to the old instance
         self.unmanaged, self.let_go, self.foreign, self.immovable = "", False, False, ""
-        self.stopping, self.asked_at = False, None
+        self.shutdown = None
 
     def becomes(self, vm: Vm) -> None:
         """Reuse this record for a different VM with the same name. Clear the previous VM's shutdown state and failures."""
@@ -331,7 +363,7 @@ class Instance:
     def vanished(self, own: bool, now: Instant) -> None:
         """Record that the instance is gone. If this node did not stop it (`own` is False), a restart must wait for the
         cause."""
-        if not own and self.state is not None and not self.arriving and not self.stopping:
+        if not own and self.state is not None and not self.arriving:
             leaves = self.migrating or (self.operation is Operation.MIGRATE and self.tried is not None)
             self.ended_at, self.ended_running = now, self.ran and not leaves
         self.gone()
@@ -373,8 +405,8 @@ class Instance:
                 if operation in (Operation.SUSPEND, Operation.DESTROY) and self.operation not in (operation, Operation.DESTROY)
                 else None
             )
-        if target is Target.END and self.asked_at is not None and self.state is not None:
-            return Operation.DESTROY if now >= self.asked_at + SHUT_DOWN_MS and now >= self.retry_at else None
+        if operation is Operation.SHUT_DOWN and now < self.press_at:
+            return None
         if target is Target.RUN and operation is not Operation.MARK and now < self.again_at:
             return None
         return operation if operation is not None and (now >= self.retry_at or operation is not self.operation) else None
@@ -410,7 +442,7 @@ class Instance:
             return Operation.SHUT_DOWN
         if self.busy:
             return None  # wait: the VM resumes automatically when the hypervisor's job finishes
-        return self._toward_destroy()
+        return Operation.RESUME if self.state is VmState.SUSPENDED else self._toward_destroy()
 
     def _toward_run(self, generation: int) -> Operation | None:
         """Return the next operation to make the instance run with the label `generation`."""
@@ -421,7 +453,11 @@ class Instance:
                 return self._unpaused()
             case VmState.RUNNING if self.doubt:
                 return Operation.RESUME  # harmless if the instance runs; success removes the doubt about its state
+            case VmState.RUNNING if self.woken and self.pause is Pause.ASLEEP:
+                return Operation.RESUME
             case VmState.RUNNING if self.generation != generation or self.labelled:
+                return Operation.MARK
+            case VmState.RUNNING if self.shutdown is not None and self.shutdown.lapsed:
                 return Operation.MARK
             case _:
                 return None  # the instance runs with the right labels, or has a state that this version does not know
@@ -435,7 +471,7 @@ class Instance:
                 return None if self.labelled else Operation.MARK
             case Pause.PANICKED | Pause.WATCHDOG:
                 return Operation.DESTROY  # a guest that has panicked or hangs cannot be resumed, only restarted
-            case Pause.OTHER | Pause.CALL | Pause.NODE | Pause.IO_ERROR | Pause.NO_SPACE:
+            case Pause.OTHER | Pause.CALL | Pause.NODE | Pause.IO_ERROR | Pause.NO_SPACE | Pause.ASLEEP:
                 return Operation.RESUME
             case _:
                 assert_never(self.pause)

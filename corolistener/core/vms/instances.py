@@ -8,9 +8,10 @@ from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Key, Vm
+from corolistener.core.model.wish import Goal, Wish
 from corolistener.core.protocol.events import ObservedInstance
 from corolistener.core.vms import pauses
-from corolistener.core.vms.instance import SHUT_DOWN_MS, Instance
+from corolistener.core.vms.instance import Instance, Shutdown
 from corolistener.ids import Instant, NodeId, VmName
 
 TIMING, NEVER = Timing(), Instant(0)
@@ -58,6 +59,10 @@ class Instances:
     """The unlabelled instances whose revert is older than this process. Only their VM's origin shows if they are current."""
     stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)
     """The UUID and generation of the VMs that are off here since their user stopped them (failures._follow_stop)."""
+    stops: dict[VmName, tuple[int, Wish]] = field(default_factory=dict)
+    """The stops that the ledger cannot keep because a member is older, each with the generation that it is about."""
+    forced: dict[VmName, int] = field(default_factory=dict)
+    """The VMs whose last shutdown has ended with a cut of their power, each with the generation of its row at that time."""
     addresses: dict[VmName, tuple[str, ...]] = field(default_factory=dict)
     """The IP addresses of the instances; empty without the VM witness."""
     unresumed: set[VmName] = field(default_factory=set)
@@ -137,20 +142,17 @@ class Instances:
         self.told = told
         self.compared.clear()
 
-    def stop(self, row: Placed, force: bool, now: Instant) -> None:
-        """Shut down the VM at an operator's request. If `force` is True, destroy it without a guest shutdown."""
-        instance = self._requested(row)
-        if instance.state is None and not instance.risky:
-            instance.ended = row.on
-            return
-        instance.stopping = True
-        if force:
-            instance.asked_at = Instant(now - SHUT_DOWN_MS)
+    def stop(self, row: Placed, force: bool) -> None:
+        """Keep an operator's stop in memory. If `force` is True, the VM is destroyed without a guest shutdown."""
+        self._requested(row)
+        self.stops[row.vm.name] = row.generation, Wish(Goal.STOP, force, labelled=False)
 
     def wake(self, row: Placed) -> None:
-        """Resume a VM that its user suspended, at an operator's request."""
+        """Resume a VM that its user suspended, or wake its guest, at an operator's request."""
         instance = self._requested(row)
-        instance.woken, instance.pause = True, Pause.CALL
+        instance.woken = True
+        if instance.pause is Pause.USER:
+            instance.pause = Pause.CALL
 
     def _requested(self, row: Placed) -> Instance:
         self.turn += 1
@@ -178,12 +180,12 @@ class Instances:
         self.turn += 1
         for name in set(self.vms) - {each.vm.name for each in seen}:
             instance = self.vms[name]
-            instance.vanished(instance.foreign or instance.ends_by_us(now), now)
+            instance.vanished(instance.foreign or instance.ends_by_us, now)
         for each in seen:
             self.seen(each, replicated, coming, steady, now, timing)
             instance = self.vms[each.vm.name]
             if first and each.ending:
-                instance.former = Instant(now + SHUT_DOWN_MS)
+                instance.shutdown = Shutdown(pressed_at=now)
             if connected:  # a daemon resumes only instances with a label, or from a revert
                 resumable = bool(each.generation) or each.pause is Pause.NODE or each.reverted
                 instance.unsure = each.state is VmState.SUSPENDED and resumable
@@ -238,7 +240,7 @@ class Instances:
 
         A stop with an unknown cause is attributed to the user, because only a user can have freed the name.
         """
-        instance.vanished(instance.foreign or instance.ends_by_us(now), now)
+        instance.vanished(instance.foreign or instance.ends_by_us, now)
         if instance.ended or instance.ended_at is not None or instance.assumed:
             self.replaced[vm.name] = instance.vm.uuid
         instance.becomes(vm)
@@ -261,7 +263,7 @@ class Instances:
         if instance.foreign:
             instance.gone()
             return
-        own = instance.ends_by_us(now)
+        own = instance.ends_by_us
         if by_user is None:
             instance.vanished(own, now)
             return

@@ -54,7 +54,7 @@ def _overtaken(s: VmsScope, told: Inventory) -> bool:
     ledger, version, changed = s.replica.ledger, s.replica.version, s.replica.changed
     if not s.replica.open or told.at == version:
         return False
-    rows, troubled = ledger.placements, {each.name for each in told.troubles} | set(told.ended)
+    rows, troubled = ledger.placements, {each.name for each in told.troubles} | set(told.ended) | ledger.wished
     mine = [
         name for name in ledger.at.get(s.me, ()) if name in troubled or rows[name].to or rows[name].frozen or not rows[name].on
     ]
@@ -178,6 +178,7 @@ def inventory(
         edited=tuple(written.edited(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
         unprotected=len(unmanaged),
+        forced=tuple(sorted(instances.forced)),
         requested=store.requested,
     )
 
@@ -241,6 +242,7 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         rogue=instance.rogue,
         stuck=instance.stuck,
         diverged=bool(instance.stuck) and instance.transfer is not None and instance.transfer.diverged,
+        ending=instance.ending,
         unmanaged=instance.unmanaged,
         let_go=instance.let_go,
         pause="" if instance.doubt else REPORTED.get(instance.pause, instance.pause).value,

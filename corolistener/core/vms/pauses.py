@@ -44,8 +44,7 @@ def noticed(
     if observed.generation == instance.started and instance.labelled is (had is Pause.USER) and not unwritten:
         instance.marks = 0
     if observed.state is VmState.RUNNING:
-        instance.pause, instance.woken = Pause.OTHER, False
-        instance.ours = instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures > 0)
+        _runs(instance, observed)
         return
     instance.pause = _reported(instance, observed, had, steady)
     if instance.pause is Pause.CALL and _users(instance, was, had, steady and seen):
@@ -55,6 +54,12 @@ def noticed(
         instance.pause = Pause.CALL
     if _new_failure(instance, was, had, observed.late):
         _trouble(instance, now, timing)
+
+
+def _runs(instance: Instance, observed: ObservedInstance) -> None:
+    instance.pause = Pause.ASLEEP if observed.pause is Pause.ASLEEP else Pause.OTHER
+    instance.woken = False
+    instance.ours = instance.operation is Operation.SUSPEND and (instance.ticket is not None or instance.failures > 0)
 
 
 def _reported(instance: Instance, observed: ObservedInstance, had: Pause, steady: bool) -> Pause:

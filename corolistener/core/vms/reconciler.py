@@ -14,28 +14,14 @@ from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewF
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import NO_NODE, Placed
-from corolistener.core.protocol.actions import (
-    MarkVm,
-    ResumeVm,
-    ShutDownVm,
-    StartVm,
-    StopVm,
-    SuspendVm,
-    Until,
-)
 from corolistener.core.protocol.events import (
     AddressesSeen,
     DefinitionSeen,
     HypervisorLost,
     InstanceChanged,
     Listed,
-    Outcome,
-    Result,
     StartAsked,
 )
-from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.outbox import Owner
-from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import (
     abandonment,
     activation,
@@ -43,9 +29,12 @@ from corolistener.core.vms import (
     failures,
     image_locks,
     inventory,
+    operations,
+    orders,
     outages,
     pauses,
     rogues,
+    shutdowns,
     start_order,
     targets,
     unlisted,
@@ -53,12 +42,10 @@ from corolistener.core.vms import (
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
-from corolistener.core.vms.instance import CAUSE_MS, SHUT_DOWN_MS, Instance, Operation, Target
-from corolistener.core.vms.instances import Instances
+from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Target
 from corolistener.core.vms.scope import VmsScope
-from corolistener.core.vms.transfers import begin
 from corolistener.core.vms.watchdog import device
-from corolistener.ids import Instant, Ticket, VmName
+from corolistener.ids import Instant, VmName
 
 
 def waiting(s: VmsScope, now: Instant) -> bool:
@@ -165,7 +152,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     news = s.group.news - instances.unconcerned
     others = (news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.unadmitted, instances.turn, here, rows, others)
-    if changed or any(now >= at for at in (*_due(instances), *s.volumes.moves.values())):
+    if changed or any(now >= at for at in (*_due(s), *s.volumes.moves.values())):
         sweeps = instances.must_sweep(may_run, instances.unadmitted, here, rows, upto, s.replica.version, s.config)
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
 
@@ -210,6 +197,8 @@ def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: 
     """Examine the instances that are not at rest, or that may start now. If `sweeps` is True, examine all."""
     instances, ledger = s.instances, s.replica.ledger
     rogues.judge(s, may_run and s.replica.open, instances.restless)
+    orders.settle_stops(s)
+    shutdowns.forget_old(s)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
     if sweeps or not instances.restless <= mine:
         _track(s, mine)
@@ -227,12 +216,14 @@ def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: In
     isolated = s.isolation.uuids
     for name in sorted(names):
         instance = instances.vms[name]
+        if instance.foreign or instance.vm.uuid in isolated:
+            shutdowns.call_off(s, instance, now)
         if instance.vm.uuid in isolated:
             pass  # a frozen process answers no call
         elif not instance.foreign:
             _reconcile_one(s, name, instance, given, now)
         elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
-            _carry_out(s, name, instance, operation, None, now)
+            operations.carry_out(s, name, instance, operation, None, now)
         instances.reports.pop(name, None)
         if not _rests(s, instance):
             instances.restless.add(name)
@@ -244,7 +235,7 @@ def _rests(s: VmsScope, instance: Instance) -> bool:
     stays = row is not None and row.node == s.me and row.to == NO_NODE
     plain = instance.state is VmState.RUNNING or not instance.there
     busy = instance.ticket is not None or instance.transfer is not None or instance.migrating
-    return stays and plain and not busy and not _times(instance)
+    return stays and plain and not busy and not _times(s, instance)
 
 
 def _track(s: VmsScope, mine: set[VmName]) -> None:
@@ -267,16 +258,23 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
     if s.departure.halts(instance):
         target = Target.END
     elif _left_alone(s, instance, row, target, given) or unlisted.is_exempt(s, name, now):
+        shutdowns.call_off(s, instance, now)
         return
     target = _by_departure(s, name, instance, row, given, target)
+    target = shutdowns.refined(s, instance, row, target, given.ready and _is_sure(s, name, row, given), now)
     if name in given.mine and (instance.state is not VmState.RUNNING or row is None or row.to != NO_NODE):
         s.instances.waiting.add(name)
+    _approach(s, name, instance, row, target, now)
+
+
+def _approach(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, target: Target, now: Instant) -> None:
+    """Begin the next operation toward the target, if one is due."""
     operation = instance.next(target, row.generation if row is not None else 0, now)
     if operation is not None and s.instances.known and not _is_prepared(s, instance, operation, row, now):
         return
     # While the hypervisor does not respond, attempt only the safety-critical operations: suspend and destroy.
     if operation is not None and (s.instances.known or operation in (Operation.SUSPEND, Operation.DESTROY)):
-        _carry_out(s, name, instance, operation, row, now)
+        operations.carry_out(s, name, instance, operation, row, now)
 
 
 def _is_prepared(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
@@ -301,17 +299,20 @@ def _given_up(s: VmsScope, instance: Instance, given: Conditions) -> bool:
 def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, given: Conditions, now: Instant) -> Target:
     """Return the instance's desired state according to its placement. Also update `rogue` and the failure state."""
     unadmitted, other = s.instances.unadmitted, member_reports.counterpart(s, row)
-    sure = (
-        given.may_run
-        and replication.is_committed(s, name if row is None else row.vm.name, given.upto)
-        and (given.ready or unadmitted)
-    )
+    sure = _is_sure(s, name, row, given)
     if sure:
         _examine(s, instance, row, other, now)
     if instance.killed:
         return Target.DESTROY
-    target = targets.target_of(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other)
+    wish = orders.wish_for(s, row)
+    target = targets.target_of(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other, wish)
     return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target
+
+
+def _is_sure(s: VmsScope, name: VmName, row: Placed | None, given: Conditions) -> bool:
+    """Return True if this node may act on the VM's row."""
+    committed = replication.is_committed(s, name if row is None else row.vm.name, given.upto)
+    return given.may_run and committed and (given.ready or s.instances.unadmitted)
 
 
 def _examine(s: VmsScope, instance: Instance, row: Placed | None, other: Report | None, now: Instant) -> None:
@@ -320,6 +321,7 @@ def _examine(s: VmsScope, instance: Instance, row: Placed | None, other: Report 
         if not s.instances.unadmitted and rogues.by_hand(s, instance, row, other):
             rogues.found(s, instance, row)
         failures.troubled(s, instance, row)
+        orders.follow(s, instance, row)
         arrivals.follow(s, instance, row, now)
         if outages.must_kill(s, instance, row, now):
             instance.killed_at = now
@@ -341,17 +343,15 @@ def _by_departure(
     return Target.END if given.ending else target
 
 
-def _due(instances: Instances) -> list[Instant]:
+def _due(s: VmsScope) -> list[Instant]:
     """Return the times at which instances must be examined again, even if nothing has changed."""
-    return [at for name in instances.unsettled() for at in _times(instances.vms[name])]
+    return [at for name in s.instances.unsettled() for at in _times(s, s.instances.vms[name])]
 
 
-def _times(instance: Instance) -> list[Instant]:
-    at = pauses.due(instance)
+def _times(s: VmsScope, instance: Instance) -> list[Instant]:
+    at = pauses.due(instance) + shutdowns.due(s, instance)
     if instance.ticket is None and (instance.failures or instance.crashes or instance.marks):
         at.append(instance.retry_at)
-    if instance.ticket is None and instance.state is not None and instance.asked_at is not None:
-        at.append(Instant(instance.asked_at + SHUT_DOWN_MS))
     if instance.ended_at is not None:
         at.append(Instant(instance.ended_at + CAUSE_MS))
     if instance.grace_until is not None:
@@ -359,87 +359,15 @@ def _times(instance: Instance) -> list[Instant]:
     return at
 
 
-def _carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:
-    ticket, generation = s.out.ticket(Owner.INSTANCES), row.generation if row is not None and not instance.notes else 0
-    instance.begin(ticket, operation, generation)
-    s.instances.begun += 1
-    until = Until(s.group.ring, s.lease.ends or Instant(0))
-    match operation:
-        case Operation.START:
-            s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
-        case Operation.RESUME:
-            s.instances.unresumed.discard(name)
-            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid))
-        case Operation.SUSPEND:
-            instance.unheard = rogues.unheard(s, instance, row)
-            s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
-        case Operation.DESTROY:
-            s.out.do(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
-        case Operation.MARK:
-            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, pauses.label(instance).value))
-        case Operation.SHUT_DOWN:
-            instance.asked_at = now
-            s.out.do(ShutDownVm(ticket, name, Reason.ORDERED if instance.stopping else Reason.LEAVING, instance.vm.uuid))
-        case Operation.MIGRATE:
-            assert row is not None
-            instance.tried, instance.stuck = (generation, row.to), ""
-            s.out.do(begin.migration(s, ticket, instance, row, until))
-
-
-def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
-    """Return the reason for destroying an instance."""
-    if instance.killed:
-        return Reason.STORAGE
-    if name in s.instances.outdated or (abandoned(s, now) and abandonment.concerns(s, instance.vm)):
-        return Reason.WORTHLESS
-    if row is not None and s.me not in row.holders:
-        return Reason.MOVED
-    return Reason.LEAVING if image_locks.locks(s, name, instance) else Reason.OUTDATED
-
-
-def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:
-    if instance.rogue or s.mode is Mode.LEAVING:
-        return Reason.ROGUE if instance.rogue else Reason.LEAVING
-    if s.instances.since is not None or s.instances.unadmitted:
-        return s.why_not
-    return Reason.MOVED if row is not None and s.me not in row.holders else Reason.IN_DOUBT
-
-
-DONE = {
-    Operation.START: NoteCode.VM_STARTED,
-    Operation.RESUME: NoteCode.VM_RESUMED,
-    Operation.SUSPEND: NoteCode.VM_SUSPENDED,
-    Operation.DESTROY: NoteCode.VM_STOPPED,
-    Operation.SHUT_DOWN: NoteCode.VM_SHUT_DOWN,
-}
-
-
-def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
-    """Record the outcome of an operation. Return False if a newer operation has replaced it."""
-    instance = next((instance for instance in s.instances.vms.values() if instance.ticket == ticket), None)
-    if instance is None or instance.operation is None:
-        return False
-    instance.end(outcome, now, s.config.timing)
-    pauses.concluded(instance, outcome)
-    image_locks.excuse(s, instance, outcome, now)
-    s.instances.nudge()  # an instance with an operation in flight is not at rest
-    name, code = instance.vm.name, DONE.get(instance.operation)
-    if outcome.result is Result.DONE:
-        if code is not None:
-            s.out.note(code, vm=name, generation=instance.generation)
-    elif outcome.result is not Result.SUPERSEDED and instance.failures & (instance.failures - 1) == 0:
-        s.out.note(NoteCode.VM_FAILED, vm=name, operation=instance.operation.value, why=outcome.why or outcome.result.value)
-    return True
-
-
 def deadline(s: VmsScope) -> list[Instant]:
     """Return the times at which a new pass is necessary."""
-    at = _due(s.instances) + arrivals.deadline(s) + inventory.deadline(s)
+    at = _due(s) + arrivals.deadline(s) + inventory.deadline(s)
     if s.instances.any and (over := abandoned_at(s)) is not None:
         at.append(over)
     if s.departure.emptying is not None:
         over = Instant(s.departure.emptying + EMPTYING_MS)
-        at += [s.departure.ask_at, over, Instant(over + SHUT_DOWN_MS), Instant(over + 2 * SHUT_DOWN_MS)]
+        limit_ms = s.config.vms.shutdown_ms
+        at += [s.departure.ask_at, over, Instant(over + limit_ms), Instant(over + 2 * limit_ms)]
     if s.instances.any and not s.lease.ever_held and s.adopt_until is not None:
         at.append(s.adopt_until)
     return at

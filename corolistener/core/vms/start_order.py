@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 
 from corolistener.core.fencing import start_grace
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, wishes
 from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
@@ -30,7 +30,7 @@ def _in_turn(s: VmsScope, now: Instant) -> set[VmName]:
     down = {name for node in nodes for name in s.replica.ledger.at.get(node, set()) - s.group.peers[node].inventory.running}
     idle, busy = _not_running(s, {name: s.replica.ledger.placements[name] for name in _unblocked(s, down)})
     for node in start_grace.expected(s, now):
-        idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _wanted(row)]
+        idle += [Placement(row.vm, node) for row in s.replica.ledger.on(node) if _wanted(s, row)]
     chosen = planner.due(idle, busy, s.config.vms.parallel_starts)
     return {each.vm.name for each in chosen if each.node == s.me}
 
@@ -53,7 +53,7 @@ def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     name = row.vm.name
     if outages.affects(s, row.vm):
         return False
-    return _wanted(row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
+    return _wanted(s, row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 
 
 def _not_running(s: VmsScope, rows: Mapping[VmName, Placed]) -> tuple[list[Placement], list[Placement]]:
@@ -65,7 +65,7 @@ def _not_running(s: VmsScope, rows: Mapping[VmName, Placed]) -> tuple[list[Place
     idle, busy = list[Placement](), list[Placement]()
     reports = _reports(rows, inventories)
     for name, row in rows.items():
-        if not _wanted(row) or row.node not in able or (name, row.node) in failing:
+        if not _wanted(s, row) or row.node not in able or (name, row.node) in failing:
             continue
         instance = reports.get(name)
         if instance is None:
@@ -98,5 +98,5 @@ def _defined(s: VmsScope, row: Placed) -> bool:
     return not row.vm.definition or (row.vm.name, row.vm.definition) in s.definitions.on_disk
 
 
-def _wanted(row: Placed) -> bool:
-    return row.on and not row.frozen and row.to == 0 and not needs.own(row.vm, needs.LAST_DISKS)
+def _wanted(s: VmsScope, row: Placed) -> bool:
+    return row.relocatable and not wishes.ends(s, row) and not needs.own(row.vm, needs.LAST_DISKS)

@@ -3,6 +3,7 @@
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.wish import Wish
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.ids import NodeId
 
@@ -16,6 +17,7 @@ def target_of(
     committed: bool,
     due: bool,
     other: Report | None = None,
+    wish: Wish | None = None,
 ) -> Target:
     """Return the desired state of an instance. `placed` is the VM's row in the ledger. The first matching rule decides.
 
@@ -25,6 +27,7 @@ def target_of(
       started, resumed or destroyed.
     - `due`: True if the VM may be started now.
     - `other`: during a migration, the other node's report on its instance.
+    - `wish`: what an operator wants of the VM.
     """
     row = placed if committed else None
     if not may_run_vms:
@@ -36,13 +39,26 @@ def target_of(
         return Target.DESTROY if instance.quiet else Target.SUSPEND
     if unadmitted:
         return Target.SUSPEND
-    if instance.stopping and instance.state is not None:
-        return Target.END
+    if row is not None and wish is not None and wish.ends:
+        return _ending(instance, wish)
     if row is None or row.frozen:
         return Target.KEEP
     if row.to:
         return moving(instance, row, me, other)
     return _staying(instance, row, due)
+
+
+def _ending(instance: Instance, wish: Wish) -> Target:
+    """Return the desired state of an instance whose VM an operator has stopped. KEEP waits for the master to end the wish."""
+    if instance.state is None or instance.let_go:
+        return Target.KEEP
+    begun = instance.state is VmState.RUNNING or instance.pause is Pause.STARTING
+    return Target.KEEP if begun and not wish.is_about(instance.generation) else Target.END
+
+
+def is_current(instance: Instance, placed: Placed) -> bool:
+    """Return True if the instance's memory is of the placement's generation."""
+    return instance.generation == placed.generation or _awaits_label(instance, placed)
 
 
 def _stays_here(placed: Placed | None, me: NodeId) -> bool:
@@ -58,7 +74,7 @@ def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
         return Target.RUN if due and not instance.exhausted else Target.KEEP
     if instance.exhausted:
         return Target.DESTROY
-    if instance.generation == placed.generation or _awaits_label(instance, placed):
+    if is_current(instance, placed):
         return Target.RUN
     return Target.DESTROY
 

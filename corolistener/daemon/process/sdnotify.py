@@ -64,6 +64,10 @@ class Notifier:
     def reloading(self) -> None:
         self._say("RELOADING=1")
 
+    def extend(self, seconds: int) -> None:
+        """Let a stop take this long from now. systemd ignores a shorter time than the unit has left."""
+        self._say(f"EXTEND_TIMEOUT_USEC={seconds * 1_000_000}")
+
     def stopping(self) -> None:
         self._say("STOPPING=1")
 

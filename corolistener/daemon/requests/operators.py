@@ -49,6 +49,7 @@ from corolistener.core.protocol.requests import (
     OperatorRequest,
     Policy,
     PolicyRequest,
+    RestartRequest,
     ServiceRequest,
     StartRequest,
     StopRequest,
@@ -224,6 +225,13 @@ class Operators:
         """Shut `vm` down. Optional: `wait_ms`, and `force`: true to stop it without a shutdown of the guest."""
         return await self.order(request, StopRequest(requests.name_in(request.args), yes_in(request.args, "force", False)))
 
+    @verb("vm-restart")
+    async def _restart(self, request: Request) -> Accepted:
+        """Stop `vm` like `vm-stop`, and start it again on its node. Optional: `wait_ms`, `force`, `overcommit`."""
+        args = request.args
+        force = yes_in(args, "force", False)
+        return await self.order(request, RestartRequest(requests.name_in(args), force, yes_in(args, "overcommit", False)))
+
     @verb("vm-move")
     async def _move(self, request: Request) -> Accepted:
         """Move `vm` elsewhere. Optional: `wait_ms`, `overcommit`, the node `to`, and `live`: false to restart the VM there."""
@@ -254,7 +262,7 @@ class Operators:
 
     @verb("vm-forget")
     async def _forget(self, request: Request) -> Accepted:
-        """Remove the record of `vm`, and free its name. Refused for a running VM that would be adopted again."""
+        """Remove the record of `vm`, and free its name. Refused while the VM may run."""
         return await self.order(request, ForgetRequest(requests.name_in(request.args)))
 
     @verb("service-pause")
@@ -307,7 +315,10 @@ class Operators:
             fields = await self._ask(asked, request.progress)
         finally:
             reporting.cancel()
-        return {"node": int(fields["node"]), "done": "pending" not in fields}
+        result: Accepted = {"node": int(fields["node"]), "done": "pending" not in fields}
+        if "forced" in fields:
+            result["forced"] = True
+        return result
 
     # The ledger as a whole (core/operators/ledger_requests)
 

@@ -279,7 +279,7 @@ def paused(domain: Domain, state: int, reason: int, live: Content, driver: Qemu)
     """
     meaning = meaning_of(state, reason)
     if meaning.state is not VmState.SUSPENDED:
-        return Pause.USER if live.suspended == Pause.USER.value else Pause.OTHER
+        return Pause.USER if live.suspended == Pause.USER.value else meaning.pause
     pause = meaning.pause
     if pause is Pause.BUSY and meaning.goes_on:
         if working(domain, driver):

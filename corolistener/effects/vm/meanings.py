@@ -86,7 +86,7 @@ STATES = {
         "DAEMON": FAILED,
     },
     "CRASHED": {"UNKNOWN": PANICKED, "PANICKED": PANICKED},
-    "PMSUSPENDED": {"UNKNOWN": RUNS},  # the guest may wake up by itself
+    "PMSUSPENDED": {"UNKNOWN": Meaning(VmState.RUNNING, Pause.ASLEEP)},  # the guest may wake up by itself
 }
 """VIR_DOMAIN_<state>_<reason>."""
 

@@ -65,6 +65,7 @@ class Instance:
         if generation and not self.generation and not self.reverted:
             self.adopted_at = now
         self.reverted = False
+        self.ending = False
         self.generation, self.labelled, self.noted = generation, suspended == Pause.USER.value, suspended == Pause.NODE.value
 
     def edit(self, policy: Policy) -> None:
@@ -89,6 +90,8 @@ class Instance:
             vm = with_disks(vm)
         state = VmState.RUNNING if self.running else VmState.SUSPENDED
         pause = Pause.OTHER if self.running else Pause.BUSY if self.arriving else self.pause
+        if self.asleep:
+            pause = Pause.ASLEEP
         labelled = self.labelled and pause in (Pause.OTHER, Pause.CALL)
         pause = Pause.USER if labelled else Pause.NODE if self.noted and pause is Pause.CALL else pause
         return ObservedInstance(vm, state, self.generation, why, self.let_go, pause, self.ending, reverted=self.reverted)

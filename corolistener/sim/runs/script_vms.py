@@ -49,6 +49,7 @@ from corolistener.core.protocol.requests import (
     MoveRequest,
     OperatorRequest,
     PolicyRequest,
+    RestartRequest,
     StartRequest,
     StopRequest,
 )
@@ -300,7 +301,7 @@ class VmVerbs:
 
     def do_order(self, name: str, verb: str, what: str, *words: str) -> None:
         """Send an operator request to a node: `order n1 move VM [n2] [cold]`, `order n1 start VM [n2] [force]`,
-        `order n1 stop VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain] [stay]`,
+        `order n1 stop|restart VM [force]`, `order n1 policy VM priority=5`, `order n1 maintenance n3 [drain] [stay]`,
         `order n1 readmit n3 [stay]`, `order n1 balance MOST`, `order n1 fence n3`, `order n1 cancel VM`.
 
         With `wait=60s`, the last answer is the result of the work. `overcommit` overrides `tolerate`."""
@@ -310,6 +311,7 @@ class VmVerbs:
             "move": lambda: MoveRequest(VmName(what), node, "cold" not in words, overcommit),
             "start": lambda: StartRequest(VmName(what), node, "force" in words, overcommit),
             "stop": lambda: StopRequest(VmName(what), "force" in words),
+            "restart": lambda: RestartRequest(VmName(what), "force" in words, overcommit),
             "policy": lambda: PolicyRequest(VmName(what), read_policy(words)),
             "maintenance": lambda: MaintenanceRequest(
                 _node(what), drain="drain" in words, overcommit=overcommit, stay="stay" in words

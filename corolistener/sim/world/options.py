@@ -73,6 +73,7 @@ class VmOptions:
     releases: bool = False
     weak: str = ""
     weak_watchdogs: bool = False
+    shutdown_ms: int = VmConfig().shutdown_ms
     storage_ms: int = VmConfig().storage_ms
     disk_storage: str = ""
     storages: frozenset[str] = frozenset({STORAGE})
@@ -96,6 +97,7 @@ class VmOptions:
             hold_ms=self.hold_ms,
             weak=self.weak,
             weak_watchdogs=self.weak_watchdogs,
+            shutdown_ms=self.shutdown_ms,
             storage_ms=self.storage_ms,
             disk_storage=self.disk_storage,
             unlocked=frozenset() if self.locks else self.storages,
@@ -153,7 +155,8 @@ def read_options(words: Sequence[str]) -> VmOptions:
     `[watchdog=10s|off] [agents] [proofs=agent,operator] [boots=20s|never] [memory=64G[,64G ...]] [limit=N] [parallel=N]
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
-    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere] [hold=60s|off]`
+    [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere] [hold=60s|off]
+    [shutdown-timeout=60s]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -187,6 +190,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
             "return" in named, named.get("balance", "off"), hold_off_ms=milliseconds(named.get("hold-off", "60s"))
         ),
         memory_overcommit_percent=int(named.get("overcommit", 100)),
+        shutdown_ms=milliseconds(named.get("shutdown-timeout", f"{usual.shutdown_ms}ms")),
         storage_ms=(span_ms(named["storage-timeout"]) or 0) if "storage-timeout" in named else usual.storage_ms,
         disk_storage=STORAGE * ("disk-on-storage" in named),
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,

@@ -52,7 +52,14 @@ from corolistener.core.protocol.events import (
     WatchdogArmed,
 )
 from corolistener.core.protocol.lanes import LaneKind
-from corolistener.core.protocol.requests import FenceRequest, MaintenanceRequest, OperatorRequest, StartRequest, StopRequest
+from corolistener.core.protocol.requests import (
+    FenceRequest,
+    MaintenanceRequest,
+    OperatorRequest,
+    RestartRequest,
+    StartRequest,
+    StopRequest,
+)
 from corolistener.core.vms import activation
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.ids import NodeId, VmName
@@ -387,7 +394,7 @@ class VmWorld:
                 self.users.shut_down.add(name)
                 self.users.ordered_down.add(name)
                 self.users.wanted[name] = False
-            case StartRequest(name):
+            case StartRequest(name) | RestartRequest(name):
                 self.users.wanted[name] = True
                 _started(self, name)
                 if (rest := self.users.paused.pop(name, None)) is not None:

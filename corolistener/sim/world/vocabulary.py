@@ -24,7 +24,7 @@ VM = f"{POLICY} memory= cpus= order= uuid= needs= storage="
 VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"
     " witness= lvm storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
-    " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere hold="
+    " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere hold= shutdown-timeout="
 )
 NODES = (
     "priority= replication= seed= later= keep database commits= two_node xapi xapi= repeats= votes= expected= device= disk"
@@ -70,6 +70,7 @@ ORDERS = {
     "move": "NODE cold live overcommit",
     "start": "NODE force overcommit",
     "stop": "force",
+    "restart": "force overcommit",
     "policy": f"{POLICY} manage=yes manage=no",
     "maintenance": "drain stay overcommit",
     "readmit": "stay",

@@ -14,10 +14,11 @@ from corolistener.core.vms.instance import (
     CRASHES_MS,
     LOCKED_MOST,
     LOCKED_MS,
-    SHUT_DOWN_MS,
+    PRESS_MS,
     STARTS_MOST,
     Instance,
     Operation,
+    Shutdown,
     Target,
 )
 from corolistener.core.vms.instances import Instances
@@ -187,7 +188,7 @@ def test_who_was_asked_to_shut_down_did_not_do_so_by_its_users_will() -> None:
     instances = Instances()
     instances.listed((), T0)
     instances.seen(ObservedInstance(VM, RUNNING, 3))
-    instances.vms[VM.name].asked_at = T0
+    instances.vms[VM.name].shutdown = Shutdown(T0, T0)
     instances.gone(VM.name, True, T0, TIMING)
     assert inventory(instances, Ledger(), NodeId(1)).ended == ()
     assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
@@ -239,13 +240,13 @@ def test_a_migration_ends(outcome: Outcome, state: VmState | None, stuck: str, d
     assert what.failures == 0
 
 
-def test_what_does_not_shut_down_is_destroyed_after_a_minute() -> None:
+def test_the_power_button_is_pressed_again() -> None:
     what = instance(RUNNING, 3)
     assert what.next(Target.END, 3, T0) is Operation.SHUT_DOWN
-    what.asked_at = T0
-    assert what.next(Target.END, 3, Instant(T0 + SHUT_DOWN_MS - 1)) is None
-    assert what.next(Target.END, 3, Instant(T0 + SHUT_DOWN_MS)) is Operation.DESTROY
-    assert instance(SUSPENDED, 3).next(Target.END, 3, T0) is Operation.DESTROY
+    what.shutdown = Shutdown(T0, T0)
+    assert what.next(Target.END, 3, Instant(T0 + PRESS_MS - 1)) is None
+    assert what.next(Target.END, 3, Instant(T0 + PRESS_MS)) is Operation.SHUT_DOWN
+    assert instance(SUSPENDED, 3).next(Target.END, 3, T0) is Operation.RESUME
     assert instance(RUNNING, 3, rogue=True).next(Target.END, 3, T0) is Operation.DESTROY
     assert instance().next(Target.END, 3, T0) is None
 
@@ -268,7 +269,6 @@ MOVING, COLD, COMING = Placed(VM, ME, 3, OTHER), Placed(VM, ME, 3, OTHER, live=F
         (instance(), COMING, None, Target.KEEP),
         (instance(RUNNING, 3, rogue=True), MOVING, None, Target.SUSPEND),
         (instance(RUNNING, 3, rogue=True), COMING, None, Target.SUSPEND),
-        (instance(RUNNING, 3, stopping=True), HERE, None, Target.END),
         (instance(SUSPENDED, 3, exhausted=3), HERE, None, Target.DESTROY),
         (instance(exhausted=3), HERE, None, Target.KEEP),
     ],
@@ -278,7 +278,7 @@ def test_the_aim_of_what_moves_or_is_to_end(what: Instance, placed: Placed, othe
 
 
 def test_a_former_process_may_have_asked_what_is_there_to_shut_down() -> None:
-    asked = (True, SHUT_DOWN_MS - 1, ()), (True, SHUT_DOWN_MS, (VM.name,)), (False, 1, (VM.name,))
+    asked = (True, 1, ()), (False, 1, (VM.name,))
     for ending, after, ended in asked:
         instances = Instances()
         instances.listed((ObservedInstance(VM, RUNNING, 3, ending=ending),), T0)

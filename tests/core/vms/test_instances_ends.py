@@ -7,7 +7,7 @@ from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
-from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Target
+from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Shutdown, Target
 from corolistener.core.vms.instances import Instances
 from corolistener.core.vms.inventory import inventory
 from corolistener.core.vms.targets import target_of
@@ -105,7 +105,7 @@ def test_a_suspended_one_that_is_gone_has_not_crashed() -> None:
 
 def test_what_this_node_has_ended_needs_no_cause() -> None:
     instances, instance = made()
-    instance.asked_at = T0
+    instance.shutdown = Shutdown(T0)
     vanish(instances, "look")
     assert instance.ended_at is None
     instances, instance = made()

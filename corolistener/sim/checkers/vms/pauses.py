@@ -41,9 +41,15 @@ class Pauses(VmRule):
             return f"{what}, although a hypervisor job has kept the VM paused for {now - instance.since} ms"
         rest = self.vm_world.users.paused.get(name)
         known = rest is not None and rest.sure and (rest.daemon is daemon or instance.labelled)
-        if rest is not None and known and rest.instance is instance and not instance.running:
+        if rest is not None and known and rest.instance is instance and not instance.running and not self._must_end(node, name):
             return f"{what}, although the user has suspended the VM"
         return self._too_often(node, name, daemon, now)
+
+    def _must_end(self, node: NodeId, name: VmName) -> bool:
+        """Return whether the guest must run in order to shut down: for a stop, a move that is not live, or its node's leave."""
+        row = self.vm_world.newest().placements.get(name)
+        relocates = row is not None and bool(row.to) and not row.live
+        return relocates or name in self.vm_world.users.ordered_down or bool(self.world.daemons[node].asked)
 
     def _too_often(self, node: NodeId, name: VmName, daemon: object, now: int) -> str | None:
         """Return a violation if too many resumes in a row were followed by an I/O error. The count is reset when the VM gets a

@@ -1,0 +1,78 @@
+"""Keeps an operator's wish in the VM's row (safety rule 50).
+
+A wish counts only in the term that it names, and only a term without older members inherits it. An older master copies the
+wish with the row, even when it accepts a newer command. So the wish must not outlast a view in which one may have been master.
+"""
+
+import json
+from dataclasses import replace
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.model.levels import WISHES_SINCE
+from corolistener.core.model.rows import EMPTY, Placed, Rows, Version
+from corolistener.core.model.wish import KEY, Goal, Wish
+
+
+def are_kept(s: LedgerScope) -> bool:
+    """Return whether all members know wishes."""
+    return s.group.level >= WISHES_SINCE
+
+
+def of(s: LedgerScope, row: Placed) -> Wish | None:
+    return _read(row, s.replica.version)
+
+
+def goal_of(s: LedgerScope, row: Placed) -> Goal | None:
+    wish = of(s, row)
+    return None if wish is None else wish.goal
+
+
+def ends(s: LedgerScope, row: Placed) -> bool:
+    """Return whether an operator wants the VM's present instance to end."""
+    wish = of(s, row)
+    return wish is not None and wish.ends
+
+
+def made(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> Placed:
+    """Return the row with a new wish in place of any earlier one. The VM counts as running until the wish is fulfilled."""
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    labelled = report is None or bool(report.generation)
+    return _written(replace(row, on=True), Wish(goal, force, labelled), s.replica.version)
+
+
+def cleared(row: Placed) -> Placed:
+    return replace(row, later=tuple(each for each in row.later if each[0] != KEY))
+
+
+def inherited(s: LedgerScope, base: Version) -> Rows:
+    """Return the change with which a new term renews the wishes of the term of `base`, and deletes all others."""
+    if not are_kept(s):
+        return EMPTY
+    ledger = s.replica.ledger
+    rows = []
+    for name in sorted(ledger.wished):
+        row = ledger.placements[name]
+        wish = _read(row, base)
+        rows.append(cleared(row) if wish is None else _written(row, wish, s.replica.version))
+    return Rows(placed=tuple(rows))
+
+
+def _written(row: Placed, wish: Wish, at: Version) -> Placed:
+    fields = {"force": wish.force, "goal": wish.goal.value, "labelled": wish.labelled, "term": _term(at)}
+    text = json.dumps(fields, separators=(",", ":"))
+    return replace(row, later=tuple(sorted((*cleared(row).later, (KEY, text)))))
+
+
+def _read(row: Placed, at: Version) -> Wish | None:
+    text = dict(row.later).get(KEY)
+    if text is None:
+        return None
+    fields = json.loads(text)
+    if fields["term"] != _term(at):
+        return None
+    return Wish(Goal(fields["goal"]), fields["force"], fields["labelled"])
+
+
+def _term(at: Version) -> list[int | str]:
+    return [at.seq, at.term, at.opener]

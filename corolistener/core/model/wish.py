@@ -1,0 +1,37 @@
+"""What an operator wants of a VM, until that has happened (safety rule 50). core/ledger/wishes keeps it in the VM's row."""
+
+from enum import Enum
+from typing import NamedTuple
+
+KEY = "wish"
+"""The key in `Placed.later`."""
+
+
+class Goal(Enum):
+    """The values are stored in the ledger."""
+
+    RUN = "run"
+    """Resume or wake the guest, and boot it again if it has ended."""
+    STOP = "stop"
+    RESTART = "restart"
+
+
+class Wish(NamedTuple):
+    """An operator's last command about a VM.
+
+    - `force`: True if the guest gets no time to shut down.
+    - `labelled`: False if the instance had no label at the time of the command.
+    """
+
+    goal: Goal
+    force: bool = False
+    labelled: bool = True
+
+    @property
+    def ends(self) -> bool:
+        """True if the present instance must end."""
+        return self.goal is not Goal.RUN
+
+    def is_about(self, label: int) -> bool:
+        """Return whether the wish is about an instance with this generation label. A user's later start or revert has none."""
+        return bool(label) or not self.labelled

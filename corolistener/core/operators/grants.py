@@ -1,0 +1,116 @@
+"""Passes a grant on to the operator. A command that decides whether a VM runs is answered only after its commit.
+
+The master sends its grant before the change. If it failed in between, an earlier command would win (safety rule 50).
+"""
+
+from typing import assert_never
+
+from corolistener.core.ledger import member_reports, replication, wishes
+from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.wish import Goal
+from corolistener.core.operators.following import UNSTORED
+from corolistener.core.operators.pending import Unconfirmed
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.events import RequestMade
+from corolistener.core.protocol.messages import Granted
+from corolistener.core.protocol.requests import (
+    CancelRequest,
+    ForgetRequest,
+    MoveRequest,
+    PolicyRequest,
+    RestartRequest,
+    StartRequest,
+    StopRequest,
+    VmRequest,
+)
+
+
+def expect(s: OperatorsScope, event: RequestMade) -> None:
+    """Remember a request of this node until its grant arrives."""
+    if isinstance(event.body, VmRequest):
+        s.requests.unconfirmed[event.request] = Unconfirmed(event.body)
+
+
+def received(s: OperatorsScope, grant: Granted) -> None:
+    each = s.requests.unconfirmed.get(grant.request)
+    row = None if each is None else s.replica.ledger.placements.get(each.request.name)
+    if each is None or row is None or not wishes.are_kept(s) or not _awaits_commit(s, each.request, row):
+        _pass_on(s, grant)
+        return
+    each.grant = grant
+    each.at = s.replica.version
+    each.before = row
+
+
+def _awaits_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
+    match request:
+        case StartRequest() | StopRequest() | RestartRequest() | ForgetRequest():
+            return True
+        case PolicyRequest(name, policy):
+            return policy.managed is False and member_reports.report_of(s, name, row.node) is not None
+        case MoveRequest():
+            return wishes.of(s, row) is not None
+        case CancelRequest():
+            return False
+        case _:
+            assert_never(request)
+
+
+def confirm(s: OperatorsScope) -> None:
+    """Pass on the grants whose change is committed, and fail those whose change a new term has dropped."""
+    for number, each in list(s.requests.unconfirmed.items()):
+        if each.grant is not None and s.replica.open:
+            _confirm(s, each, each.grant)
+        if number not in s.requests.asked:
+            del s.requests.unconfirmed[number]
+
+
+def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
+    upto = replication.committed(s)
+    by_master = not isinstance(each.request, PolicyRequest)
+    if by_master and same_term(each.at, s.replica.version):
+        if upto > each.at.index:  # the master's next change was the one for this request
+            _pass_on(s, grant)
+        return
+    if not replication.is_committed(s, each.request.name, upto):
+        return
+    if _is_in_ledger(s, each):
+        _pass_on(s, grant)
+    elif by_master:
+        s.requests.asked.answer(grant.request, "failed", (("why", UNSTORED),), s.out)
+
+
+def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
+    row = s.replica.ledger.placements.get(each.request.name)
+    if row is None or each.before is None:
+        return isinstance(each.request, ForgetRequest | PolicyRequest)
+    wish = wishes.of(s, row)
+    anew = row.generation != each.before.generation
+    match each.request:
+        case StartRequest():
+            return row.on and not wishes.ends(s, row)
+        case StopRequest(force=force):
+            return not row.on or (wish is not None and (wish.goal, wish.force) == (Goal.STOP, force))
+        case RestartRequest(force=force):
+            return anew or (wish is not None and (wish.goal, wish.force) == (Goal.RESTART, force))
+        case MoveRequest():
+            return anew or bool(row.to)
+        case ForgetRequest() | PolicyRequest() | CancelRequest():
+            return False
+        case _:
+            assert_never(each.request)
+
+
+def _pass_on(s: OperatorsScope, grant: Granted) -> None:
+    """Give the final answer, or the first one if the operator waits for the result (core/operators/results)."""
+    number = grant.request
+    fields: tuple[tuple[str, str], ...] = (("node", str(grant.where)),)
+    if grant.warning:
+        fields += (("warning", grant.warning),)
+    followed = s.requests.followed.get(number)
+    if followed is None:
+        s.requests.asked.answer(number, "ok", fields if grant.where else (), s.out)
+    elif s.requests.asked.until.pop(number, None) is not None:
+        followed.accepted = True
+        s.out.do(Answer(number, False, "ok", (("stage", "accepted"), *fields)))

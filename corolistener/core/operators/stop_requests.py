@@ -1,0 +1,47 @@
+"""How the master decides `vm stop` and `vm restart`."""
+
+from dataclasses import replace
+
+from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.ledger import member_reports, wishes
+from corolistener.core.membership import presence
+from corolistener.core.model import needs
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.wish import Goal
+from corolistener.core.operators import start_requests
+from corolistener.core.operators.overcommit import Admission
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import storage
+from corolistener.core.protocol import commands
+from corolistener.core.protocol.requests import RestartRequest, StartRequest, StopRequest
+
+
+def stopped(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
+    """Return the row that stops the VM. Beside an older member, only the VM of a lost node gets here."""
+    if _may_run(s, row) and wishes.are_kept(s):
+        return wishes.made(s, row, Goal.STOP, request.force)
+    return replace(wishes.cleared(row), on=False)
+
+
+def _may_run(s: OperatorsScope, row: Placed) -> bool:
+    if state_of(s, row.node) is NodeState.OFF:
+        return False
+    return row.on or member_reports.report_of(s, row.vm.name, row.node) is not None
+
+
+def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission: Admission) -> Placed:
+    """Return the row that restarts the VM. Raises Refusal if it is known that the VM would stay down."""
+    name = row.vm.name
+    node = presence.called(s, row.node)
+    if not wishes.are_kept(s):
+        raise Refusal("refused", "a member with an older version has joined, which cannot restart a VM: upgrade it first")
+    if not _may_run(s, row):
+        return start_requests.decided(s, row, StartRequest(name), admission)
+    if disks := needs.own(row.vm, needs.LAST_DISKS):
+        mend = f"correct the disks with `{commands.virsh('edit', name)}` on {node}"
+        raise Refusal("disks", f"{name} would not start again, because its definition lacks {', '.join(disks)}: {mend}")
+    if any(not each.vm for each in storage.lost(s, row.vm, row.node)):
+        mend = f"`{commands.about_vm('relocate', name)}` restarts it on another node"
+        raise Refusal("no-room", f"{name} would not start again, because its storage has failed on {node}: {mend}")
+    return wishes.made(s, row, Goal.RESTART, request.force)

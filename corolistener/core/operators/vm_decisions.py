@@ -1,0 +1,108 @@
+"""The master's answer to a request about one VM."""
+
+from typing import assert_never
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.membership import presence
+from corolistener.core.model.migration import moves
+from corolistener.core.model.rows import Placed, Rows
+from corolistener.core.operators import move_requests, start_requests, stop_requests, vm_guards
+from corolistener.core.operators.overcommit import Admission
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import inputs, storage
+from corolistener.core.protocol import commands
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.requests import (
+    CancelRequest,
+    ForgetRequest,
+    MoveRequest,
+    PolicyRequest,
+    RestartRequest,
+    StartRequest,
+    StopRequest,
+    VmRequest,
+)
+from corolistener.core.recovery import migration, voluntary
+from corolistener.ids import NodeId, VmName
+
+
+def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission) -> tuple[Rows, NodeId]:
+    """Return the ledger change for a request, and the affected node. Raises Refusal."""
+    row = _changeable(s, request)
+    others: list[Placed] = []
+    match request:
+        case StartRequest():
+            row = start_requests.decided(s, row, request, admission)
+        case MoveRequest(to=to, live=live):
+            row, *others = _moved(s, row, to, live, admission)
+        case StopRequest():
+            row = stop_requests.stopped(s, row, request)
+        case RestartRequest():
+            row = stop_requests.restarted(s, row, request, admission)
+        case CancelRequest():
+            return Rows(placed=(_cancelled(s, row, by),)), row.node
+        case ForgetRequest():
+            return _forgotten(s, row, by), row.node
+        case PolicyRequest():
+            raise AssertionError("only the VM's node writes a policy")
+        case _:
+            assert_never(request)
+    s.planning.retry_now(request.name)  # runs after the checks, because a refused request must not end the VM's back-off
+    return Rows(placed=(row, *others)), row.to or row.node
+
+
+def _changeable(s: OperatorsScope, request: VmRequest) -> Placed:
+    """Return the row of the requested VM. Raises Refusal if the VM is unknown, or if the request must not change it now."""
+    row = s.replica.ledger.placements.get(request.name)
+    if row is None:
+        raise _unknown(s, request.name)
+    if refusal := vm_guards.refusal(s, request, row):
+        raise refusal
+    return row
+
+
+def _unknown(s: OperatorsScope, name: VmName) -> Refusal:
+    for node in s.group.present:
+        report = s.group.peers[node].inventory.by_name.get(name)
+        if report is not None and report.unmanaged:
+            return start_requests.unmanaged(s, name, node, report)
+    return Refusal("unknown-vm", f"no managed vm is named {name}; see `corolistener vm list`")
+
+
+def _forgotten(s: OperatorsScope, row: Placed, by: str) -> Rows:
+    """Return the change that removes a VM from the ledger. Raises Refusal if the VM would be adopted again at once."""
+    for node in s.group.present:
+        report = s.group.peers[node].inventory.instance_of(row.vm)
+        if report is not None and not report.unmanaged:
+            why = f"{row.vm.name} is on {presence.called(s, node)}, and would be adopted again"
+            raise Refusal("runs", f"{why}: `{commands.about_vm('set --manage no', row.vm.name)}` lets it go")
+    s.out.note(NoteCode.VM_FORGOTTEN, vm=row.vm.name, node=row.node, why=f"asked for by {by}" if by else "asked for")
+    return Rows(forgotten=(row.vm.name,))
+
+
+def _moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Admission) -> tuple[Placed, ...]:
+    name = row.vm.name
+    if not row.on:
+        mend = commands.about_vm("start --on NODE", name)
+        raise Refusal("not-running", f"{name} does not run: `{mend}` starts it elsewhere")
+    instance = member_reports.report_of(s, name, row.node)
+    if instance is not None and instance.unmanaged:
+        raise start_requests.unmanaged(s, name, row.node, instance)
+    if live and (why := "its storage hangs" if storage.hangs(s, row) else migration.busy(s, row) or inputs.immovable(s, row)):
+        mend = commands.about_vm("relocate", name)
+        raise Refusal("immovable", f"{name} cannot be migrated: {why}; or `{mend}`, which restarts it")
+    if to == row.node:
+        raise Refusal("there-already", f"{name} is on {presence.called(s, to)} already")
+    return move_requests.moved(s, row, to, live, admission)
+
+
+def _cancelled(s: OperatorsScope, row: Placed, by: str) -> Placed:
+    name = row.vm.name
+    if not row.to:
+        raise Refusal("not-moving", f"{name} is not migrating: it is on {presence.called(s, row.node)}")
+    if not row.live:
+        raise Refusal("not-live", f"{name} is being shut down for a restart elsewhere; only a live migration can be cancelled")
+    if not s.config.vms.migration.watched:
+        raise Refusal("unsupported", f"the migration of {name} cannot be cancelled: this hypervisor cannot abort a migration")
+    return moves.cancel(voluntary.cancelled(s, row), by)

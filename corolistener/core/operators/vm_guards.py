@@ -1,0 +1,108 @@
+"""Which requests about a VM are refused in which state of the VM and of its node (docs/vms.md, "Commands and states").
+
+Every such request passes here before anything changes. What depends on its arguments, such as room on a target, is checked
+where the request is carried out.
+"""
+
+from typing import assert_never
+
+from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.ledger import member_reports, wishes
+from corolistener.core.membership import presence
+from corolistener.core.model.rows import Placed
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.requests import (
+    CancelRequest,
+    ForgetRequest,
+    MoveRequest,
+    PolicyRequest,
+    RestartRequest,
+    StartRequest,
+    StopRequest,
+    VmRequest,
+)
+
+
+def refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
+    """Return why the request is refused, or None. The first match decides."""
+    name = row.vm.name
+    if isinstance(request, CancelRequest):
+        return None
+    if row.frozen and not _works_while_frozen(s, request, row):
+        return Refusal("frozen", f"{name} is frozen: it {row.frozen}")
+    if row.to:
+        way = f"from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
+        return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
+    return _by_node(s, request, row)
+
+
+def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
+    match request:
+        case ForgetRequest() | CancelRequest():
+            return True
+        case StartRequest():
+            return not presence.here(s, row.node) or wishes.ends(s, row)
+        case StopRequest():
+            return row.node in s.group.present and not _has_second_instance(s, row)  # it would stop only the original
+        case PolicyRequest():
+            return row.node in s.group.present
+        case RestartRequest() | MoveRequest():
+            return False
+        case _:
+            assert_never(request)
+
+
+def _has_second_instance(s: OperatorsScope, row: Placed) -> bool:
+    """An older master leaves a stop to the VM's node, so a refusal needs a cluster without older members."""
+    others = (node for node in s.group.present if node != row.node)
+    return wishes.are_kept(s) and any(member_reports.report_of(s, row.vm.name, node) is not None for node in others)
+
+
+def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
+    where = f"{row.vm.name} is on {presence.called(s, row.node)}"
+    state = state_of(s, row.node)
+    match state:
+        case NodeState.MEMBER:
+            return _on_member(s, request, row, where)
+        case NodeState.RESTARTING:
+            return Refusal("busy", f"{where}, whose daemon is restarting; ask again in a moment")
+        case NodeState.HELD | NodeState.PERHAPS_HELD:
+            return _on_held(s, request, row, where)
+        case NodeState.LOST if isinstance(request, ForgetRequest) and row.on:
+            confirm = f"corolistener fence --confirm {presence.argument(s, row.node)}"
+            return Refusal("no-proof", f"{where}, which is lost, and may still run it: if that node is off, run `{confirm}`")
+        case NodeState.LOST | NodeState.OFF:
+            outlook = ": it is started elsewhere after a proof" if row.on else ""
+            return _on_absent(request, row, f"{where}, which is not here{outlook}")
+        case _:
+            assert_never(state)
+
+
+def _on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
+    if isinstance(request, ForgetRequest) and row.on and not member_reports.complete(s, row.node):
+        return Refusal("runs", f"{where}, whose hypervisor does not answer, and may still run it: start libvirt there")
+    return None
+
+
+def _on_held(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
+    fence = f"corolistener fence {presence.argument(s, row.node)}"
+    why = f"{where}, whose VMs may run on without a daemon: repair that daemon, or give the node up with `{fence}`"
+    if row.on and isinstance(request, ForgetRequest):
+        return Refusal("no-proof", why)
+    if row.on and isinstance(request, StopRequest) and not wishes.are_kept(s):
+        return Refusal("node-lost", why)
+    return _on_absent(request, row, why)
+
+
+def _on_absent(request: VmRequest, row: Placed, why: str) -> Refusal | None:
+    """Refuse what needs the node's daemon now. A start or a stop waits in the ledger."""
+    match request:
+        case StartRequest() | StopRequest() | ForgetRequest() | CancelRequest():
+            return None
+        case MoveRequest() | RestartRequest():
+            return Refusal("node-lost", why) if row.on else None
+        case PolicyRequest():
+            return Refusal("node-lost", why)
+        case _:
+            assert_never(request)

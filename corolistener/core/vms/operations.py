@@ -1,0 +1,109 @@
+"""Turns an operation on an instance into an action, and records its outcome."""
+
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.actions import (
+    MarkVm,
+    ResumeVm,
+    ShutDownVm,
+    StartVm,
+    StopVm,
+    SuspendVm,
+    Until,
+)
+from corolistener.core.protocol.events import (
+    Outcome,
+    Result,
+)
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.outbox import Owner
+from corolistener.core.protocol.reasons import Reason
+from corolistener.core.vms import (
+    abandonment,
+    image_locks,
+    orders,
+    pauses,
+    rogues,
+    shutdowns,
+)
+from corolistener.core.vms.abandonment import abandoned
+from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.transfers import begin
+from corolistener.ids import Instant, Ticket, VmName
+
+
+def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> None:
+    ticket, generation = s.out.ticket(Owner.INSTANCES), row.generation if row is not None and not instance.notes else 0
+    instance.begin(ticket, operation, generation)
+    s.instances.begun += 1
+    until = Until(s.group.ring, s.lease.ends or Instant(0))
+    match operation:
+        case Operation.START:
+            s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
+        case Operation.RESUME:
+            s.instances.unresumed.discard(name)
+            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid))
+        case Operation.SUSPEND:
+            instance.unheard = rogues.unheard(s, instance, row)
+            s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
+        case Operation.DESTROY:
+            shutdowns.destroys(s, instance, row, now)
+            s.out.do(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
+        case Operation.MARK:
+            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, pauses.label(instance).value))
+        case Operation.SHUT_DOWN:
+            assert instance.shutdown is not None
+            instance.shutdown.pressed_at = now
+            s.out.do(ShutDownVm(ticket, name, Reason.ORDERED if orders.wish_for(s, row) else Reason.LEAVING, instance.vm.uuid))
+        case Operation.MIGRATE:
+            assert row is not None
+            instance.tried, instance.stuck = (generation, row.to), ""
+            s.out.do(begin.migration(s, ticket, instance, row, until))
+
+
+def _why_destroyed(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, now: Instant) -> Reason:
+    """Return the reason for destroying an instance."""
+    if instance.killed:
+        return Reason.STORAGE
+    if name in s.instances.outdated or (abandoned(s, now) and abandonment.concerns(s, instance.vm)):
+        return Reason.WORTHLESS
+    if row is not None and s.me not in row.holders:
+        return Reason.MOVED
+    return Reason.LEAVING if image_locks.locks(s, name, instance) else Reason.OUTDATED
+
+
+def _why_suspended(s: VmsScope, instance: Instance, row: Placed | None) -> Reason:
+    if instance.rogue or s.mode is Mode.LEAVING:
+        return Reason.ROGUE if instance.rogue else Reason.LEAVING
+    if s.instances.since is not None or s.instances.unadmitted:
+        return s.why_not
+    return Reason.MOVED if row is not None and s.me not in row.holders else Reason.IN_DOUBT
+
+
+DONE = {
+    Operation.START: NoteCode.VM_STARTED,
+    Operation.RESUME: NoteCode.VM_RESUMED,
+    Operation.SUSPEND: NoteCode.VM_SUSPENDED,
+    Operation.DESTROY: NoteCode.VM_STOPPED,
+    Operation.SHUT_DOWN: NoteCode.VM_SHUT_DOWN,
+}
+
+
+def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record the outcome of an operation. Return False if a newer operation has replaced it."""
+    instance = next((instance for instance in s.instances.vms.values() if instance.ticket == ticket), None)
+    if instance is None or instance.operation is None:
+        return False
+    instance.end(outcome, now, s.config.timing)
+    pauses.concluded(instance, outcome)
+    image_locks.excuse(s, instance, outcome, now)
+    s.instances.nudge()  # an instance with an operation in flight is not at rest
+    name, code = instance.vm.name, DONE.get(instance.operation)
+    if outcome.result is Result.DONE:
+        repeated = code is NoteCode.VM_SHUT_DOWN and instance.shutdown is not None and instance.shutdown.presses > 1
+        if code is not None and not repeated:
+            s.out.note(code, vm=name, generation=instance.generation)
+    elif outcome.result is not Result.SUPERSEDED and instance.failures & (instance.failures - 1) == 0:
+        s.out.note(NoteCode.VM_FAILED, vm=name, operation=instance.operation.value, why=outcome.why or outcome.result.value)
+    return True

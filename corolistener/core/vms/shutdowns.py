@@ -1,0 +1,120 @@
+"""How an instance ends for a stop, a restart, a move that is not live, or this node's leave (safety rule 50).
+
+A paused guest is resumed, and its power button is pressed again and again. Its power is cut when it has had
+`[vms] shutdown_timeout_s` without an interruption, or at once if it cannot run.
+"""
+
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.vms import orders, targets
+from corolistener.core.vms.instance import Instance, Operation, Shutdown, Target
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant
+
+
+def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target, sure: bool, now: Instant) -> Target:
+    """Return the target for this pass. `sure`: this node has a lease, is admitted, and the row is committed."""
+    if target is Target.END and instance.state is not None:
+        return _ending(s, instance, row, sure, now)
+    if target is not Target.DESTROY and (sure or target is not Target.KEEP):
+        call_off(s, instance, now)
+    return target
+
+
+def _ending(s: VmsScope, instance: Instance, row: Placed | None, sure: bool, now: Instant) -> Target:
+    """The first match decides."""
+    if _has_never_run(instance):
+        return Target.DESTROY
+    forced = _is_forced(s, row)
+    if not forced and (instance.busy or not s.instances.known):
+        call_off(s, instance, now)  # the guest's time begins when it can be asked
+        return Target.END if instance.busy else Target.KEEP
+    shutdown = _begun(s, instance, now)
+    if forced or instance.rogue or _is_overdue(s, instance, now):
+        return Target.DESTROY
+    if instance.state is VmState.RUNNING:
+        return Target.END
+    if not sure:
+        return Target.KEEP
+    if _may_resume(s, instance, row):
+        return Target.END
+    return Target.KEEP if shutdown.presses else Target.DESTROY
+
+
+def _has_never_run(instance: Instance) -> bool:
+    created = instance.operation is Operation.START and not instance.failures
+    return created and instance.state is VmState.SUSPENDED and instance.pause is Pause.CALL
+
+
+def _is_forced(s: VmsScope, row: Placed | None) -> bool:
+    wish = orders.wish_for(s, row)
+    return wish is not None and wish.force and s.replica.ledger.panic is None
+
+
+def _is_overdue(s: VmsScope, instance: Instance, now: Instant) -> bool:
+    return instance.asked_at is not None and now >= instance.asked_at + s.config.vms.shutdown_ms
+
+
+def _may_resume(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
+    """Return whether the suspended guest can run, and no other node can have run the VM since its pause."""
+    if row is None or row.node != s.me or not row.on or row.frozen or (row.to and row.live):
+        return False
+    if not targets.is_current(instance, row):
+        return False
+    pauses_again = instance.pause is Pause.OTHER and instance.pauses > 0
+    return instance.pause is Pause.USER or (instance.resumable and not pauses_again)
+
+
+def _begun(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:
+    """Start the guest's time, unless it runs already."""
+    if instance.shutdown is None or instance.shutdown.since is None:
+        instance.shutdown = Shutdown(since=now)
+        s.instances.forced.pop(instance.vm.name, None)
+        s.instances.turn += 1
+    return instance.shutdown
+
+
+def call_off(s: VmsScope, instance: Instance, now: Instant) -> None:
+    """Stop the guest's time. A press of the button cannot be taken back, so the guest's end is expected for a while."""
+    shutdown = instance.shutdown
+    if shutdown is None or shutdown.lapsed:
+        return
+    shutdown.since = None
+    if shutdown.pressed_at is None or now >= shutdown.pressed_at + s.config.vms.shutdown_ms:
+        shutdown.lapsed = True
+        s.instances.turn += 1
+
+
+def destroys(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> None:
+    """Report and log it if the destroy that begins now cuts a shutdown short."""
+    name = instance.vm.name
+    if not instance.ending or name in s.instances.forced:
+        return
+    s.instances.forced[name] = 0 if row is None else row.generation
+    if _is_forced(s, row):
+        return
+    if _is_overdue(s, instance, now):
+        why = f"its guest has not shut down within {s.config.vms.shutdown_ms // 1000} s"
+    else:
+        why = "its guest cannot run on to shut down"
+    s.out.note(NoteCode.VM_POWER_CUT, vm=name, why=why)
+
+
+def forget_old(s: VmsScope) -> None:
+    """Forget the cuts for which no command can wait any more. A restart or a move ends in the next generation."""
+    for name, generation in list(s.instances.forced.items()):
+        row = s.replica.ledger.placements.get(name)
+        if row is None or row.generation > generation + 1:
+            del s.instances.forced[name]
+
+
+def due(s: VmsScope, instance: Instance) -> list[Instant]:
+    """Return the times at which the instance must be examined again."""
+    shutdown = instance.shutdown
+    if shutdown is None or shutdown.lapsed or instance.state is None:
+        return []
+    limit_ms = s.config.vms.shutdown_ms
+    if shutdown.since is not None:
+        return [instance.press_at, Instant(shutdown.since + limit_ms)]
+    return [] if shutdown.pressed_at is None else [Instant(shutdown.pressed_at + limit_ms)]

@@ -1,0 +1,180 @@
+"""Stops, starts and restarts on the README's pair (safety rule 50). The machines and the answers are judged."""
+
+import pytest
+
+from corolistener.sim.machine.executions import Ending
+
+from . import test_hold
+
+CLEAN = [Ending.CLEAN]
+CUT = [Ending.CUT]
+
+
+class Site(test_hold.Site):
+    """v2 has this kind of guest, and 20 s to shut down."""
+
+    def __init__(self, guest="ends=6s", nodes=test_hold.PAIR, options=""):
+        super().__init__(nodes, f"{test_hold.README} shutdown-timeout=20s {options}")
+        self.play(f"guest v2 {guest}")
+
+    def play(self, *commands):
+        super().play(*(each.strip() for line in commands for each in line.split(";")))
+
+    def ends(self):
+        return [end.how for end in self.world.vm_world.executions.ends if end.vm == "v2"]
+
+    def answers(self):
+        return [line.partition("at last: ")[2] for line in self.told if "answers at last" in line]
+
+    def order(self, words, limit_s=60):
+        """Return the last answer as soon as it is there."""
+        before = len(self.answers())
+        self.play(f"order {words}")
+        for step in ["1ms"] * 100 + ["500ms"] * 2 * limit_s:
+            if len(self.answers()) > before:
+                return self.answers()[before]
+            self.play(f"advance {step}")
+        raise AssertionError("\n".join(self.told))
+
+    def logged(self, code):
+        return [line for line in self.told if f" {code} " in line]
+
+
+ENDINGS = {"stop v2": set(), "restart v2": {2}, "move v2 n1 cold": {1}}
+
+
+@pytest.mark.parametrize("order", ENDINGS)
+@pytest.mark.parametrize("state", ["guest v2 boots=10s", "vm suspend v2 on n2", "vm sleep v2 on n2"])
+def test_a_guest_that_cannot_hear_the_first_press_shuts_down_cleanly(order, state):
+    site = Site()
+    site.play(state, "advance 1s")
+    answer = site.order(f"n1 {order} wait=60s")
+    assert answer.startswith("ok")
+    assert "forced" not in answer
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, ENDINGS[order])
+
+
+@pytest.mark.parametrize("state", ["guest v2 boots=10s", "vm suspend v2 on n2", "vm sleep v2 on n2"])
+def test_so_it_does_at_the_shutdown_of_its_host(state):
+    site = Site()
+    site.play(state, "order n1 maintenance n1; advance 1s; host-stops n2; advance 20s")
+    assert site.ends() == CLEAN
+
+
+@pytest.mark.parametrize("order", ENDINGS)
+def test_a_cut_of_the_power_is_told(order):
+    site = Site("deaf")
+    site.play(f"order n1 {order} wait=60s; advance 19s")
+    assert site.ends() == []
+    site.play("advance 6s")
+    assert (site.ends(), site.runs_on("v2")) == (CUT, ENDINGS[order])
+    assert "forced" in site.answers()[-1]
+    assert len(site.logged("vm-power-cut")) == 1
+
+
+def test_a_start_during_the_shutdown_waits_for_the_next_boot():
+    site = Site()
+    site.play("order n1 stop v2; advance 1s")
+    assert site.order("n1 start v2 wait=60s") == "ok node=2"
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, {2})
+    assert not site.logged("vm-crashed")
+
+
+@pytest.mark.parametrize("rescue", ["order n1 start v2", "order n1 policy v2 manage=no"])
+def test_a_stop_that_is_called_off_leaves_nothing_behind(rescue):
+    site = Site("deaf")
+    site.play("order n1 stop v2; advance 1s", rescue, "advance 25s; order n2 policy v2 manage=yes; advance 5s")
+    site.play("daemon-kill n2; daemon-start n2; advance 8s")
+    site.assert_unharmed()
+    site.play("vm stop v2; advance 5s")
+    assert not site.runs_on("v2")
+
+
+@pytest.mark.parametrize(
+    "interruption",
+    [
+        "order n1 start v2; advance 1s; order n1 stop v2",
+        "panic n1; advance 30s; recover n1",
+        "sigstop n2; advance 30s; sigcont n2",
+    ],
+)
+def test_a_guest_gets_its_whole_time_after_an_interruption(interruption):
+    site = Site("deaf")
+    site.play("order n1 stop v2; advance 15s", interruption, "advance 15s")
+    assert site.ends() == []
+    site.play("advance 15s")
+    assert site.ends() == CUT
+
+
+@pytest.mark.parametrize("fault", ["daemon-kill n2; daemon-start n2", "kill n2", "kill n1"])
+def test_an_answered_stop_outlives_a_fault(fault):
+    site = Site("deaf")
+    assert site.order("n1 stop v2") == "ok node=2"
+    assert all(machine.memory.ledger.wished for machine in site.world.machines.values())
+    site.play(fault, "advance 60s")
+    assert not site.runs_on("v2")
+    assert len(site.ends()) == 1
+
+
+def test_a_stopping_vm_does_not_start_elsewhere():
+    site = Site()
+    site.order("n1 stop v2")
+    assert "still shutting down" in site.order("n1 start v2 n1")
+
+
+def test_a_drain_waits_for_a_stop():
+    site = Site()
+    site.order("n1 stop v2")
+    assert site.order("n1 maintenance n2 drain wait=60s") == "ok node=2"
+    site.play("advance 5s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
+
+
+def test_a_later_start_by_hand_wins():
+    site = Site()
+    site.play("order n1 stop v2; advance 1s; panic n1; advance 10s; hooked-start v2 n2; advance 3s; recover n1; advance 30s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, {2})
+
+
+def test_a_start_wakes_a_guest():
+    site = Site()
+    site.play("vm sleep v2 on n2; advance 1s")
+    assert site.order("n1 start v2 wait=10s") == "ok node=2"
+    assert not site.world.vm_world.nodes[2].hypervisor.instances["v2"].asleep
+
+
+@pytest.mark.parametrize(("order", "ends"), [("stop", CLEAN), ("start", [])])
+def test_a_command_for_a_held_node_waits_for_its_daemon(order, ends):
+    site = Site()
+    site.play("daemon-kill n2; advance 30s")
+    assert "pending" in site.order(f"n1 {order} v2 wait=3s")
+    site.play("daemon-start n2; advance 20s")
+    assert site.ends() == ends
+    assert bool(site.runs_on("v2")) == (order == "start")
+
+
+@pytest.mark.parametrize("fault", ["daemon-kill n2; advance 30s", "daemon-kill n2; advance 30s; cut n2; advance 5s"])
+def test_a_vm_that_may_run_is_not_forgotten(fault):
+    site = Site(nodes=test_hold.THREE)
+    site.play(fault)
+    assert site.order("n1 forget v2").startswith("no-proof")
+
+
+def test_beside_an_older_member_the_node_keeps_the_stop():
+    site = Site()
+    site.play("install 7 n1; advance 10s")
+    assert site.order("n2 restart v2").startswith("refused")
+    assert site.order("n2 stop v2 wait=30s") == "ok node=2"
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
+
+
+def test_a_stop_goes_on_when_an_older_member_joins():
+    site = Site("ends=12s")
+    site.play("order n1 stop v2; advance 1s; install 7 n1; advance 30s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
+
+
+def test_a_wish_does_not_outlast_an_older_master():
+    site = Site("deaf")
+    site.play("order n1 stop v2; advance 1s; install 7 n1 n2; advance 10s; install 8 n1 n2; advance 40s")
+    assert (site.ends(), site.runs_on("v2")) == ([], {2})
