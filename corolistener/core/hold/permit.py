@@ -96,6 +96,8 @@ def _allowed(s: MastershipScope, voters: Voters) -> bool:
         return False
     if s.group.has_older(HOLD_SINCE):
         return False  # an older master would not wait
+    if s.replica.overruled:
+        return False  # the named nodes may be a quorum, and only a daemon tells them of the recovery
     if s.drill.node == s.me or s.isolation.active:
         return False  # this node may need its reset
     if s.disk.promise.since is not None:
