@@ -45,7 +45,7 @@ class Committed(TypedDict):
 class Followed(Committed):
     """The answer to `disarm`."""
 
-    late: Annotated[list[int], "Ids of the members that have not followed the change within 10 s."]
+    late: Annotated[list[int], "Ids of the members that have not followed within 10 s. For `disarm`, also held nodes."]
 
 
 class Differing(TypedDict):

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator
 
 from corolistener.answers.changes import Armed, Followed
 from corolistener.answers.status import Status
-from corolistener.text import render, vm_text
+from corolistener.text import hold_text, render, vm_text
 
 FINDINGS = {
     "elsewhere": "is on a node where it does not belong: destroy that instance, or see `corolistener why vm NAME`",
@@ -39,6 +39,9 @@ def disarmed(answer: Followed, before: Status, after: Status) -> Iterator[str]:
         yield f"not a member: {_called(absent, after)}; a node stands down when it joins"
     if fed := [node["id"] for node in after["nodes"] if node.get("disarmed") == "fed"]:
         yield f"warning: on {_called(fed, after)}, {render.DISARMED['fed']}"
+    if held := [node for node in hold_text.held(after) if node in answer["late"]]:
+        yield f"held: {_called(held, after)}; work on the network would reset a held host; {hold_text.REPAIR}"
+        yield "the members stay disarmed until `corolistener arm`"
     again = "do not begin the work; repeat the command to wait again"
     if not answer["in_force"]:
         yield f"NOT disarmed yet: a majority has not stored the request; {again}"
@@ -68,7 +71,11 @@ def compared(answer: Armed, status: Status) -> Iterator[str]:
     if more := answer["differing"] - len(rows):
         yield f"and {more} more: see `corolistener vm list`"
     for each in answer["absent"]:
-        yield f"{_called([each['node']], status)} is absent: {render.word(ABSENT, each['proof'])}"
+        name = _called([each["node"]], status)
+        if each["node"] in hold_text.held(status):
+            yield f"{name} {hold_text.HELD}; {hold_text.REPAIR}"
+        else:
+            yield f"{name} is absent: {render.word(ABSENT, each['proof'])}"
     yield f"VMs that are as the ledger says: {answer['agreeing']}; differences: {answer['differing']}"
 
 

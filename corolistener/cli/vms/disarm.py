@@ -18,7 +18,7 @@ def arguments(parser: Parser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Disarm the cluster. Return 0 if all members have stood down, else 1. Raises RequestRefused."""
+    """Disarm the cluster. Return 0 if all members and held nodes have stood down, else 1. Raises RequestRefused."""
     with session.admin(args.config) as daemon:
         session.tell_panic(before := daemon.status())
         answer: Followed = daemon.request("disarm", {"reason": args.reason})

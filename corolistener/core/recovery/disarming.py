@@ -4,6 +4,9 @@ The node's promises end only after the ledger has committed that no node may rel
 announces them.
 """
 
+from typing import assert_never
+
+from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import adopted, replication
 from corolistener.core.membership import admission
 from corolistener.core.model import arming
@@ -70,14 +73,41 @@ def _announce(s: RecoveryScope, notice: Notice | None) -> None:
 def missing(s: RecoveryScope) -> tuple[Known, ...]:
     """Return the rows with which `arm` rules out a timeout about each absent node, whatever that node has announced."""
     ledger = s.replica.ledger
-    absent = (row for node, row in sorted(ledger.known.items()) if node not in s.group.present and not ledger.proven(node))
+    absent = (row for node, row in sorted(ledger.known.items()) if _is_missing(s, node) and not ledger.proven(node))
     return tuple(arming.with_notice(row, Notice(arming.MISSING)) for row in absent if arming.notice_of(row) is None)
 
 
+def _is_missing(s: RecoveryScope, node: NodeId) -> bool:
+    """A held node without a notice has never stood down, and its timeouts have not begun. `fence` needs its watchdog."""
+    match state := state_of(s, node):
+        case NodeState.MEMBER | NodeState.HELD | NodeState.OFF:
+            return False
+        case NodeState.RESTARTING | NodeState.PERHAPS_HELD | NodeState.LOST:
+            return True
+        case _:
+            assert_never(state)
+
+
 def awaited(s: RecoveryScope, armed: bool) -> list[NodeId]:
-    """Return the members that have not confirmed that they are armed, or that their next daemon would stay disarmed."""
-    replica, members = s.replica, sorted({*s.group.peers, *s.group.pending})
-    rows, panic = replica.ledger.known, replica.ledger.panic
+    """Return the nodes that keep `arm` or `disarm` from succeeding."""
+    members = {*s.group.peers, *s.group.pending}
     if armed:
-        return [node for node in members if arming.notice_of(rows.get(node)) is not None]
-    return [node for node in members if not (arming.stood_down(rows.get(node), panic) and adopted.has_term(s, node))]
+        return [node for node in sorted(members) if arming.notice_of(s.replica.ledger.known.get(node)) is not None]
+    return [node for node in sorted(members.union(s.group.ring_nodes)) if _is_at_risk(s, node)]
+
+
+def _is_at_risk(s: RecoveryScope, node: NodeId) -> bool:
+    """Return whether work on the network could still stop VMs that run on a node, now or under its next daemon."""
+    row = s.replica.ledger.known.get(node)
+    down = arming.stood_down(row, s.replica.ledger.panic)
+    match state := state_of(s, node):
+        case NodeState.MEMBER | NodeState.RESTARTING:
+            return not (down and adopted.has_term(s, node))
+        case NodeState.HELD | NodeState.PERHAPS_HELD:
+            notice = arming.notice_of(row)
+            fed_by_keeper = notice is not None and notice.step == arming.FED
+            return not down or fed_by_keeper
+        case NodeState.LOST | NodeState.OFF:
+            return False
+        case _:
+            assert_never(state)

@@ -15,6 +15,7 @@ from corolistener.diagnosis.problems import counts, problems
 from corolistener.diagnosis.vms import level_of_vm
 from corolistener.sim.runs.script import Teller
 from corolistener.sim.world.holds import HUNG
+from corolistener.text import arming_text
 from corolistener.wire.notices import NO_QUORUM, Job
 
 PAIR = "nodes 2 device=1 disk arbiter lease_ms=7130"
@@ -93,3 +94,11 @@ def test_only_a_hold_that_stays_unconfirmed_is_a_warning():
     teller.w.machines[1].hung.discard(HUNG)
     teller.play(["advance 5s"])
     assert seen(teller)["hold"] == "ready"
+
+
+def test_disarm_and_arm_name_the_held_node():
+    answers = seen(cluster("nodes 3", "daemon-kill n2", "advance 20s"))
+    lines = list(arming_text.disarmed({"in_force": True, "late": [2]}, answers, answers))
+    assert lines[0].startswith("held: n2; work on the network would reset")
+    compared = {"found": [], "differing": 0, "agreeing": 0, "absent": [{"node": 2, "proof": "operator"}]}
+    assert next(arming_text.compared(compared, answers)).startswith("n2 is held")
