@@ -42,7 +42,7 @@ from corolistener.core.model.rows import Rows
 from corolistener.core.operators import grants, ledger_requests, results, vm_requests
 from corolistener.core.recovery import disarming, migration, relocation, voluntary
 from corolistener.core.state import State
-from corolistener.core.status import reminders, tolerance
+from corolistener.core.status import forecast, reminders, tolerance
 from corolistener.core.vms import activation, departure, image_locks, inventory, outages, poison, reconciler, self_fencing
 from corolistener.core.vms.belongings import custody, fetching, leftovers, receipts, standing
 from corolistener.core.vms.isolation import nfs_locks, stages, timeouts
@@ -257,7 +257,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
     """Evict members, correct votequorum, and stop or start corosync. This step runs last, because these actions change
     the ring on which all other steps based their decisions."""
     eviction.end(s, now)
-    hold_ending.proceed(s, now)
+    hold_ending.proceed(s, partial(forecast.against_reset, s), now)
     recount.reconcile(s, now)
     connectivity.reconcile(s, now)
     return *eviction.deadline(s), *recount.deadline(s), *connectivity.deadline(s)

@@ -21,7 +21,10 @@ def run(args: argparse.Namespace) -> int:
     reached.
     """
     names = session.node_names(args.config)
-    for node in session.node_ids(args.config, args.nodes):
+    nodes = list(session.node_ids(args.config, args.nodes))
+    with session.reader(args.config) as daemon:
+        session.warn_of_resets(daemon, nodes)
+    for node in nodes:
         session.request(args.config, "kill", {"node": node, "reason": args.reason, "forced": args.force})
         print(f"{vm_text.called(names, node)} is removed from the ring", flush=True)
     return 0

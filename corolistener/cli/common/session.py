@@ -92,6 +92,9 @@ def change(config: str | None, verb: str, args: dict[str, Any]) -> Changed:
     _tell_votes(config, answer, files)
     if files and (waiting := restart.changed(*files)):
         complain(restart.advice(waiting))
+        with contextlib.suppress(ClientError, RequestRefused), reader(config) as daemon:
+            if hold_text.held(daemon.status()):
+                complain(f"warning: repair all daemons first: {hold_text.DANGER}")
     if files and rekey.changes_crypto(*files):
         complain(rekey.ADVICE)
     return answer
@@ -163,6 +166,26 @@ def tell_panic(status: Status) -> None:
         complain(render.panic(status["panic"]))
     for node in hold_text.held(status):
         complain(f"{vm_text.names_of(status['nodes'])[node]} {hold_text.HELD}; {hold_text.REPAIR}")
+
+
+def warn_of_resets(daemon: Client, nodes: list[int]) -> None:
+    """Print which held hosts would be reset if these nodes left the ring. Raises ClientError."""
+    status = daemon.status()
+    held = hold_text.held(status)
+    if not held:
+        return
+    try:
+        gaps = plan(daemon, lose=nodes)["gaps"]
+    except RequestRefused:  # too few daemons work
+        complain(f"warning: {hold_text.DANGER}: repair the daemon first")
+        return
+    endangered = [node for gap in gaps if gap["why"] == "hold-ends" for node in gap["nodes"]]
+    names = vm_text.names_of(status["nodes"])
+    gone = vm_text.enumerated([vm_text.called(names, node) for node in nodes])
+    for node in held:
+        if node in nodes or node in endangered:
+            danger = f"the end of corosync on {gone} would reset the held {names[node]}"
+            complain(f"warning: {danger}, and stop the VMs there: repair the daemon first")
 
 
 def head_listing(config: str | None) -> None:

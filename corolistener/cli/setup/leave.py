@@ -69,6 +69,7 @@ def run(args: argparse.Namespace) -> int:
     with session.reader(args.config) as daemon:
         status = daemon.status()
         me = NodeId(status["node"]["id"])
+        session.warn_of_resets(daemon, [me])
         if not args.force and (why := objection(daemon, status)):
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]

@@ -18,7 +18,7 @@ from corolistener.effects.keys.rotation import AGAIN, KEYFILE, ring_key
 from corolistener.effects.peer.pull import Pull, compare
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import RequestRefused
-from corolistener.text import vm_text
+from corolistener.text import hold_text, vm_text
 from corolistener.wire.pull import Rotation, Step
 
 MARGIN_S = 2.0
@@ -73,10 +73,13 @@ def _require_usual_place(document: Document) -> None:
 def _require_all(args: argparse.Namespace) -> None:
     """Raise RequestRefused unless all nodes are members. A node that missed the new key could never rejoin."""
     with session.reader(args.config) as daemon:
-        nodes = daemon.status()["nodes"]
+        status = daemon.status()
+    nodes = status["nodes"]
     if absent := [node["id"] for node in nodes if not node["member"]]:
         names = vm_text.names_of(nodes)
         mend = f"`systemctl restart corosync` there, or `corolistener node remove {commands.node_word(absent[0], names)}`"
+        if absent[0] in hold_text.held(status):
+            mend = hold_text.REPAIR
         raise RequestRefused("absent", f"{names[absent[0]]} is not a member, and a new key would lock it out: {mend}")
 
 

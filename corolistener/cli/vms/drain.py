@@ -29,6 +29,7 @@ def run(args: argparse.Namespace) -> int:
     with session.reader(args.config) as daemon:
         if args.dry_run:
             session.tell_panic(daemon.status())
+            session.warn_of_resets(daemon, [node])
             planned = dry_runs.drain(args.config, daemon, node)
             print_lines(vm_text.plan(planned, names, f"if {name} were drained"))
             for vm in session.vms(daemon, node=node)["vms"]:

@@ -21,6 +21,7 @@ def proceed(s: FencingScope, now: Instant) -> None:
     """Cancel the agents whose reason has ended. On the master, fence lost nodes unless the cluster is in a panic, or
     the proof could not be committed."""
     cancel_needless(s, now)
+    _drop_overtaken(s)
     if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
     elif (sync.halves(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
@@ -29,6 +30,17 @@ def proceed(s: FencingScope, now: Instant) -> None:
         return
     elif s.replica.ledger.panic is None and not settings_row.outdated(s):
         fence_lost(s, now)
+
+
+def _drop_overtaken(s: FencingScope) -> None:
+    """Drop the requests that have had no effect before a panic or another master. They would strike long afterwards."""
+    if s.replica.ledger.panic is None and s.elected.master in (None, s.me):
+        return
+    for node in sorted(s.fencing.requested):
+        attempt = s.fencing.attempts.get(node)
+        switched_off = attempt is not None and attempt.done_at is not None
+        if not (switched_off or in_flight(s, node) or proofs.has_evidence(s, node)):
+            s.fencing.withdraw(node)
 
 
 def _too_few(s: FencingScope) -> bool:

@@ -53,14 +53,15 @@ class ForeignHold:
     - `lease_ms`: how long a renewal lasts there.
     - `since`: the last moment at which it may have been renewed. That moves on while the hold is `renewable`.
     - `in_ring`: the node is in this ring, and no older daemon keeps it from renewing.
-    - `stalls_since`, `evict_at`: since when a move waits for the node, and when it may be evicted (core/fencing/hold_ending).
+    - `judge_at`: when to ask whether the hold must end for a move that waits (core/fencing/hold_ending).
+    - `evict_at`: when the node may be evicted.
     """
 
     lease_ms: int
     since: Instant
     in_ring: bool = False
     lapsed: bool = False
-    stalls_since: Instant | None = None
+    judge_at: Instant | None = None
     evict_at: Instant = Instant(0)
 
     @property
@@ -98,6 +99,10 @@ class Fencing:
     """True if the members must learn of the outage, and this node has sent no Hello since."""
     requested: set[NodeId] = field(default_factory=set)
     """The lost nodes that an operator has asked to fence."""
+    given_up: set[NodeId] = field(default_factory=set)
+    """The nodes in `requested` for which no operator has asked: their hold ends for a move."""
+    with_unmanaged: set[NodeId] = field(default_factory=set)
+    """The nodes whose last inventory had unmanaged VMs."""
     cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
     spared_until: dict[NodeId, Instant] = field(default_factory=dict)
@@ -136,8 +141,14 @@ class Fencing:
     def request(self, node: NodeId) -> None:
         """Record an operator's request to fence this lost node."""
         self.requested.add(node)
+        self.given_up.discard(node)
         if node in self.attempts:
             self.attempts[node].ordered = True
+
+    def withdraw(self, node: NodeId) -> None:
+        """Drop the request to fence this node. An agent that runs is not stopped."""
+        self.requested.discard(node)
+        self.given_up.discard(node)
 
     def spare(self, nodes: Iterable[NodeId], until: Instant) -> None:
         """Delay the fencing of these nodes, in case they are lost before `until`."""
@@ -159,7 +170,7 @@ class Fencing:
         self.grace_until.pop(node, None)
         self.evidence.pop(node, None)
         self.tokens.pop(node, None)
-        self.requested.discard(node)
+        self.withdraw(node)
         if node in self.futile:
             self.futile.remove(node)
             del self.spared_until[node]

@@ -4,58 +4,111 @@ A fence agent switches the node off. Without a working agent, the master evicts 
 hold, and the watchdog resets the node.
 """
 
+from collections.abc import Callable
+from typing import assert_never
+
 from corolistener.core.fencing import holds, proofs, schedule, side
+from corolistener.core.fencing.evidence import ForeignHold
+from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import member_reports
+from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import KillNode, Until
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.ids import Instant, NodeId
+from corolistener.ids import Instant, NodeId, VmName
 
 MOVE_MS = 60_000
 """How long a VM in a move may wait for the daemon of a held node."""
+JUDGE_AGAIN_MS = 5000
 EVICT_AGAIN_MS = 30_000
+Objection = Callable[[NodeId, list[Placed]], str]
+"""Returns why the loss of a node would leave one of these VMs down, or stop other VMs; '' if it would not."""
 
 
-def proceed(s: FencingScope, now: Instant) -> None:
+def proceed(s: FencingScope, objection: Objection, now: Instant) -> None:
     """End the holds that must end. Each report of the keeper causes a pass meanwhile."""
+    _remember_unmanaged(s)
     if not s.role.acting or s.replica.ledger.panic is not None or s.lease.ends is None:
         return
     for node in holds.held(s, now):
         hold = s.fencing.holds.get(node)
         if hold is None:
             continue
-        stalled = [row.vm.name for row in s.replica.ledger.on(node) if _stands_still(s, row, node)]
-        if not stalled:
-            hold.stalls_since = None
-        elif hold.stalls_since is None:
-            hold.stalls_since = now
-        elif now >= hold.stalls_since + MOVE_MS and node not in s.fencing.requested and can_end(s, node):
-            s.out.note(NoteCode.HOLD_GIVEN_UP, node=node, vms=",".join(stalled))
-            s.fencing.request(node)
+        if node not in s.fencing.requested or node in s.fencing.given_up:
+            _judge(s, node, hold, objection, now)
         if may_evict(s, node) and now >= hold.evict_at:
             hold.evict_at = Instant(now + EVICT_AGAIN_MS)
             s.out.note(NoteCode.HOLD_EVICTED, node=node)
             s.out.do(KillNode(s.out.ticket(), node, Until(s.group.ring, s.lease.ends)))
 
 
+def _remember_unmanaged(s: FencingScope) -> None:
+    for node, peer in s.group.peers.items():
+        if peer.inventory.unprotected:
+            s.fencing.with_unmanaged.add(node)
+        elif peer.inventory.complete:
+            s.fencing.with_unmanaged.discard(node)
+
+
+def _judge(s: FencingScope, node: NodeId, hold: ForeignHold, objection: Objection, now: Instant) -> None:
+    """Give a held node up if that lets a VM run, and leaves none down. The reason may end while an agent is retried."""
+    rows = [row for row in s.replica.ledger.on(node) if row.on]
+    stalled = [row.vm.name for row in rows if _stands_still(s, row, node)]
+    if not stalled:
+        hold.judge_at = None
+        s.fencing.withdraw(node)
+        return
+    if hold.judge_at is None:
+        hold.judge_at = Instant(now + MOVE_MS)
+    if now < hold.judge_at and node not in s.fencing.requested:
+        return
+    hold.judge_at = Instant(now + JUDGE_AGAIN_MS)
+    stopped = [row for row in rows if row.node == node or row.vm.name in stalled]
+    _decide(s, node, stalled, objection(node, stopped))
+
+
+def _decide(s: FencingScope, node: NodeId, stalled: list[VmName], objection: str) -> None:
+    if objection:
+        s.fencing.withdraw(node)
+        why = f"it waits for the daemon of {presence.called(s, node)}; that host is not reset, because {objection}"
+        for name in stalled:
+            s.tell(f"vm-{name}", NoteCode.VM_NOT_MOVED, vm=name, why=why)
+    elif node not in s.fencing.requested and can_end(s, node):
+        s.out.note(NoteCode.HOLD_GIVEN_UP, node=node, vms=",".join(stalled))
+        s.fencing.request(node)
+        s.fencing.given_up.add(node)
+
+
 def _stands_still(s: FencingScope, row: Placed, held: NodeId) -> bool:
-    """Return whether a VM that moves from or to a held node may run nowhere, or keeps its source from shutting down."""
-    if not row.to or not row.on or row.frozen:
+    """Return whether a moving VM needs the end of this hold to run, and needs nothing else."""
+    if not row.to or row.frozen:
         return False
-    other = row.to if row.node == held else row.node
-    if other not in s.group.peers:
+    if row.node == held:
+        report = member_reports.report_of(s, row.vm.name, row.to)
+        return row.live and report is not None and report.state is VmState.SUSPENDED  # or it may run on the source
+    match state := state_of(s, row.node):
+        case NodeState.MEMBER:
+            return _stops_on_source(s, row)
+        case NodeState.OFF:
+            return True
+        case NodeState.RESTARTING | NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST:
+            return False
+        case _:
+            assert_never(state)
+
+
+def _stops_on_source(s: FencingScope, row: Placed) -> bool:
+    """Return whether a moving VM no longer runs on its source, or that node shuts down."""
+    maintenance = s.replica.ledger.maintenance.get(row.node)
+    if maintenance is not None and maintenance.incarnation:
         return True
-    maintenance = s.replica.ledger.maintenance.get(other)
-    if other == row.node and maintenance is not None and maintenance.incarnation:
-        return True
-    report = member_reports.report_of(s, row.vm.name, other)
-    state = None if report is None else report.state
-    if row.live and row.node == held:
-        return state is VmState.SUSPENDED  # until it has arrived, it runs on the source
-    return state is not VmState.RUNNING
+    if not member_reports.complete(s, row.node):
+        return False
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    return report is None or report.state is not VmState.RUNNING
 
 
 def can_end(s: FencingScope, node: NodeId) -> bool:

@@ -1,8 +1,12 @@
 """What operators are told about holds (safety rule 49)."""
 
+from collections.abc import Collection
+from typing import assert_never
+
 from corolistener.answers.status import Status
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model.hold.records import Voters
 from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.ids import Instant, NodeId
 
@@ -12,7 +16,33 @@ UNCONFIRMED_MS = 60_000
 
 def held_nodes(s: MastershipScope) -> frozenset[NodeId]:
     """Return the nodes that views show as held."""
-    return frozenset(node for node in s.group.ring_nodes if state_of(s, node) is NodeState.HELD)
+    return frozenset(node for node in s.group.ring_nodes if _is_shown_held(state_of(s, node)))
+
+
+def _is_shown_held(state: NodeState) -> bool:
+    match state:
+        case NodeState.HELD:
+            return True
+        case NodeState.MEMBER | NodeState.RESTARTING | NodeState.PERHAPS_HELD | NodeState.LOST | NodeState.OFF:
+            return False
+        case _:
+            assert_never(state)
+
+
+def endangered(s: MastershipScope, lost: Collection[NodeId]) -> frozenset[NodeId]:
+    """Return the other held nodes, if too few keepers would confirm their holds without the nodes `lost`.
+
+    A held node's permit knows of no vote that was handed back since its daemon ended.
+    """
+    if s.hold.permit is None:
+        return frozenset()
+    rest = set(s.group.ring_nodes).difference(lost)
+    current = s.hold.permit.voters
+    former = Voters(current.wholes)
+    loses_majority = former.satisfied_by(s.group.ring_nodes) and not former.satisfied_by(rest)
+    if current.satisfied_by(rest) and not loses_majority:
+        return frozenset()
+    return held_nodes(s).difference(lost)
 
 
 def describe(s: MastershipScope, status: Status, now: Instant) -> None:

@@ -1,6 +1,9 @@
 """The master's answer to `fence`."""
 
+from typing import assert_never
+
 from corolistener.core.fencing import drill_results, hold_ending, holds
+from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import EMPTY, Rows
 from corolistener.core.operators.pending import Refusal
@@ -11,7 +14,7 @@ from corolistener.ids import Instant, NodeId
 
 def decided(s: OperatorsScope, node: NodeId) -> Rows:
     """Begin to fence a node that is not a member. Raises Refusal."""
-    held = holds.may_go_on(s, node) and not presence.here(s, node)
+    held = _may_hold(s, node)
     if held and hold_ending.can_end(s, node):
         s.fencing.request(node)
         return EMPTY
@@ -30,3 +33,13 @@ def decided(s: OperatorsScope, node: NodeId) -> Rows:
     if (attempt := s.fencing.attempts.get(node)) is not None:
         attempt.retry_at = Instant(0)
     return EMPTY
+
+
+def _may_hold(s: OperatorsScope, node: NodeId) -> bool:
+    match state := state_of(s, node):
+        case NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.OFF:
+            return holds.may_go_on(s, node)
+        case NodeState.MEMBER | NodeState.RESTARTING | NodeState.LOST:
+            return False
+        case _:
+            assert_never(state)

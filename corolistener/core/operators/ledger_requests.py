@@ -9,6 +9,7 @@ from typing import assert_never
 
 from corolistener.core.fencing import alone, proofs, schedule, side, side_text
 from corolistener.core.fencing.kinds import ByOperator
+from corolistener.core.hold.shown import held_nodes
 from corolistener.core.ledger import replication, sync, witnesses
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
@@ -86,6 +87,9 @@ def _against_arming(s: OperatorsScope, alarm: Alarm, now: Instant) -> str:
 def _against_confirming(s: OperatorsScope, node: NodeId) -> str:
     if ByOperator.kind not in s.config.vms.proofs:
         return "a confirmation is not accepted as a proof: add 'operator' to [fencing] proofs on every node"
+    if node in held_nodes(s):
+        mend = f"repair its daemon, or `corolistener fence {presence.argument(s, node)}` gives them up"
+        return f"{presence.called(s, node)} is held, and its VMs run: {mend}"
     if presence.here(s, node) or node in s.group.ring_nodes:
         return f"{presence.called(s, node)} is here: only a node that is gone can be confirmed"
     if node not in s.replica.ledger.known and node not in s.holders.unattended:

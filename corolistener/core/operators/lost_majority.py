@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from corolistener.core.fencing import proofs
 from corolistener.core.fencing.kinds import ByOperator
+from corolistener.core.hold.shown import held_nodes
 from corolistener.core.ledger import replication, witnesses
 from corolistener.core.membership import cluster_identity, presence
 from corolistener.core.model.levels import ALONE_SINCE
@@ -91,6 +92,8 @@ def _misnamed(s: OperatorsScope, nodes: Collection[NodeId], alive: Collection[No
             return f"there is no node {node}; there are {presence.listed(s, _every(s))}"
         if presence.here(s, node):
             return f"{name} is a member: name only the nodes that are gone"
+        if node in held_nodes(s):
+            return f"{name} is not off: it is held, and its VMs run; repair the daemon, do not reboot"
         if sign := _sign_of_life(s, node, alive, now):
             return f"{name} is not off: {sign}; bring it back into the cluster, or switch it off"
     return ""

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from corolistener.core.hold.shown import endangered
 from corolistener.core.membership import presence
 from corolistener.core.model.later import Later
 from corolistener.core.model.levels import VOLUNTARY_SINCE
@@ -30,6 +31,9 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     if request.leaving and found is not None and not found.incarnation:
         return _leaves(s, found, incarnation, request.drain)
     admission.maintenance(request)
+    if held := endangered(s, {node}):
+        danger = f"a shutdown of {presence.called(s, node)} would reset the held {presence.listed(s, held)}"
+        admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)

@@ -1,5 +1,8 @@
 """The results of `balance`, `maintenance` and `drain` (core/operators/results)."""
 
+from typing import assert_never
+
+from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
@@ -48,9 +51,17 @@ def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) 
         return f"the maintenance of {name} was changed by another request, or {UNSTORED}"
     if not request.drain:
         return Done(node)
-    if not presence.here(s, node):
-        return f"{name} is no longer a member"
-    return _drained(s, each, node)
+    cancel = f"`corolistener maintenance {presence.argument(s, node)} off`"
+    match state := state_of(s, node):
+        case NodeState.MEMBER | NodeState.RESTARTING:
+            return _drained(s, each, node)
+        case NodeState.HELD | NodeState.PERHAPS_HELD:
+            why = f"{name} has no working daemon, and VMs may still run there: repair the daemon, do not reboot"
+            return f"{why}; the drain then continues, unless {cancel} ends it"
+        case NodeState.LOST | NodeState.OFF:
+            return f"{name} is no longer a member; it stays in maintenance until {cancel}"
+        case _:
+            assert_never(state)
 
 
 def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:

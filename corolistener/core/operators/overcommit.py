@@ -51,6 +51,10 @@ class Admission:
             closed = Maintenance(request.node, request.drain, "", "")
             self._check(Rows(maintenance=(closed,)), f"{presence.called(self._s, request.node)} is not put into maintenance")
 
+    def warn(self, why: str) -> None:
+        """Add a warning to the grant."""
+        self.warning = "; ".join(filter(None, (why, self.warning)))
+
     def _check(self, change: Rows, refused: str) -> None:
         self._object(self._judge(change), refused)
 

@@ -1,5 +1,6 @@
 """The gate of all voluntary moves: whether the cluster is calm, and has been so for the hold-off (safety rule 37)."""
 
+from corolistener.core.hold.shown import held_nodes
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import NodesLost
@@ -57,7 +58,14 @@ def obstacle(s: RecoveryScope) -> str:
             return f"a storage has failed on {presence.called(s, node)}"
     if ledger.moving:
         return f"{min(ledger.moving)} is moving"
+    return _vm_down(s)
+
+
+def _vm_down(s: RecoveryScope) -> str:
+    ledger = s.replica.ledger
     down = min((name for name, row in ledger.placements.items() if row.on and _awaited(s, row)), default=None)
+    if down is not None and (node := ledger.placements[down].node) in held_nodes(s):
+        return f"{presence.called(s, node)} has no working daemon"
     return f"{down} should run, and does not" if down is not None else ""
 
 

@@ -7,8 +7,10 @@ master, a daemon restart, and a migration that fails half-way on either side. Ru
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import assert_never
 
 from corolistener.core.fencing import proofs, schedule
+from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
@@ -273,7 +275,16 @@ def _failovers(s: RecoveryScope) -> dict[NodeId, Instant]:
 
 
 def _given_up_at(s: RecoveryScope, lost: NodeId) -> Instant:
-    return Instant((schedule.due(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
+    """No proof comes about a held node. Its time is in the past, so that `due` wakes a drain that has begun to wait."""
+    match state := state_of(s, lost):
+        case NodeState.HELD if lost not in s.fencing.requested:
+            return s.fencing.gone[lost]
+        case NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST:
+            return Instant((schedule.due(s, lost) or s.fencing.gone[lost]) + FAILOVER_FIRST_MS)
+        case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
+            return s.fencing.gone[lost]
+        case _:
+            assert_never(state)
 
 
 def free_slots(s: RecoveryScope, leaving: list[Placed]) -> int:

@@ -12,7 +12,7 @@ from corolistener.answers.status import Database
 from corolistener.answers.vms import Gap, Loss
 from corolistener.core.disk import arbiter
 from corolistener.core.fencing import proofs, side
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.shown import endangered
 from corolistener.core.ledger import replication, state_disk, sync
 from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
@@ -290,11 +290,8 @@ def finding_gaps(s: StatusScope, lost: Collection[NodeId], vms: Collection[Vm]) 
 
 def hold_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
     """Return the gap of the held nodes, if too few keepers would be left to confirm their holds."""
-    held = held_nodes(s) - lost
-    permit = s.hold.permit
-    if not held or permit is None or permit.voters.satisfied_by(set(s.group.ring_nodes) - lost):
-        return []
-    return [_gap(Lack.HOLD, held)]
+    held = endangered(s, lost)
+    return [_gap(Lack.HOLD, held)] if held else []
 
 
 def _device_helps(s: StatusScope, rest: frozenset[NodeId]) -> bool:

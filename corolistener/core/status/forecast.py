@@ -1,10 +1,17 @@
 """Builds the answer to `plan`: what the master would decide if nodes were lost or drained now."""
 
+from typing import assert_never
+
 from corolistener.answers.vms import Placement, Plan
+from corolistener.core.fencing import proofs
+from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.hold.shown import endangered, held_nodes
+from corolistener.core.membership import presence
 from corolistener.core.model import needs
-from corolistener.core.placement import networks, planner
+from corolistener.core.model.rows import Placed
+from corolistener.core.placement import inputs, networks, planner
 from corolistener.core.placement.inputs import what_if
-from corolistener.core.placement.obstacles import listed
+from corolistener.core.placement.obstacles import Obstacle, Refusal, listed
 from corolistener.core.status import failover, outages
 from corolistener.core.status.scope import StatusScope
 from corolistener.errors import RequestRefused
@@ -18,6 +25,8 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
         raise RequestRefused("unknown-node", f"no node of the nodelist has the id {strange[0]}")
     failover.refuse_without_ledger(s)
     rows, plan = s.replica.ledger.placements, what_if(s, nodes, drained)
+    if drained and (why := _undrainable(s, min(nodes))):
+        plan = _all_stay(plan, why)
     frozen = (rows[name] for name in sorted(s.replica.ledger.frozen))
     targets = {each.node for each in plan.placements}
     vms = [each.vm for each in plan.placements]
@@ -33,6 +42,52 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
         "endurance": None if drained else outages.after_loss(s, nodes),
         "local_networks": networks.crossed(s, plan.placements),
     }
+
+
+def _undrainable(s: StatusScope, node: NodeId) -> str:
+    """Return why no VM can leave a node now, or ''."""
+    match state := state_of(s, node):
+        case NodeState.MEMBER | NodeState.RESTARTING | NodeState.OFF:
+            return ""
+        case NodeState.HELD | NodeState.PERHAPS_HELD:
+            return f"{presence.called(s, node)} has no working daemon"
+        case NodeState.LOST:
+            return f"{presence.called(s, node)} is lost"
+        case _:
+            assert_never(state)
+
+
+def _all_stay(plan: planner.Plan, why: str) -> planner.Plan:
+    vms = [each.vm for each in plan.placements] + [each.vm for each in plan.owed]
+    refusals = (Refusal(Obstacle.IMMOVABLE, 0, why),)
+    return planner.Plan((), tuple(planner.Unplaced(vm, refusals, (vm.name,)) for vm in vms))
+
+
+def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
+    """Return why the reset of a held node would leave one of these VMs down, or stop other VMs; '' if it would not."""
+    lost = frozenset({node})
+    if node in s.fencing.with_unmanaged:
+        return "it has unmanaged VMs"
+    if held := endangered(s, lost):
+        return f"the hold of {presence.listed(s, held)} would end too"
+    if frozen := [row.vm.name for row in rows if row.frozen]:
+        return f"{frozen[0]} is frozen"
+    names = {row.vm.name for row in rows}
+    plan = inputs.choose(s, [*rows, *_rivals(s)], lost, sure=True)
+    if owed := [each for each in plan.owed if each.vm.name in names]:
+        return f"{owed[0].vm.name} could not start elsewhere: {inputs.shown(owed[0].refusals)}"
+    vms = [row.vm for row in rows]
+    targets = {each.node for each in plan.placements}
+    gaps = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, lost, vms)
+    if gaps or not failover.keeps_quorum(s, lost):
+        return f"its VMs might not start: see `corolistener plan --lose {presence.argument(s, node)}`"
+    return ""
+
+
+def _rivals(s: StatusScope) -> list[Placed]:
+    """Return the VMs of lost nodes. They need room too."""
+    lost = set(proofs.awaiting_recovery(s)) - held_nodes(s)
+    return [row for node in sorted(lost) for row in s.replica.ledger.on(node) if row.relocatable]
 
 
 def _placement(placement: planner.Placement, source: NodeId) -> Placement:

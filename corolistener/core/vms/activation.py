@@ -11,6 +11,7 @@ a volume that is in use cannot be deactivated. Other volumes are never touched.
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from corolistener.core.fencing import holds
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
@@ -254,6 +255,8 @@ def _demand_proofs(s: VmsScope) -> None:
     ledger = s.replica.ledger
     for member in s.volumes.current.intersection(s.group.present):
         for node in s.volumes.reports[member].awaits:
+            if holds.may_go_on(s, node) and node in s.fencing.with_unmanaged:
+                continue  # no other node would start those VMs
             if not presence.here(s, node) and ledger.proven(node) is None and not any(row.on for row in ledger.on(node)):
                 s.fencing.request(node)
 

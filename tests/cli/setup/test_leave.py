@@ -63,6 +63,15 @@ def test_a_node_that_the_others_need_stays(typed: Type, daemon: Told) -> None:
     assert "no VM would be moved off" in typed("leave").err
 
 
+@pytest.mark.parametrize("gaps", [[], [{"why": "hold-ends", "nodes": [2]}]])
+def test_a_leave_warns_of_the_reset_of_a_held_host(typed: Type, daemon: Told, gaps: list[Any]) -> None:
+    answers(daemon, gaps=gaps)
+    next(node for node in daemon.reply["nodes"] if node["id"] == 2)["held"] = True
+    got = typed("leave", "--force", "--dry-run")
+    assert got.status == 0
+    assert ("the end of corosync on n3 would reset the held n2" in got.err) == bool(gaps)
+
+
 def test_to_forget_the_cluster_means_to_be_removed(typed: Type) -> None:
     assert typed("leave", "--forget")[::2] == (2, "corolistener: --forget needs --remove\n")
 
