@@ -147,7 +147,7 @@ def _configuration(s: State, now: Instant) -> Deadlines:
 
 def _requests(s: State, now: Instant) -> Deadlines:
     """Answer operator requests that have ended or have timed out. No other step depends on this step."""
-    grants.confirm(s)
+    grants.confirm(s, now)
     unanswered = *s.changes.requests.expire(now, s.out), *s.requests.asked.expire(now, s.out)
     return *unanswered, *ledger_requests.answer(s, now), *results.answer(s, now)
 

@@ -24,6 +24,7 @@ from corolistener.core.protocol.requests import (
     StopRequest,
     VmRequest,
 )
+from corolistener.ids import Instant
 
 
 def expect(s: OperatorsScope, event: RequestMade) -> None:
@@ -41,6 +42,9 @@ def received(s: OperatorsScope, grant: Granted) -> None:
     each.grant = grant
     each.at = s.replica.version
     each.before = row
+    followed = s.requests.followed.get(grant.request)
+    if followed is not None and grant.request in s.requests.asked:
+        s.requests.asked.expect(grant.request, max(followed.until, s.requests.asked.until[grant.request]))
 
 
 def _awaits_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
@@ -57,13 +61,24 @@ def _awaits_commit(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:
             assert_never(request)
 
 
-def confirm(s: OperatorsScope) -> None:
+def confirm(s: OperatorsScope, now: Instant) -> None:
     """Pass on the grants whose change is committed, and fail those whose change a new term has dropped."""
     for number, each in list(s.requests.unconfirmed.items()):
         if each.grant is not None and s.replica.open:
             _confirm(s, each, each.grant)
         if number not in s.requests.asked:
             del s.requests.unconfirmed[number]
+        elif each.grant is not None and now >= s.requests.asked.until[number]:
+            _give_up(s, each.grant)
+
+
+def _give_up(s: OperatorsScope, grant: Granted) -> None:
+    """Tell the operator that the change is not committed yet. It takes effect with its commit."""
+    if grant.request in s.requests.followed:
+        s.requests.asked.answer(grant.request, "ok", (("node", str(grant.where)), ("pending", "True")), s.out)
+        return
+    why = "the command is accepted, but not stored by a majority yet; it may still take effect: see `corolistener status`"
+    s.requests.asked.answer(grant.request, "timed-out", (("why", why),), s.out)
 
 
 def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:

@@ -97,8 +97,10 @@ def _staying(s: OperatorsScope, each: Followed, left: list[Placed], node: NodeId
 def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
     """Return whether the drain waits for a VM that cannot be migrated.
 
-    A job that has paused its VM ends soon. Any other obstacle may have ended just before the request.
+    A shutdown, or a job that has paused its VM, ends soon. Any other obstacle may have ended just before the request.
     """
+    if migration.is_ending(s, row):
+        return True
     if not inputs.immovable(s, row):
         return False
     return each.stale_until is not None or bool(migration.busy(s, row))

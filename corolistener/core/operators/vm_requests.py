@@ -244,12 +244,12 @@ def _drop_expired(s: OperatorsScope, now: Instant) -> None:
 
 
 def _refuse_overtaken(s: OperatorsScope, sender: NodeId, granted: RequestForwarded) -> None:
-    """Refuse the earlier requests about the same VM that still wait, because the last command must win."""
+    """Refuse an earlier start of the same VM that still waits for its copy, because the last command must win."""
     if not isinstance(granted.body, VmRequest):
         return
     name = granted.body.name
     for node, message in s.requests.queue[: s.requests.queue.index((sender, granted))]:
-        if isinstance(message.body, VmRequest) and message.body.name == name:
+        if isinstance(message.body, StartRequest) and message.body.name == name:
             _dequeue(s, node, message)
             s.out.do(Multicast(Refused(node, message.request, "busy", f"a later command about {name} has replaced this one")))
 

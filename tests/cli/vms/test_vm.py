@@ -300,9 +300,10 @@ def test_a_start_that_comes_to_nothing(typed: Type, scene: Scene) -> None:
 def test_what_is_not_done_in_time_goes_on(typed: Type, scene: Scene) -> None:
     scene.play("hang n3 vm-shutdown")
     done = typed("vm", "stop", "db", "--timeout", "0.2")
-    assert (done.status, done.out) == (3, "db will be stopped\ndb is running on n3\n")
+    assert (done.status, done.out) == (3, "db will be stopped\ndb is running on n3; is being stopped\n")
     assert done.err == (
-        "corolistener: not done after 0.2 s, still in progress: db is running on n3; `corolistener vm show db` shows details\n"
+        "corolistener: not done after 0.2 s, still in progress: db is running on n3; is being stopped; "
+        "`corolistener vm show db` shows details\n"
     )
     assert typed("vm", "start", "web", "--no-wait") == (0, "web will start on n1\n", "")
 
@@ -314,7 +315,10 @@ def test_who_stops_waiting_stops_nothing_else(scene: Scene, root: Path) -> None:
     process = subprocess.Popen(interruptible, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     try:
         assert process.stdout is not None
-        assert [process.stdout.readline(), process.stdout.readline()] == ["db will be stopped\n", "db is running on n3\n"]
+        assert [process.stdout.readline(), process.stdout.readline()] == [
+            "db will be stopped\n",
+            "db is running on n3; is being stopped\n",
+        ]
         process.send_signal(signal.SIGINT)
         _, err = process.communicate(timeout=60)
     finally:
