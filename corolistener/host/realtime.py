@@ -4,6 +4,16 @@ import posix  # not `os`, because cli/restart_priority needs this module before 
 
 PRIORITY = 1
 """The real-time scheduling priority: above all ordinary processes, but far below corosync (99)."""
+KEEPER_PRIORITY = PRIORITY + 1
+"""For the keeper and the holder. At the priority of a daemon that imports, each step of a feed would wait for a time slice."""
+
+
+def assign(pid: int, priority: int) -> None:
+    """Give a process, or with 0 this thread, a priority that its new threads and children inherit, if that is permitted."""
+    try:
+        posix.sched_setscheduler(pid, posix.SCHED_RR, posix.sched_param(priority))
+    except OSError:
+        pass  # the daemon fails in the same way, and logs that
 
 
 def enter() -> None:

@@ -20,7 +20,8 @@ LOOK_S = 0.5
 """The time between two looks at the device's state. A daemon tries for a second to open a device that is busy."""
 LOCK_USED_PAGES = 7
 """For mlockall(2): MCL_CURRENT | MCL_FUTURE | MCL_ONFAULT."""
-PRIORITY = 1
+PRIORITY = 2
+"""Copied from KEEPER_PRIORITY of host/realtime."""
 ROOT_CGROUPS = ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")
 """The hierarchies in which systemd tracks processes, with cgroup v2, with both versions, and with v1."""
 

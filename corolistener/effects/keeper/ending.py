@@ -16,7 +16,7 @@ from typing import Any
 from corolistener.effects.keeper import files
 from corolistener.effects.keeper.output import say
 from corolistener.effects.service import processes
-from corolistener.host import kernel
+from corolistener.host import kernel, realtime
 
 TOP = os.path.abspath(__file__).rpartition("/corolistener/")[0]
 PYTHON = (sys.executable, "-I", "-S")
@@ -32,6 +32,7 @@ def child(run: str, held: bytes, deadline: int) -> None:
     try:
         os.closerange(3, DESCRIPTORS_MOST)  # the watchdog, corosync and the lock of the beats
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)  # only the keeper itself may hold its lock
+        realtime.assign(0, realtime.PRIORITY)  # hooks and `let-go` must be on time, but must not delay a feed
         _signal.pthread_sigmask(_signal.SIG_UNBLOCK, (_signal.SIGIO,))
         processes.kill(run, KILL_S / 8)
         plan = json.loads(held)

@@ -13,6 +13,7 @@ from corolistener.effects.keeper import files, hold_files
 from corolistener.effects.keeper.output import Changes
 
 FOOD = b"\0"
+TOO_LATE = "a feed came too late and was dropped, because this host is overloaded or has stalled"
 
 
 class Feeder:
@@ -34,11 +35,22 @@ class Feeder:
     def run(self) -> None:
         """Serve the requests for ever."""
         while self._idle.acquire():
-            try:
-                if feed(self._run, self._allowed):
-                    self._problem.clear()
-            except OSError as error:
-                self._problem.say(f"cannot feed the watchdog: {error.strerror or error}")
+            self.serve()
+
+    def serve(self) -> None:
+        """Make the last requested feed. Of equal failures in a row, only the first is logged."""
+        try:
+            if feed(self._run, self._allowed):
+                self._problem.clear()
+        except OSError as error:
+            self._problem.say(f"cannot feed the watchdog: {error.strerror or error}")
+
+
+def in_time(deadline: int) -> bool:
+    """For `allowed`: return True before the deadline. Raises TimeoutError after it, so that the dropped feed is logged."""
+    if files.now() >= deadline:
+        raise TimeoutError(TOO_LATE)
+    return True
 
 
 def feed(run: str, allowed: Callable[[], bool]) -> bool:

@@ -11,7 +11,7 @@ from corolistener.core.model.hold.rule import Hold, Surroundings
 from corolistener.corosync import cpg
 from corolistener.corosync.errors import CsError, TryAgain
 from corolistener.effects.keeper import beats, files, hold_files
-from corolistener.effects.keeper.feeder import Feeder
+from corolistener.effects.keeper.feeder import Feeder, in_time
 from corolistener.effects.keeper.groups import Connection
 from corolistener.effects.keeper.notices import Notices
 from corolistener.effects.keeper.output import Changes
@@ -160,7 +160,7 @@ class Turns:
     def _feed(self, read_at: int, now: Instant) -> None:
         if now >= self._feed_at and self._hold.feeds(now):
             self._feed_at = now + FEED_MS
-            self._holding.feeder.request(lambda: _now() < read_at + FRESH_MS and self._hold.feeds(_now()))
+            self._holding.feeder.request(lambda: in_time(read_at + FRESH_MS) and self._hold.feeds(_now()))
 
     def _pause_ms(self, now: Instant) -> int:
         if self._unsent is not None:

@@ -175,13 +175,13 @@ def _needless(watch: Watch, daemon: int, holds: bool) -> bool:
 
 
 def _prepare() -> None:
-    """Name the process, and take a real-time priority that the kill inherits, so that it is on time on a busy host."""
+    """Name the process, and take the real-time priority that its threads inherit."""
+    realtime.assign(0, realtime.KEEPER_PRIORITY)
     try:
         with open("/proc/self/comm", "wb") as name:
             name.write(NAME.encode())
-        os.sched_setscheduler(0, os.SCHED_RR, os.sched_param(realtime.PRIORITY))
     except OSError:
-        pass  # the daemon fails in the same way, and logs that
+        pass
 
 
 def _feed_systemd() -> None:

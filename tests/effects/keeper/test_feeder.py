@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -55,3 +56,14 @@ def test_a_keeper_that_hangs_with_the_descriptor_is_killed_before_a_disarm(run: 
         finally:
             keeper.kill()
     assert os.read(device, 9) == b""
+
+
+def test_late_feeds_are_dropped_and_the_first_of_a_series_is_logged(run: str, device: int, capfd) -> None:
+    feeding = feeder.Feeder(run)
+    late = files.now()
+    early = late + 3_600_000
+    for deadline in (late, late, early, late):
+        feeding.request(partial(feeder.in_time, deadline))
+        feeding.serve()
+    assert os.read(device, 9) == b"\0"
+    assert capfd.readouterr().err.splitlines() == [f"keeper: cannot feed the watchdog: {feeder.TOO_LATE}"] * 2
