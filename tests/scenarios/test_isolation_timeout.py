@@ -1,5 +1,7 @@
 """An isolated node may have a longer timeout than the other nodes count, but only while no proof needs its reset."""
 
+from dataclasses import replace
+
 import pytest
 
 from .test_isolation import Isolating
@@ -57,3 +59,22 @@ def test_the_timeout_stays_short_until_the_service_has_stopped():
     assert hosts.timeout_ms(master) == 10_000
     hosts.play("advance 20s")
     assert hosts.off() == {master}
+
+
+def update_badly(hosts, node):
+    """The daemon prepares its restart, and no other follows."""
+    vms = hosts.world.daemons[node].config.vms
+    hosts.world.configure(node, vms=replace(vms, isolation=replace(vms.isolation, restarting=True)))
+    hosts.play("advance 10s", f"daemon-kill n{node}")
+
+
+@pytest.mark.parametrize(("after", "timeout_ms"), [("20s", 10_000), ("80s", 60_000)])
+def test_the_second_host_of_a_bad_update_gets_the_long_timeout_only_once_it_commits_alone(after, timeout_ms):
+    hosts = Isolating()
+    update_badly(hosts, 1)
+    hosts.play(f"advance {after}")
+    update_badly(hosts, 2)
+    hosts.play("advance 70s")
+    assert hosts.timeout_ms(1) == 60_000
+    assert hosts.timeout_ms(2) == timeout_ms
+    assert hosts.off() == set()

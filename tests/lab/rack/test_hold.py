@@ -9,7 +9,7 @@ import pytest
 from lab.rack.rack import cannot, on_all
 from lab.rack.recipe import Recipe
 from lab.rack.test_isolation import Before, problems
-from lab.rack.updates import DAEMON, KEEPER, Watched, await_new_keepers, install, offer, pid
+from lab.rack.updates import DAEMON, KEEPER, Feeds, Watched, await_new_keepers, install, install_in_turn, offer, pid
 
 PAST_SHORT_WATCHDOG_S = 25
 PAST_USUAL_WATCHDOG_S = 130
@@ -116,6 +116,34 @@ def test_an_update_breaks_an_import_on_both_hosts_and_the_former_package_returns
     install(before.holder, "good")
     await_new_keepers(real)
     assert all(new not in (former, "0") for new, former in zip(keepers(real), old, strict=True))
+    before.assert_never_paused()
+
+
+def timeout_ms(node):
+    return int(node.sh("grep -aoP 'timeout_ms\": ?\\K[0-9]+' /run/corolistener/hold/feeding").split()[0])
+
+
+def priorities(node):
+    return set(node.sh("ps -L -o rtprio= -C corokeeper,watchdog-holder").split())
+
+
+def test_an_update_breaks_one_host_after_the_other(real):
+    """The second host cannot commit the long timeout yet. Its keeper shares one core with a daemon that keeps restarting."""
+    before = Watched(real)
+    (first,) = before.others
+    second = before.holder
+    feeds = Feeds(second)
+    install_in_turn([first, second], "broken")
+    time.sleep(PAST_USUAL_WATCHDOG_S)
+    before.assert_never_paused()
+    feeds.report()
+    print(second.sh(f"journalctl -u {KEEPER} --since @{before.at:.0f}"))
+    assert "the VMs on this host are held" in said_status(second)
+    assert timeout_ms(second) == real.short_watchdog_ms
+    assert priorities(second) == {"2"}
+
+    on_all(real.nodes, lambda node: install(node, "good"))
+    await_new_keepers(real)
     before.assert_never_paused()
 
 

@@ -2,16 +2,27 @@
 
 import itertools
 import shutil
+import time
 from pathlib import Path
 
+from corolistener.effects.keeper import hold_files
 from lab import packages
 from lab.rack.computer import Computer
+from lab.rack.rack import on_all
 from lab.rack.recipe import Recipe
 from lab.rack.test_isolation import Before
 
 KEEPER = "corolistener-keeper"
 DAEMON = "corolistener"
 OUTDATED = "/run/corolistener/keeper.outdated"
+POLICY = "/usr/sbin/policy-rc.d"
+FOLLOW_FEEDS = f"""
+import os, time
+fed = os.open("/run/corolistener/{hold_files.FED}", os.O_RDONLY)
+while True:
+    os.write(1, os.pread(fed, 200, 0))
+    time.sleep(0.2)
+"""
 
 
 def offer(rack: Recipe, package: Path) -> None:
@@ -25,6 +36,14 @@ def install(node: Computer, name: str) -> None:
     node.sh(f"apt-get install -y --reinstall --allow-downgrades /mnt/{name}.deb; sync")
 
 
+def install_in_turn(nodes: list[Computer], name: str) -> None:
+    """Install a package, and restart the daemons in this order. apt may take minutes here, so it must not set the pace."""
+    on_all(nodes, lambda node: node.sh(f"printf '#!/bin/sh\\nexit 101\\n' >{POLICY}; chmod 755 {POLICY}"))
+    on_all(nodes, lambda node: install(node, name))
+    for node in nodes:
+        node.sh(f"rm {POLICY}; systemctl restart {DAEMON}", check=False)
+
+
 def pid(node: Computer, unit: str) -> str:
     """Return the main process of a unit; '0' if it has none."""
     return node.sh(f"systemctl show -P MainPID {unit}")
@@ -35,6 +54,23 @@ def await_new_keepers(rack: Recipe) -> None:
     rack.settle()
     rack.wait_for(lambda: all(node.succeeds(f"test ! -e {OUTDATED}") for node in rack.nodes), "the keepers are replaced", 120)
     rack.await_short_watchdogs()
+
+
+class Feeds:
+    """Records when a host's keeper feeds the watchdog. The recorder runs above the keeper, so it misses no feed."""
+
+    def __init__(self, node: Computer) -> None:
+        self._node = node
+        self._unit = f"feeds-{time.time():.0f}"
+        node.write("/run/feeds.py", FOLLOW_FEEDS)
+        node.sh(f"systemd-run --unit {self._unit} -p StandardOutput=file:/run/{self._unit} chrt 3 python3 -S /run/feeds.py")
+
+    def report(self) -> None:
+        """Stop recording, and print the gaps between the feeds."""
+        lines = self._node.sh(f"systemctl stop {self._unit}; uniq /run/{self._unit}").splitlines()
+        times = [int(line.split()[1]) for line in lines]
+        gaps = sorted(new - old for old, new in itertools.pairwise(times))
+        print(f"{self._node.name}: {len(gaps)} gaps between feeds, median {gaps[len(gaps) // 2]} ms, longest {gaps[-5:]} ms")
 
 
 class Watched(Before):
