@@ -45,16 +45,20 @@ from corolistener.core.protocol.events import (
 )
 from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.reasons import Reason
+from corolistener.core.vms.watchdog import needs
+from corolistener.core.vms.watchdog.needs import Feed, HostFacts, Idle, Starve, WatchdogNeed
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 Release = DropAddress | ReleaseLock | KillService
 EXPLANATION = "this daemon has stopped deciding because of an internal error"
 RELEASE_AGAIN_MS = 2000
+NEVER_FED = (*Idle, Starve.ISOLATION, Starve.XAPI)
+"""The answers of the watchdog's table that no time changes on a broken node."""
 
 
 @dataclass(slots=True)
-class Held:
-    """A VM instance that a broken node keeps suspended.
+class Suspension:
+    """The suspension of one VM instance by a broken node.
 
     - `sure`: True if the broken node has suspended the instance, and no later report of the hypervisor shows it running.
     - `seen_running`: True if the hypervisor reported the instance as running after the latest suspend action began.
@@ -80,6 +84,8 @@ class Broken:
       suspended VMs elsewhere; None if they never may. After that time the suspended memory counts as outdated. This node then
       destroys its instances of the VMs in `placed`, to release their image locks. The VMs in `unlocked` have none.
     - `guards_vms`: False if no other node relies on the watchdog to end this node's VMs.
+    - `closed`, `xapi_fences`: as in `HostFacts`.
+    - `isolated`: the VMs are isolated. A broken node can neither check nor end that, so it needs its reset.
     """
 
     out: Out
@@ -91,9 +97,12 @@ class Broken:
     retry_ms: int
     worthless_ms: int | None
     placed: dict[VmName, str]
-    held: dict[VmName, Held] = field(default_factory=dict)
+    suspensions: dict[VmName, Suspension] = field(default_factory=dict)
     unlocked: set[VmName] = field(default_factory=set)
     guards_vms: bool = True
+    closed: bool = False
+    xapi_fences: bool = False
+    isolated: bool = False
     feeding: Ticket | None = None
     feed_at: Instant = Instant(0)
     others: tuple[NodeId, ...] = ()
@@ -121,7 +130,7 @@ class Broken:
                 self._changed(name, observed)
             case HypervisorLost():
                 self.known = False
-                for each in self.held.values():
+                for each in self.suspensions.values():
                     each.sure = False
             case Finished(ticket, outcome):
                 self._finished(ticket, outcome, now)
@@ -142,7 +151,7 @@ class Broken:
         if self.again and now >= self.again_at:
             self._release_again(now)
         worthless = self._worthless(now)
-        for name, each in sorted(self.held.items()):
+        for name, each in sorted(self.suspensions.items()):
             if each.ticket is not None or now < each.retry_at:
                 continue
             if not each.sure:
@@ -151,16 +160,30 @@ class Broken:
             elif worthless and name in self.placed and name not in self.unlocked:
                 each.ticket, each.stopping = self.out.ticket(), True
                 self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
-        if self.watchdog_ms and self.feeding is None and now >= self.feed_at and self._harmless(now):
+        if self.feeding is None and now >= self.feed_at and isinstance(self._need(now), Feed):
             self.feeding, self.feed_at = self.out.ticket(), Instant(now + self.heartbeat_ms)
             self.out.do(FeedWatchdog(self.feeding, None))
         self.deadline = self._deadline(now)
         return self.out.take()
 
-    def _harmless(self, now: Instant) -> bool:
-        """Return whether nothing runs here that other nodes may start after a timeout."""
-        overruns = self.serving and now >= self.stopping_until
-        return not overruns and (self.quiet or not self.guards_vms)
+    def _need(self, now: Instant) -> WatchdogNeed:
+        """Ask the watchdog's table. A broken node has no lease and no hold, and follows neither orders nor the ledger."""
+        host = HostFacts(
+            present=bool(self.watchdog_ms),
+            closed=self.closed,
+            drilled=False,
+            isolation_resets=self.isolated,
+            disarmed=False,
+            xapi_fences=self.xapi_fences,
+            founding=False,
+            service_overruns=self.serving and now >= self.stopping_until,
+            poison_overdue=False,
+            leased=False,
+            holds=False,
+            guards_vms=self.guards_vms,
+            harmless=self.quiet,
+        )
+        return needs.of(host)
 
     def _release_again(self, now: Instant) -> None:
         """Repeat the failed releases. A kill waits while the keeper stops the service, because it would end the stop's hook."""
@@ -174,11 +197,11 @@ class Broken:
     @property
     def quiet(self) -> bool:
         """Return whether every instance is confirmed suspended."""
-        return not self.hypervisor or (self.known and all(each.sure for each in self.held.values()))
+        return not self.hypervisor or (self.known and all(each.sure for each in self.suspensions.values()))
 
     def _listed(self, observed: tuple[ObservedInstance, ...]) -> None:
         self.known = True
-        for name in self.held.keys() - {each.vm.name for each in observed}:
+        for name in self.suspensions.keys() - {each.vm.name for each in observed}:
             self._changed(name, None)
         for each in observed:
             self._changed(each.vm.name, each)
@@ -190,9 +213,9 @@ class Broken:
         which would start to run by itself when all its memory has arrived.
         """
         if observed is None or self._foreign(observed):
-            self.held.pop(name, None)
+            self.suspensions.pop(name, None)
             return
-        each = self.held.setdefault(name, Held(observed.vm.uuid))
+        each = self.suspensions.setdefault(name, Suspension(observed.vm.uuid))
         if observed.state is VmState.RUNNING:
             each.sure, each.seen_running, each.retry_at = False, True, Instant(0)
 
@@ -217,13 +240,14 @@ class Broken:
             self.again_at = Instant(now + RELEASE_AGAIN_MS)
         elif isinstance(released, KillService):
             self.serving = False
-        name = next((name for name, each in self.held.items() if each.ticket == ticket), None)
+        name = next((name for name, each in self.suspensions.items() if each.ticket == ticket), None)
         if name is None:
             return
-        each, done = self.held[name], outcome.result is Result.DONE
+        each = self.suspensions[name]
+        done = outcome.result is Result.DONE
         each.ticket, each.retry_at = None, now if done else Instant(now + self.retry_ms)
         if done and each.stopping:
-            del self.held[name]
+            del self.suspensions[name]
         elif done:
             each.sure = not each.seen_running
         each.stopping = False
@@ -242,9 +266,9 @@ class Broken:
         return now >= self.since + self.worthless_ms
 
     def _deadline(self, now: Instant) -> Instant | None:
-        at = [each.retry_at for each in self.held.values() if each.ticket is None and each.retry_at > now]
+        at = [each.retry_at for each in self.suspensions.values() if each.ticket is None and each.retry_at > now]
         if self.again and self.again_at > now:
             at.append(self.again_at)
-        if self.watchdog_ms:
+        if self._need(now) not in NEVER_FED:
             at.append(self.feed_at if self.feed_at > now else Instant(now + self.heartbeat_ms))
         return min(at, default=None)

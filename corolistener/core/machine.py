@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core import delivery, outcomes, pass_gate, reactions, steps
-from corolistener.core.broken import EXPLANATION, Broken, Held, Release
+from corolistener.core.broken import EXPLANATION, Broken, Release, Suspension
 from corolistener.core.configuration import change_requests, coordinator, reloads, shared_settings
 from corolistener.core.disk import beats
 from corolistener.core.drill import orders as drill_orders
@@ -370,7 +370,7 @@ class Core(Questions):
         """
         s = self.state
         least = abandonment.least_ms(s)
-        unfed = any((s.mode is Mode.LEFT, s.watchdog.closed, s.guard.starves(leased=False), s.isolation.active))
+        closed = s.mode is Mode.LEFT or s.watchdog.closed
         stopping_until = service_limits.stopping_until(s)
         s.mode = Mode.BROKEN
         s.role.surrender()
@@ -394,14 +394,17 @@ class Core(Questions):
             quorum=replace(s.quorum),
             hypervisor=s.config.vms.hypervisor or s.me in s.replica.ledger.at,
             known=s.instances.known,
-            watchdog_ms=0 if unfed else s.watchdog.timeout_ms,
+            watchdog_ms=s.watchdog.timeout_ms,
             heartbeat_ms=timing.feed_ms(s.watchdog.timeout_ms),
             retry_ms=timing.retry_first_ms,
             worthless_ms=s.lease.duration_ms + least if least is not None else None,
             unlocked={name for name, row in s.replica.ledger.placements.items() if not s.config.vms.locks(row.vm)},
             guards_vms=dangers.guards_vms(s),
+            closed=closed,
+            xapi_fences=s.guard.starves(leased=False),
+            isolated=s.isolation.active,
             placed={name: row.vm.uuid for name, row in s.replica.ledger.placements.items()},
-            held={name: Held(instance.vm.uuid) for name, instance in s.instances.vms.items() if not instance.foreign},
+            suspensions={name: Suspension(each.vm.uuid) for name, each in s.instances.vms.items() if not each.foreign},
             feeding=s.watchdog.feeding,
             serving=not s.duties.service_stopped,
             stopping_until=stopping_until,

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from corolistener.core.broken import Broken, Held
+from corolistener.core.broken import Broken, Suspension
 from corolistener.core.model.config import VmConfig
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.reports import VmState
@@ -45,7 +45,7 @@ def broken(**changes: object) -> Broken:
         retry_ms=1000,
         worthless_ms=18_000,
         placed={A: ""},
-        held={A: Held()},
+        suspensions={A: Suspension()},
     )
     for name, value in changes.items():
         setattr(kept, name, value)
@@ -102,7 +102,7 @@ def test_news_of_running_while_it_is_being_suspended_leave_a_doubt() -> None:
 
 
 def test_an_instance_that_is_new_is_suspended_whatever_it_is() -> None:
-    kept = broken(held={})
+    kept = broken(suspensions={})
     assert kinds(kept.step(seen(VmState.SUSPENDED), Instant(0))) == [SuspendVm]
 
 
@@ -146,3 +146,10 @@ def test_who_sees_no_vms_may_have_those_that_the_ledger_places_here(rows: tuple[
     core.surrender()
     assert core.broken is not None
     assert core.broken.quiet is quiet
+
+
+@pytest.mark.parametrize("fact", ["closed", "xapi_fences", "isolated"])
+def test_suspended_vms_do_not_outweigh_an_earlier_row_of_the_table(fact: str) -> None:
+    kept = broken(**{fact: True})
+    assert suspended(kept) == []
+    assert kept.deadline is None

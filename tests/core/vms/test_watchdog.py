@@ -28,6 +28,12 @@ def test_nothing_prevents_the_reset_that_discards_pending_writes():
     assert all(isinstance(needs.of(host), Starve) for host in WATCHED if host.isolation_resets)
 
 
+def test_no_other_reason_for_a_reset_hides_that_the_vms_need_an_isolation():
+    for host in WATCHED:
+        spared = host.disarmed or host.founding or host.leased or host.holds or host.harmless
+        assert needs.starves_for_vms(host) == (host.guards_vms and not spared)
+
+
 def test_each_answer_has_facts_a_text_and_a_row_in_the_manual():
     answers = {*Idle, *Feed, *Starve}
     manual = (Path(__file__).parents[3] / "docs/safety.md").read_text()

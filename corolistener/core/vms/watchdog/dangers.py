@@ -54,5 +54,5 @@ def suspended(s: VmsScope) -> bool:
 def all_exempt(s: VmsScope, now: Instant) -> bool:
     """Return True if every instance here is either suspended, or exempt from suspension because it was never in a ledger."""
     instances = s.instances
-    others = [each for name, each in instances.vms.items() if not unlisted.is_exempt(s, name, now)]
+    others = (each for name, each in instances.vms.items() if not unlisted.is_exempt(s, name, now))
     return instances.known and all(each.quiet and not outages.may_write(s, each) for each in others)

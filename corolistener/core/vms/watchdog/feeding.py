@@ -95,10 +95,7 @@ def fed(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
 
 def starves_for_vms(s: VmsScope, now: Instant) -> bool:
     """Return True if an armed watchdog will reset this node, unless its VMs become harmless."""
-    dog = s.watchdog
-    if not dog.timeout_ms or dog.stopped or dog.closed or s.arming.unwatched or dangers.founding(s):
-        return False
-    return dangers.guards_vms(s) and not (_is_leased(s, now) or s.hold.covers(now) or dangers.harmless(s, now))
+    return not s.watchdog.stopped and needs.starves_for_vms(facts(s, now))
 
 
 def unannounced_ms(s: VmsScope) -> int:

@@ -5,7 +5,7 @@ The rooms keep the facts, and `feeding.facts` gathers them. The first match deci
 The values of the enums are keys of `status`.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 
 
@@ -81,6 +81,19 @@ def of(host: HostFacts) -> WatchdogNeed:
     if host.closed:
         return Idle.CLOSED
     return _on_host(host) or _on_vms(host)
+
+
+def starves_for_vms(host: HostFacts) -> bool:
+    """Return whether the VMs alone starve the watchdog. An earlier reason may pass, as when the service stops at last."""
+    only_vms = replace(
+        host,
+        drilled=False,
+        isolation_resets=False,
+        xapi_fences=False,
+        service_overruns=False,
+        poison_overdue=False,
+    )
+    return of(only_vms) is Starve.VMS
 
 
 def _on_host(host: HostFacts) -> Feed | Starve | None:
