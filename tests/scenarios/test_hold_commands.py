@@ -3,6 +3,8 @@
 import pytest
 from gate import few
 
+from corolistener.core.status.forecast import against_reset
+
 from .test_hold import AGENTS, README, Site
 from .test_sequences import PAIR, THREE
 
@@ -115,7 +117,7 @@ def test_a_later_command_ends_a_fence_whose_agent_fails(between, off):
 
 def test_a_master_that_was_away_forgets_its_fence():
     """The node has been repaired meanwhile, and is held a second time."""
-    site = Site(FIVE, f"{AGENTS} watchdog=off")
+    site = Site(f"{FIVE} keep", f"{AGENTS} watchdog=off")
     site.play(*HELD, "agent n2 fails", "order n1 fence n2", "advance 3s", "agent n1 fails", "cut n1", "advance 8s")
     site.play("daemon-start n2", "advance 8s", "daemon-kill n2", "agent n2 works", "advance 8s", "heal", "advance 10s")
     assert not site.world.daemons[1].pump.core.state.fencing.requested
@@ -163,3 +165,9 @@ def test_holds_return_with_the_named_nodes():
     site.play("kill n2 n3", "advance 20s", "recover n1 without n2 n3", "advance 20s", "power n2", "power n3", "settle")
     site.play("advance 10s", "daemon-kill n1", "advance 30s")
     assert site.runs_on("v1") == {1}
+
+
+def test_a_hold_does_not_end_if_another_would_end_with_it():
+    site = Site(FIVE)
+    site.play("daemon-kill n3 n4", "advance 10s", "kill n5 n2", "advance 10s")
+    assert against_reset(site.world.daemons[1].pump.core.state, 3, []) == "the hold of n4 would end too"

@@ -142,8 +142,6 @@ def view_formed(s: FencingScope, fact: ViewFormed, now: Instant) -> None:
     """Reset the timeouts of all lost nodes if this node missed the previous view. They may have been members of that view."""
     if s.me in fact.formed.left_behind or s.standing.epoch == Epoch():
         s.fencing.blind()
-        for node in sorted(s.fencing.requested):
-            s.fencing.withdraw(node)
     s.fencing.met = fact.formed.met
     for node in s.group.peers:
         s.fencing.restarts_until.pop(node, None)
