@@ -66,6 +66,7 @@ STORIES = {
         "vms_requests a_node_is_drained_and_its_vms_do_not_notice a_vm_is_relocated_stopped_and_started",
         "vms_requests libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node",
     ],
+    "gentle stops": ["stops"],
     "networks of libvirt": ["networks a_network_counts_as_its_device"],
     "whether libvirt would migrate": ["would_migrate a_target_that_refuses_the_connection"],
     "needs of VMs": ["vms_needs a_node_without_the_bridge_is_never_chosen"],
