@@ -30,7 +30,7 @@ from corolistener.sim.faults.service import KEEPER_FAULTS, SERVICE_FAULTS
 from corolistener.sim.faults.site import SITE_FAULTS, START_FAULTS
 from corolistener.sim.faults.user import USER_FAULTS
 from corolistener.sim.faults.vm_conditions import ARMING_CONDITIONS, ISOLATION_CONDITIONS, VM_CONDITIONS
-from corolistener.sim.faults.vms import ARMING_FAULTS, PLACEMENT_FAULTS, STORAGE_FAULTS, TRANSFER_FAULTS, VM_FAULTS
+from corolistener.sim.faults.vms import ARMING_FAULTS, PLACEMENT_FAULTS, STORAGE_FAULTS, TRANSFER_FAULTS, VM_FAULTS, WISH_FAULTS
 from corolistener.sim.faults.votes import VOTES_FAULTS
 from corolistener.sim.world import vocabulary
 from corolistener.sim.world.world import World
@@ -44,7 +44,7 @@ EXTRA_FAULTS = USER_FAULTS | ERROR_FAULTS
 """Further faults of runs with VMs. Each has its own random generator, so that a new one leaves the rest of a plan alone."""
 ALL_FAULTS = FAULTS_WITH_VMS | EXTRA_FAULTS | VOTES_FAULTS | IDENTITY_FAULTS | PROCESS_FAULTS | LIST_FAULTS | DUTY_FAULTS
 ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS | REVERT_FAULTS
-ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS | ARMING_FAULTS | TRANSFER_FAULTS | PLACEMENT_FAULTS | SITE_FAULTS
+ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS | ARMING_FAULTS | TRANSFER_FAULTS | PLACEMENT_FAULTS | WISH_FAULTS | SITE_FAULTS
 """Every fault by its name in stories."""
 CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS
 """The conditions from which a random run with VMs draws. A change of this table changes the plan of every seed."""

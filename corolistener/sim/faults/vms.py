@@ -14,8 +14,10 @@ from corolistener.core.protocol.requests import (
     MaintenanceRequest,
     MoveRequest,
     PolicyRequest,
+    RestartRequest,
     StartRequest,
     StopRequest,
+    VmRequest,
 )
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.faults.fault import Fault, Undo
@@ -223,6 +225,10 @@ def _stops(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, StopRequest(_named(world, node, words[0])))
 
 
+def _restarts(world: World, node: NodeId, words: Sequence[str]) -> None:
+    _request(world, node, RestartRequest(_named(world, node, words[0])))
+
+
 def _sets(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, PolicyRequest(_named(world, node, words[0]), read_policy(words[1:])))
 
@@ -232,9 +238,7 @@ def _balances(world: World, node: NodeId, words: Sequence[str]) -> None:
         world.vm_world.request(node, BalanceRequest(int(words[0])))
 
 
-def _request(
-    world: World, node: NodeId, request: MoveRequest | CancelRequest | StartRequest | StopRequest | PolicyRequest
-) -> None:
+def _request(world: World, node: NodeId, request: VmRequest) -> None:
     if world.vm_world is not None and request.name in world.vm_world.users.vms:
         world.vm_world.request(node, request)
 
@@ -329,3 +333,5 @@ TRANSFER_FAULTS = {"guest-works": Fault(_works), "operator-cancels": Fault(_canc
 """Only stories and `--aim convergence` use these faults. They need the option `progress`."""
 PLACEMENT_FAULTS = {"operator-sets": Fault(_sets), "operator-balances": Fault(_balances)}
 """Only stories and `--aim placement` use these faults."""
+WISH_FAULTS = {"operator-restarts": Fault(_restarts)}
+"""Only stories and `--aim wishes` use this fault."""

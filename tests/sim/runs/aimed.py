@@ -142,6 +142,22 @@ def _revert(aim: Aim) -> Iterator[Entry]:
     yield from aim.pair(BEGIN_MS + aim.delay(), (None,))
 
 
+def _wishes(aim: Aim) -> Iterator[Entry]:
+    """Operators stop, start, restart and relocate a VM of the victim, which may be paused."""
+    dice = aim.dice
+    other = f"n{aim.other()}"
+    orders = (("stops",), ("stops",), ("restarts",), ("starts", "n0"), ("starts", other), ("moves", other, "cold"))
+    yield _created("v1", aim.victim)
+    if dice.random() < 0.4:
+        yield Entry(BEGIN_MS - 500, "user-suspends", f"n{aim.victim}", ("v1",))
+    if dice.random() < 0.3:
+        yield aim.hang(BEGIN_MS, aim.victim, dice.choice(("vm-resume", "vm-mark", "vm-stop", "vm-start")))
+    for _ in range(dice.randint(1, 4)):
+        verb, *words = dice.choice(orders)
+        yield Entry(BEGIN_MS + aim.delay(), f"operator-{verb}", f"n{dice.choice(aim.nodes)}", ("v1", *words))
+    yield from aim.pair(BEGIN_MS + aim.delay(), (None,))
+
+
 def _convergence(aim: Aim) -> Iterator[Entry]:
     """The victim is drained. Its guests may be large or too busy, transfers stall or hang, and an operator cancels."""
     dice, node, names = aim.dice, f"n{aim.victim}", ("v1", "v2", "v3")[: aim.dice.randint(1, 3)]
@@ -388,6 +404,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "isolation": _storage,
     "site": lambda aim: aimed_site.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
     "revert": _revert,
+    "wishes": _wishes,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
