@@ -2,6 +2,7 @@
 
 import pytest
 
+from corolistener.core.vms import shutdowns
 from corolistener.sim.machine.executions import Ending
 
 from . import test_hold
@@ -178,3 +179,38 @@ def test_a_wish_does_not_outlast_an_older_master():
     site = Site("deaf")
     site.play("order n1 stop v2; advance 1s; install 7 n1 n2; advance 10s; install 8 n1 n2; advance 40s")
     assert (site.ends(), site.runs_on("v2")) == ([], {2})
+
+
+@pytest.mark.parametrize(("then", "node"), [("daemon-kill n2; daemon-start n2", 2), ("order n1 move v2 n1", 1)])
+def test_a_slow_guest_whose_stop_is_called_off_boots_again(then, node):
+    site = Site("ends=40s")
+    site.play("order n1 stop v2; advance 1s; order n1 start v2; advance 25s", then, "advance 25s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, {node})
+    assert not site.logged("vm-crashed")
+
+
+def test_a_press_that_the_guest_has_ignored_is_forgotten(monkeypatch):
+    monkeypatch.setattr(shutdowns, "IGNORED_MS", 30_000)
+    site = Site("boots=10s")
+    site.play("order n1 stop v2; advance 1s; order n1 start v2; advance 31s; vm shutdown v2 on n2; advance 8s")
+    assert (site.ends(), site.runs_on("v2")) == (CLEAN, set())
+
+
+def test_a_destroy_wins_over_the_start_that_called_a_stop_off():
+    site = Site("deaf")
+    site.play("order n1 stop v2; advance 1s; order n1 start v2; advance 2s; vm vanish v2 on n2; advance 8s")
+    assert not site.runs_on("v2")
+
+
+def test_a_stop_wins_over_an_earlier_start_on_a_held_node():
+    site = Site()
+    site.play("daemon-kill n2; advance 30s; vm destroy v2 on n2; vm start v2 on n2; order n1 stop v2; advance 2s")
+    site.play("daemon-start n2; advance 20s")
+    assert not site.runs_on("v2")
+
+
+def test_a_stop_never_boots_a_vm():
+    site = Site()
+    site.play("order n1 stop v2 force; advance 2s; hypervisor n2 stop; advance 2s; order n1 stop v2; advance 1s")
+    site.play("install 7 n1; advance 8s; hypervisor n2 start; advance 5s")
+    assert not site.runs_on("v2")

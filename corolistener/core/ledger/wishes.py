@@ -37,7 +37,8 @@ def ends(s: LedgerScope, row: Placed) -> bool:
 def made(s: LedgerScope, row: Placed, goal: Goal, force: bool = False) -> Placed:
     """Return the row with a new wish in place of any earlier one. The VM counts as running until the wish is fulfilled."""
     report = member_reports.report_of(s, row.vm.name, row.node)
-    labelled = report is None or bool(report.generation)
+    seen = row.node in s.group.present and member_reports.complete(s, row.node)
+    labelled = seen and (report is None or bool(report.generation))
     return _written(replace(row, on=True), Wish(goal, force, labelled), s.replica.version)
 
 

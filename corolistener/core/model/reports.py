@@ -118,7 +118,7 @@ class Inventory:
 
     `unmanaged_kib` is the memory of the node's instances that the cluster does not manage. `unprotected` counts them.
     `requested` names the VMs of any node whose stored definitions the node lacks.
-    `forced` names the VMs whose last shutdown on the node has ended with a cut of their power.
+    `forced` names the VMs whose last shutdown on the node has ended with a cut of their power, each with its generation.
     `number` counts the inventories of one process. It is 0 if no `InventoryChange` may follow, and MISSED after a gap.
     """
 
@@ -140,7 +140,7 @@ class Inventory:
     unresumed: tuple[VmName, ...] = ()
     requested: tuple[VmName, ...] = ()
     tpm_kept: tuple[VmName, ...] = ()
-    forced: tuple[VmName, ...] = ()
+    forced: tuple[tuple[VmName, int], ...] = ()
 
     @cached_property
     def by_name(self) -> dict[VmName, Report]:

@@ -20,7 +20,7 @@ class Wish(NamedTuple):
     """An operator's last command about a VM.
 
     - `force`: True if the guest gets no time to shut down.
-    - `labelled`: False if the instance had no label at the time of the command.
+    - `labelled`: False if the instance may have had no label at the time of the command.
     """
 
     goal: Goal
@@ -32,6 +32,9 @@ class Wish(NamedTuple):
         """True if the present instance must end."""
         return self.goal is not Goal.RUN
 
-    def is_about(self, label: int) -> bool:
-        """Return whether the wish is about an instance with this generation label. A user's later start or revert has none."""
-        return bool(label) or not self.labelled
+    def is_about(self, label: int, asked: bool) -> bool:
+        """Return whether the wish is about an instance with this generation label. A user's later start has none.
+
+        `asked`: its shutdown has begun. A revert, and a reboot on Xen, lose the label but call nothing off.
+        """
+        return bool(label) or asked or not self.labelled

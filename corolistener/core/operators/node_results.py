@@ -3,6 +3,7 @@
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
@@ -99,7 +100,7 @@ def _obstacle_may_end(s: OperatorsScope, each: Followed, row: Placed) -> bool:
 
     A shutdown, or a job that has paused its VM, ends soon. Any other obstacle may have ended just before the request.
     """
-    if migration.is_ending(s, row):
+    if wishes.ends(s, row):
         return True
     if not inputs.immovable(s, row):
         return False

@@ -153,7 +153,7 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     if not ends or each.before is None or not each.before.on:
         return False
     peer = s.group.peers.get(each.before.node)
-    return peer is not None and each.before.vm.name in peer.inventory.forced
+    return peer is not None and (each.before.vm.name, each.before.generation) in peer.inventory.forced
 
 
 def _stopped(s: OperatorsScope, row: Placed, before: Placed, wished: bool) -> Result:

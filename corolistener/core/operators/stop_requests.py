@@ -27,7 +27,8 @@ def stopped(s: OperatorsScope, row: Placed, request: StopRequest) -> Placed:
 def _may_run(s: OperatorsScope, row: Placed) -> bool:
     if state_of(s, row.node) is NodeState.OFF:
         return False
-    return row.on or member_reports.report_of(s, row.vm.name, row.node) is not None
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    return row.on or (report is not None and report.state is not None)
 
 
 def restarted(s: OperatorsScope, row: Placed, request: RestartRequest, admission: Admission) -> Placed:

@@ -329,7 +329,7 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
         if asked is not None:
             draft.place(asked)
         return
-    here = replace(row, node=node, to=NodeId(0), live=True, asked=False)
+    here = replace(wishes.cleared(row), node=node, to=NodeId(0), live=True, asked=False)
     draft.place(replace(here, frozen="", tried=(), generation=row.generation + 1))
     why = "its user started it there"
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)

@@ -306,7 +306,7 @@ def _ready(s: RecoveryScope, row: Placed, now: Instant) -> bool:
     returning = storage.hangs(s, row) and outages.reached_since(s, row.vm, row.node) is not None
     waits = returning and not outages.overdue(s, row.vm, row.node, outages.NOTICE_MS, now)
     why = "its storage hangs, and may return soon" if waits else busy(s, row)
-    if why and not is_ending(s, row):
+    if why and not wishes.ends(s, row):
         _hindered(s, row, why, now)
     return not why
 
@@ -326,17 +326,11 @@ def busy(s: RecoveryScope, row: Placed) -> str:
         return ""  # it is restarted, whatever its state
     if not member_reports.complete(s, row.node) or (report is not None and report.state is None):
         return "its hypervisor has not reported its state yet"  # the VM may be running, and `move` would shut it down
-    if is_ending(s, row):
-        return "its guest may be shutting down"  # the target would take that for the user's shutdown
+    if wishes.ends(s, row):
+        return "it is being restarted"
     if report is not None and _resumes(s, row, report):
         return "it is about to be resumed"
     return "the hypervisor is busy with it" if report is not None and report.pause in PASSING else ""
-
-
-def is_ending(s: RecoveryScope, row: Placed) -> bool:
-    """Return whether the cluster shuts the VM's guest down, or has asked it to."""
-    report = member_reports.report_of(s, row.vm.name, row.node)
-    return wishes.ends(s, row) or (report is not None and report.ending)
 
 
 def _resumes(s: RecoveryScope, row: Placed, report: Report) -> bool:

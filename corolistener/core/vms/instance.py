@@ -56,13 +56,15 @@ class Shutdown:
 
     - `since`: since when the guest's time runs. None if the shutdown is called off or interrupted; the guest may go on with it.
     - `pressed_at`: when the power button was last pressed. `presses` counts the presses that have succeeded.
-    - `lapsed`: True if the guest has evidently ignored it. Only the instance's label must still be corrected.
+    - `lapsed`: True if the guest has had its time since then, so that no command waits for its end.
+    - `ignored`: True if the press can explain no end any more, and must be removed from the instance's label.
     """
 
     since: Instant | None = None
     pressed_at: Instant | None = None
     presses: int = 0
     lapsed: bool = False
+    ignored: bool = False
 
 
 @dataclass(slots=True)
@@ -224,7 +226,7 @@ class Instance:
     def ends_by_us(self) -> bool:
         """Return True if a stop is expected, because this node has requested a shutdown or a destroy."""
         destroying = self.killed or (self.ticket is not None and self.operation is Operation.DESTROY)
-        return self.ending or destroying
+        return self.asked_at is not None or destroying
 
     @property
     def resumable(self) -> bool:
@@ -234,6 +236,8 @@ class Instance:
     @property
     def ran(self) -> bool:
         """True if the instance is running, or this node has just started or resumed it. An unexpected stop is then a crash."""
+        if self.shutdown is not None:
+            return False  # the guest may obey an earlier press of its power button
         return self.state is VmState.RUNNING or (
             self.state is not None and self.operation in (Operation.START, Operation.RESUME)
         )
@@ -337,7 +341,7 @@ class Instance:
                 self.gone()
             case Operation.MARK:
                 self.labelled = self.pause is Pause.USER  # the generation counts when the hypervisor reports it
-                if not self.ending:
+                if self.shutdown is not None and self.shutdown.ignored:
                     self.shutdown = None
             case Operation.SHUT_DOWN if self.shutdown is not None:
                 self.shutdown.presses += 1
@@ -457,7 +461,7 @@ class Instance:
                 return Operation.RESUME
             case VmState.RUNNING if self.generation != generation or self.labelled:
                 return Operation.MARK
-            case VmState.RUNNING if self.shutdown is not None and self.shutdown.lapsed:
+            case VmState.RUNNING if self.shutdown is not None and self.shutdown.ignored:
                 return Operation.MARK
             case _:
                 return None  # the instance runs with the right labels, or has a state that this version does not know

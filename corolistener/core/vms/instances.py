@@ -169,8 +169,6 @@ class Instances:
     ) -> None:
         """Record the hypervisor's list of all instances. The list shows that the hypervisor works, so retry failed operations
         at once.
-
-        An instance in the first list may be shutting down because the former daemon process requested that.
         """
         first, connected, self.known, self.met = not self.met, not self.known, True, True
         if first:
@@ -184,8 +182,6 @@ class Instances:
         for each in seen:
             self.seen(each, replicated, coming, steady, now, timing)
             instance = self.vms[each.vm.name]
-            if first and each.ending:
-                instance.shutdown = Shutdown(pressed_at=now)
             if connected:  # a daemon resumes only instances with a label, or from a revert
                 resumable = bool(each.generation) or each.pause is Pause.NODE or each.reverted
                 instance.unsure = each.state is VmState.SUSPENDED and resumable
@@ -211,6 +207,8 @@ class Instances:
             self._replace(instance, observed.vm, now)
         self.stopped_in.pop(observed.vm.name, None)
         was, before = instance.state, instance.reported
+        if was is None:
+            self._appears(instance, observed, now)
         if observed.generation > instance.generation:  # a call of the previous process has labelled it, so it is managed
             instance.foreign = False
         instance.vm, instance.state, instance.generation, instance.doubt = (
@@ -234,6 +232,13 @@ class Instances:
             self.unresumed.discard(observed.vm.name)
         if instance.reported != before:  # most reports of the hypervisor change nothing
             self.turn += 1
+
+    def _appears(self, instance: Instance, observed: ObservedInstance, now: Instant) -> None:
+        """The former daemon process, or the source of a migration, may have pressed the power button of a new instance."""
+        if observed.ending:
+            instance.shutdown = Shutdown(pressed_at=now)
+        if not instance.risky and not observed.generation:
+            self.forced.pop(observed.vm.name, None)  # a user's start keeps the row's generation
 
     def _replace(self, instance: Instance, vm: Vm, now: Instant) -> None:
         """Reuse the record for a new VM of the same name. Remember whether a user stopped the old VM (safety rule 14).

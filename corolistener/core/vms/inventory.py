@@ -178,7 +178,7 @@ def inventory(
         edited=tuple(written.edited(instances, ledger, me, store, completed)),
         unmanaged_kib=sum(each.vm.memory_kib for each in unmanaged),
         unprotected=len(unmanaged),
-        forced=tuple(sorted(instances.forced)),
+        forced=tuple(sorted(instances.forced.items())),
         requested=store.requested,
     )
 

@@ -12,6 +12,9 @@ from corolistener.core.vms.instance import Instance, Operation, Shutdown, Target
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
 
+IGNORED_MS = 900_000
+"""If a shutdown is called off, the guest's end counts as that shutdown for this long after the last press."""
+
 
 def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target, sure: bool, now: Instant) -> Target:
     """Return the target for this pass. `sure`: this node has a lease, is admitted, and the row is committed."""
@@ -78,10 +81,12 @@ def _begun(s: VmsScope, instance: Instance, now: Instant) -> Shutdown:
 def call_off(s: VmsScope, instance: Instance, now: Instant) -> None:
     """Stop the guest's time. A press of the button cannot be taken back, so the guest's end is expected for a while."""
     shutdown = instance.shutdown
-    if shutdown is None or shutdown.lapsed:
+    if shutdown is None:
         return
     shutdown.since = None
-    if shutdown.pressed_at is None or now >= shutdown.pressed_at + s.config.vms.shutdown_ms:
+    age_ms = IGNORED_MS if shutdown.pressed_at is None else now - shutdown.pressed_at
+    shutdown.ignored = age_ms >= IGNORED_MS
+    if age_ms >= s.config.vms.shutdown_ms and not shutdown.lapsed:
         shutdown.lapsed = True
         s.instances.turn += 1
 
@@ -94,11 +99,15 @@ def destroys(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) 
     s.instances.forced[name] = 0 if row is None else row.generation
     if _is_forced(s, row):
         return
+    s.out.note(NoteCode.VM_POWER_CUT, vm=name, why=_why_cut(s, instance, now))
+
+
+def _why_cut(s: VmsScope, instance: Instance, now: Instant) -> str:
+    if instance.shutdown is None or not instance.shutdown.presses:
+        return "its guest could not be asked to shut down"
     if _is_overdue(s, instance, now):
-        why = f"its guest has not shut down within {s.config.vms.shutdown_ms // 1000} s"
-    else:
-        why = "its guest cannot run on to shut down"
-    s.out.note(NoteCode.VM_POWER_CUT, vm=name, why=why)
+        return f"its guest has not shut down within {s.config.vms.shutdown_ms // 1000} s"
+    return "its guest has not shut down, and cannot run on here"
 
 
 def forget_old(s: VmsScope) -> None:
@@ -112,9 +121,11 @@ def forget_old(s: VmsScope) -> None:
 def due(s: VmsScope, instance: Instance) -> list[Instant]:
     """Return the times at which the instance must be examined again."""
     shutdown = instance.shutdown
-    if shutdown is None or shutdown.lapsed or instance.state is None:
+    if shutdown is None or shutdown.ignored or instance.state is None:
         return []
     limit_ms = s.config.vms.shutdown_ms
     if shutdown.since is not None:
         return [instance.press_at, Instant(shutdown.since + limit_ms)]
-    return [] if shutdown.pressed_at is None else [Instant(shutdown.pressed_at + limit_ms)]
+    if shutdown.pressed_at is None:
+        return []
+    return [Instant(shutdown.pressed_at + (IGNORED_MS if shutdown.lapsed else limit_ms))]

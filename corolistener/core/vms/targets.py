@@ -53,7 +53,7 @@ def _ending(instance: Instance, wish: Wish) -> Target:
     if instance.state is None or instance.let_go:
         return Target.KEEP
     begun = instance.state is VmState.RUNNING or instance.pause is Pause.STARTING
-    return Target.KEEP if begun and not wish.is_about(instance.generation) else Target.END
+    return Target.KEEP if begun and not wish.is_about(instance.generation, instance.ending) else Target.END
 
 
 def is_current(instance: Instance, placed: Placed) -> bool:

@@ -410,7 +410,10 @@ class Hypervisor:
         return busy or self._stranded(name) or self._flights.starting(name)
 
     def _followed(self, inspected: Inspection) -> Inspection:
-        return reverts.followed(inspected, self._sights.get(inspected.name), inspected.name in self._ends.reverting)
+        inspected = reverts.followed(inspected, self._sights.get(inspected.name), inspected.name in self._ends.reverting)
+        if inspected.observed is not None:
+            self._ends.pressed(inspected.name, inspected.observed.ending)
+        return inspected
 
     def _stranded(self, name: VmName) -> bool:
         failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self.managed.values())

@@ -124,7 +124,7 @@ class CallsInFlight:
             case SteerMigration():
                 return await self._steer(action, call)
             case ShutDownVm():
-                ends.press(action.name)
+                ends.pressed(action.name, True)
                 return await self._fly(action, call, lambda: operations.shut_down(call, action), slow=True)
             case EditVm():
                 return await self._fly(action, call, lambda: operations.edit(call, action), slow=True)

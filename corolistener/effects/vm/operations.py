@@ -430,7 +430,8 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
             raise EffectError("MigrateVm", "the VM has no instance on this node")
         call.step("MigrateVm")
         # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
-        _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation)
+        label = domain_xml.content(domain.XMLDesc(0))
+        _mark(domain, label.generation, ending=label.ending)
         written = domain.XMLDesc(DEFINITION | MIGRATABLE)
         unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
         parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))

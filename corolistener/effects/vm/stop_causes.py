@@ -15,8 +15,6 @@ from corolistener.ids import VmName
 
 STOPPED_S = 10.0
 """Maximum delay of libvirt's STOPPED event after we have destroyed an instance."""
-SHUT_DOWN_S = 900.0
-"""If a guest shuts down within this time after our shutdown request, the shutdown is attributed to the request."""
 
 
 class Ends:
@@ -25,7 +23,7 @@ class Ends:
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
         self._asked: dict[VmName, float] = {}
-        self._pressed: dict[VmName, float] = {}
+        self._pressed: set[VmName] = set()
         self._turned_off: dict[VmName, int] = {}
         self._ended: dict[VmName, bool] = {}
         self.undefined: set[VmName] = set()
@@ -37,13 +35,16 @@ class Ends:
         """Record that this daemon asked the instance to stop. A stop within `within_s` seconds is attributed to the daemon."""
         self._asked[name] = self._clock() + within_s
 
-    def press(self, name: VmName) -> None:
-        """Record that this daemon has pressed the power button. That explains a guest's shutdown, but no destroy or save."""
-        self._pressed[name] = self._clock() + SHUT_DOWN_S
+    def pressed(self, name: VmName, pressed: bool) -> None:
+        """Record whether a daemon has pressed the instance's power button. That explains a shutdown, but no destroy or save."""
+        if pressed:
+            self._pressed.add(name)
+        else:
+            self._pressed.discard(name)
 
     def begin(self, name: VmName) -> None:
         """Record that this daemon is starting the VM. Earlier stop requests no longer apply."""
-        self._pressed.pop(name, None)
+        self._pressed.discard(name)
         self._asked.pop(name, None)
 
     def shutdown(self, name: VmName, detail: int) -> None:
@@ -57,8 +58,8 @@ class Ends:
     def stopped(self, name: VmName, detail: int, number: int = -1) -> None:
         """Record libvirt's STOPPED event for the instance with the id `number`, and decide whether a user stopped it."""
         ours = self._asked.get(name, -math.inf) >= self._clock()
-        pressed = self._pressed.pop(name, -math.inf) >= self._clock()
-        ours = ours or (pressed and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
+        ours = ours or (name in self._pressed and detail == libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
+        self._pressed.discard(name)
         if self._asked.get(name) != math.inf:  # inf means that our stop call is still running and has no deadline yet
             self._asked.pop(name, None)
         told = self._turned_off.pop(name, None) == libvirt.VIR_DOMAIN_EVENT_SHUTDOWN_HOST
@@ -91,7 +92,7 @@ class Ends:
         This is the fallback for a stop event that was missed, and for the end of a revert.
         """
         by_user = meaning.by_user
-        ours = max(self._asked.get(name, -math.inf), self._pressed.get(name, -math.inf)) >= self._clock()
+        ours = self._asked.get(name, -math.inf) >= self._clock() or name in self._pressed
         return by_user and not ours if by_user is not None else None
 
     def forget(self) -> None:

@@ -73,7 +73,7 @@ class GuestHost(StorageClient):
             return
         if instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
             instance.finished = True
-            self.end_by_hand(name)
+            self.end_by_hand(name, by_user=not instance.ending)
         else:
             self.heap.after(times.GUEST_ENDS_MS[0], lambda: self._guest_ends(name, instance))
 

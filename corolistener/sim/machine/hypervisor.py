@@ -296,7 +296,9 @@ class Hypervisor(GuestHost):
             return False
         if not volumes_of(instance.vm) <= other.volumes or not self.belongings.hand_over(action.uuid, action.copy):
             return False
-        other.instances[action.name] = Instance(instance.vm, generation=instance.generation, arriving=True)
+        other.instances[action.name] = Instance(
+            instance.vm, generation=instance.generation, arriving=True, ending=instance.ending
+        )
         other.changed(action.name)
         return True
 

@@ -498,7 +498,8 @@ def _started(vm_world: VmWorld, name: VmName) -> None:
     def runs(instance: Instance) -> bool:
         row = vm_world.newest().row_of(instance.vm)
         queued = any(daemon.queue for daemon in vm_world.world.daemons.values())  # a paused daemon may have a queued stop
-        return row is not None and row.on and not row.frozen and not queued
+        stops = name in vm_world.newest().wished  # the start may have been refused
+        return row is not None and row.on and not row.frozen and not queued and not stops
 
     if name in vm_world.users.shut_down | vm_world.users.doubled:
         once_known(vm_world, name, runs, lambda: vm_world.users.runs_again(name))

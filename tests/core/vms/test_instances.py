@@ -278,12 +278,10 @@ def test_the_aim_of_what_moves_or_is_to_end(what: Instance, placed: Placed, othe
 
 
 def test_a_former_process_may_have_asked_what_is_there_to_shut_down() -> None:
-    asked = (True, 1, ()), (False, 1, (VM.name,))
-    for ending, after, ended in asked:
+    for by_user, ended in (False, ()), (True, (VM.name,)):
         instances = Instances()
-        instances.listed((ObservedInstance(VM, RUNNING, 3, ending=ending),), T0)
-        instances.listed((ObservedInstance(VM, RUNNING, 3, ending=ending),), Instant(T0 + 1))
-        instances.gone(VM.name, True, Instant(T0 + after), TIMING)
+        instances.listed((ObservedInstance(VM, RUNNING, 3, ending=True),), T0)
+        instances.gone(VM.name, by_user, Instant(T0 + 1), TIMING)
         assert inventory(instances, Ledger(), NodeId(1)).ended == ended
         assert inventory(instances, Ledger(), NodeId(1)).troubles == ()
 

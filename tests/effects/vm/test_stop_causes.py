@@ -3,7 +3,7 @@
 import libvirt
 import pytest
 
-from corolistener.effects.vm.stop_causes import SHUT_DOWN_S, STOPPED_S, Ends
+from corolistener.effects.vm.stop_causes import STOPPED_S, Ends
 from corolistener.ids import VmName
 
 WEB = VmName("web")
@@ -58,18 +58,18 @@ def test_what_we_asked_for_is_ours(ends: Ends, watch: Watch) -> None:
 
 
 def test_a_system_that_was_asked_and_took_its_time(ends: Ends, watch: Watch) -> None:
-    ends.press(WEB)
-    watch.now += SHUT_DOWN_S - 1
+    ends.pressed(WEB, True)
+    watch.now += 900
     ends.shutdown(WEB, GUEST)
     ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
     assert ends.take(WEB) is False
-    ends.press(WEB)
+    ends.pressed(WEB, True)
     ends.begin(WEB)
     ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_SHUTDOWN)
     assert ends.take(WEB) is True, "another copy"
 
 
 def test_a_press_of_the_button_explains_no_destroy(ends):
-    ends.press(WEB)
+    ends.pressed(WEB, True)
     ends.stopped(WEB, libvirt.VIR_DOMAIN_EVENT_STOPPED_DESTROYED)
     assert ends.take(WEB) is True
