@@ -4,10 +4,12 @@ nodes at once, or an old write can damage its disk. `fence agent add|list|remove
 import argparse
 
 from corolistener.answers.changes import Confirmed
+from corolistener.answers.vms import Vm
 from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
 from corolistener.client import Client
+from corolistener.core.model.needs import OWN
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 from corolistener.text import hold_text, render, vm_text
@@ -46,10 +48,11 @@ def run(args: argparse.Namespace) -> int:
 def _confirm(args: argparse.Namespace, node: int) -> int:
     """Show which machine is meant, ask on a terminal, and send the confirmation."""
     with session.reader(args.config) as daemon:
-        nodes, load = daemon.status()["nodes"], _load(daemon, node)
+        nodes = daemon.status()["nodes"]
+        load, waits = _load(daemon, node)
     name = vm_text.called(vm_text.names_of(nodes), node)
     address = next((each["ip"] for each in nodes if each["id"] == node), "not in the nodelist")
-    print(one_line(f"{name} ({address}) {load}"), flush=True)
+    print(one_line(f"{name} ({address}) {load}"), *waits, sep="\n", flush=True)
     if not args.yes and session.terminal():
         print("If it still runs, its VMs and the service may run twice and destroy their data.")
         agreed = countdown.answer(f"Is the power off on {name}, or was it reset after it was lost?")
@@ -67,13 +70,21 @@ def _confirm(args: argparse.Namespace, node: int) -> int:
     return 0
 
 
-def _load(daemon: Client, node: int) -> str:
-    """Say which VMs the node should run. A refused question must not hold up the confirmation."""
+def _load(daemon: Client, node: int) -> tuple[str, list[str]]:
+    """Say which VMs the node should run, and which would wait. A refused question must not hold up the command."""
     try:
-        names = [vm["name"] for vm in session.vms(daemon, node=node)["vms"] if vm["on"]]
+        vms = [vm for vm in session.vms(daemon, node=node)["vms"] if vm["on"]]
     except RequestRefused as error:
-        return f"may have VMs: {error.why}"
-    return f"has these VMs: {vm_text.enumerated(names)}" if names else "has no VMs"
+        return f"may have VMs: {error.why}", []
+    if not vms:
+        return "has no VMs", []
+    waits = [one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied(vm)]
+    return f"has these VMs: {vm_text.enumerated([vm['name'] for vm in vms])}", waits
+
+
+def _is_tied(vm: Vm) -> bool:
+    """Return whether only the VM's absent node has some of its data."""
+    return bool(vm["advice"]) and any(each["need"].startswith(f"{OWN} ") for each in vm["lacks"])
 
 
 def _test(config: str | None, node: str) -> int:
@@ -114,6 +125,9 @@ def _fence(args: argparse.Namespace, node: int) -> int:
     name = vm_text.called(session.node_names(args.config), node)
     with session.reader(args.config) as daemon:
         held = node in hold_text.held(daemon.status())
+        _, waits = _load(daemon, node)
+    for line in waits:
+        print(line, flush=True)
     session.request(args.config, "fence", {"node": node})
     if held:
         print(f"the hold of {name} is being ended: its fence agent or its watchdog stops the host", flush=True)

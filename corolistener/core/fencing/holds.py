@@ -4,10 +4,13 @@ The timeouts about a node's VMs count from the last moment at which it may have 
 cannot renew it while this node has a lease. About a node in this ring, only this node's keeper knows.
 """
 
+from dataclasses import replace
+
 from corolistener.core.fencing.evidence import ForeignHold
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift
 from corolistener.core.model.hold.own import may_hold
 from corolistener.core.model.hold.records import NEVER, Sighting
 from corolistener.core.model.levels import HOLD_SINCE
@@ -83,13 +86,32 @@ def is_held(s: FencingScope, node: NodeId, now: Instant) -> bool:
         return False
     if not _may_hold(s, node) or not (s.group.settled or node in s.fencing.gone):
         return False
-    hold = s.fencing.holds.get(node)
-    if hold is not None and hold.renewable and now > hold.since + 2 * (hold.lease_ms + s.config.timing.margin_ms):
+    if _is_unheard(s, node, now):
         return True
     sighting = _sighting(s, node)
     if sighting is None or sighting.after < s.fencing.gone.get(node, NEVER):
         return False
     return now < sighting.before + s.config.timing.lease_ms
+
+
+def _is_unheard(s: FencingScope, node: NodeId, now: Instant) -> bool:
+    """Return whether this node's keeper reports nothing about a hold that may go on."""
+    hold = s.fencing.holds.get(node)
+    return hold is not None and hold.renewable and now > hold.since + 2 * (hold.lease_ms + s.config.timing.margin_ms)
+
+
+def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
+    """Return what has changed on an absent node while it had no daemon (safety rule 51)."""
+    known = s.replica.ledger.known.get(node)
+    if known is None or not may_hold(known):
+        return NO_DRIFT
+    drift = s.hold.report.drift(node)
+    if not is_held(s, node, now):
+        return drift
+    sighting = _sighting(s, node)
+    if sighting is None or not sighting.has_drift or _is_unheard(s, node, now):
+        return replace(drift, unknown=True)
+    return drift
 
 
 def held(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:

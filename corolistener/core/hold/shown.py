@@ -6,8 +6,10 @@ from typing import assert_never
 from corolistener.answers.status import Status
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.mastership.scope import MastershipScope
+from corolistener.core.model.hold.drift import tag_of
 from corolistener.core.model.hold.records import Voters
 from corolistener.core.model.levels import HOLD_SINCE
+from corolistener.core.model.rows import Placed
 from corolistener.ids import Instant, NodeId
 
 UNCONFIRMED_MS = 60_000
@@ -43,6 +45,11 @@ def endangered(s: MastershipScope, lost: Collection[NodeId]) -> frozenset[NodeId
     if current.satisfied_by(rest) and not loses_majority:
         return frozenset()
     return held_nodes(s).difference(lost)
+
+
+def has_stopped(s: MastershipScope, row: Placed) -> bool:
+    """Return whether the keeper of the VM's node reports that the VM does not run."""
+    return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
 
 
 def describe(s: MastershipScope, status: Status, now: Instant) -> None:

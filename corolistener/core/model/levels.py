@@ -69,6 +69,8 @@ DRILL_SINCE = 6
 """The first level that knows `DrillOrder`, `DrillEcho` and `DrillRequest` (core/drill)."""
 HOLD_SINCE = 7
 """The first level that waits for the hold of a node without a daemon (core/fencing/holds)."""
+DRIFT_SINCE = 8
+"""The first level that knows which VMs have changed on a held node (core/recovery/drift)."""
 REVERTS_SINCE = 7
 """The first level that takes no origin from a suspended instance without a label (core/vms/rogues)."""
 WISHES_SINCE = 8

@@ -26,7 +26,8 @@ CPU_KEY = "cpu"
 """The key in `Vm.later` for the CPU of the running instance. This CPU model is required only for a live migration: with
 libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
 LOSES_KEY = "loses"
-"""The key in `Vm.later` for what the VM may lose on another node, and runs without: `medium PATH` and `console ADDRESS`."""
+"""The key in `Vm.later` for what the VM may lose on another node, and runs without: `medium PATH` and `console ADDRESS`.
+It has DRIFTED after `vm start --force`, so that the master does not tie the VM again."""
 MEDIUM, CONSOLE = "medium ", "console "
 OWN = "its"
 """The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
@@ -35,6 +36,11 @@ copies this data to the destination.
 LOCAL_DISK, SAVED, NEWEST, LAST_DISKS = "its local disk", "its saved memory", "its newest definition", "its last disks"
 """How some needs of kind OWN begin. LAST_DISKS: the VM's instance had other disks than its definition, so not even the VM's own
 node starts the VM (safety rule 15)."""
+DRIFTED = "its changes during the hold"
+UNWATCHED = "its possible changes during the hold (a keeper could not check)"
+ASTRAY = f"{LAST_DISKS} (it was changed during a hold)"
+OF_HOLDS = frozenset({DRIFTED, UNWATCHED, ASTRAY})
+"""The master adds these needs, and any report of the VM's node ends them (safety rule 51)."""
 VARIABLES = "its firmware variables"
 TPM_STATE = "its TPM state"
 STATE = (VARIABLES, TPM_STATE)
@@ -65,11 +71,39 @@ def stored(needs: Iterable[str], cpu: str = "", loses: Iterable[str] = ()) -> La
 
 def updated(old: Later, reported: Later) -> Later:
     """Return `Vm.later`, updated from a report. Unknown keys are kept, because a report from an older daemon omits them."""
-    if not reported or reported == old:
+    if not reported:
+        return _attended(old)
+    if reported == old:
         return old
     unknown = {key: text for key, text in old if key not in (KEY, CPU_KEY, LOSES_KEY, preferences.KEY)}
     told = {key: text for key, text in reported if key != COPY_KEY}
     return tuple(sorted((unknown | told).items()))
+
+
+def attended(vm: Vm) -> Vm:
+    """Return the VM without what a hold has added to its row."""
+    return replace(vm, later=_attended(vm.later))
+
+
+def _attended(later: Later) -> Later:
+    fields = dict(later)
+    for key in fields.keys() & {KEY, LOSES_KEY}:
+        listed = _read(fields[key])
+        if listed & OF_HOLDS:
+            fields[key] = json.dumps(sorted(listed - OF_HOLDS))
+    return tuple(fields.items())
+
+
+def has_drifted(vm: Vm) -> bool:
+    """Return whether a held node may have outdated the VM's row."""
+    return not OF_HOLDS.isdisjoint(needs_of(vm))
+
+
+def losing(vm: Vm, what: str) -> Vm:
+    """Return the VM with one more thing that it may lose."""
+    fields = dict(vm.later)
+    fields[LOSES_KEY] = json.dumps(sorted({*loses(vm), what}))
+    return replace(vm, later=tuple(sorted(fields.items())))
 
 
 @lru_cache(maxsize=1 << 14)

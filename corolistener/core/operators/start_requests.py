@@ -67,9 +67,16 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
         raise Refusal("saved", f"the memory of {name} is saved on {where}: {mend}")
     code = "saved" if needs.own(row.vm, needs.SAVED) else "disks" if needs.own(row.vm, needs.LAST_DISKS) else ""
-    if code or (away and needs.own(row.vm)):
+    if code or _would_lack_data(s, row, away):
         raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
     return row
+
+
+def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:
+    """Return whether the VM would have to boot without data that only its node has. `away`: another node is asked for."""
+    if away:
+        return bool(needs.own(row.vm))
+    return needs.has_drifted(row.vm) and not presence.here(s, row.node) and not _may_run_unseen(s, row)
 
 
 def _started(s: OperatorsScope, row: Placed, node: NodeId) -> Placed:

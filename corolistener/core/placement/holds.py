@@ -28,6 +28,8 @@ def advice(vm: Vm, node: str) -> str:
 def _way_out(vm: Vm, force: str) -> str:
     if blank := blank_state(vm):
         return f"`{commands.about_vm('start --blank-state', vm.name)}` starts it {blank}"
+    if needs.has_drifted(vm):
+        return f"{force} starts it as it was defined before the hold, perhaps from outdated disks or state"
     if all(each.startswith(needs.STATE) for each in needs.own(vm)):
         return f"{force} starts it from the last copy, which may be outdated"
     return f"{force} starts it from its last stored definition, whose disks may be outdated"
@@ -47,4 +49,6 @@ def overruled(vm: Vm, blank: bool = False) -> Vm:
     freed = needs.migrating(vm)
     if copy_of(vm) is not None and needs.COPY in needs.needs_of(vm):
         freed = needs.extended(freed, [needs.COPY, *needs.state_of(vm)])
+    if needs.has_drifted(vm):
+        freed = needs.losing(freed, needs.DRIFTED)
     return replace(origin.with_any_disks(freed), nodes=nodes)

@@ -141,7 +141,7 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
     if there is None or there.state is None:
         return None
     if there.state is VmState.RUNNING:
-        return _told(s, _on(row, row.to))
+        return _told(s, replace(_on(row, row.to), vm=needs.attended(row.vm)))
     if moves.is_abandoned(row):
         return None
     if row.node not in lost:
@@ -168,7 +168,7 @@ def _vanished(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) ->
     if off or row.node in lost:
         return replace(_on(row, row.node), on=not off)
     if row.to in lost:
-        node = row.to if restarts.source_has_deleted(s, row) else row.node
+        node = row.to if restarts.source_has_deleted(s, row) or needs.has_drifted(row.vm) else row.node
         return replace(_on(row, node), generation=row.generation + 1)
     why = f"its newest data has not reached {presence.called(s, row.to)}"
     return _restarted_on_target(s, row) or _not_moved(s, row, Report(row.vm, None, stuck=why), lost, now)

@@ -17,7 +17,18 @@ from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Alarm
-from corolistener.core.recovery import adoption, calm, disarming, failing, fulfilment, homes, migration, stranded, voluntary
+from corolistener.core.recovery import (
+    adoption,
+    calm,
+    disarming,
+    drift,
+    failing,
+    fulfilment,
+    homes,
+    migration,
+    stranded,
+    voluntary,
+)
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.core.vms import outages
 from corolistener.ids import Instant, NodeId, VmName
@@ -29,7 +40,8 @@ def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: vol
     calm.watch(s, halted, now)
     if not replication.may_propose(s):
         return
-    rows = _alarm(s) or asked() or (EMPTY if halted else _changes(s, now) or voluntary.next_rows(s, keeps, now))
+    rows = _alarm(s) or (EMPTY if halted else drift.next_rows(s, now))
+    rows = rows or asked() or (EMPTY if halted else _changes(s, now) or voluntary.next_rows(s, keeps, now))
     rows = rows or _dismissed(s) or copies.next_rows(s)
     if rows:
         replication.propose(s, rows)

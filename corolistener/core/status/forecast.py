@@ -99,5 +99,5 @@ def _placement(placement: planner.Placement, source: NodeId) -> Placement:
         "reason": reason.choice.value if reason is not None else "",
         "joined": reason.joined if reason is not None else "",
         "left_mib": reason.left_kib // 1024 if reason is not None else 0,
-        "loses": needs.loses(placement.vm),
+        "loses": [each for each in needs.loses(placement.vm) if each != needs.DRIFTED],
     }

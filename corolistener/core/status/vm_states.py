@@ -4,7 +4,7 @@ from collections import Counter, defaultdict
 from dataclasses import dataclass, field
 
 from corolistener.answers.vms import Lack
-from corolistener.core.hold.shown import held_nodes
+from corolistener.core.hold.shown import has_stopped, held_nodes
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import arming
@@ -201,7 +201,7 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if VmState.RUNNING in states:
         return VmState.RUNNING.value
     if row.on and row.node in members.held:
-        return IN_DOUBT if row.to else "held"
+        return _state_on_held_node(s, row)
     if not present:
         return _state_without_node(s, row)
     if VmState.SUSPENDED in states:
@@ -211,6 +211,10 @@ def state_of(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if reports:
         return _state_in_operation(row, reports)
     return _state_without_instance(s, row, present, members)
+
+
+def _state_on_held_node(s: StatusScope, row: Placed) -> str:
+    return IN_DOUBT if row.to or has_stopped(s, row) else "held"
 
 
 def _state_without_node(s: StatusScope, row: Placed) -> str:

@@ -157,6 +157,7 @@ class Node:
         Raises EffectError if an effect cannot be opened. Raises ConfigError if a newer version of corolistener wrote the
         ledger, because a node must not start with an unreadable ledger.
         """
+        self.keeper.recall_drifts(self.settings.paths.state)
         deadline = self.keeper.open()
         recalled = await self.memory.recall()
         if why := removal.doubt(Path(self.settings.cluster.corosync_conf)):

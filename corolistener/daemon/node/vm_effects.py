@@ -286,6 +286,7 @@ class VmEffects:
             await self.hypervisor.open()
             self.hypervisor.tasks.spawn(self._autostart.run())
             self.hypervisor.tasks.spawn(self.belongings.watch())
+            self.hypervisor.tasks.spawn(self.hypervisor.recorded.keep(self.settings.paths.run))
             self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
             if self._trials is not None:
                 self.hypervisor.tasks.spawn(self._trials.run())

@@ -6,6 +6,7 @@ A beat is MAGIC and then unsigned LEB128 numbers. A list begins with its length.
     nodes:    a list of the differences between the ascending ids
     wholes:   a list of (the device's votes, the set of nodes, the set of those without exactly one vote, their votes)
     without:  a list of sets
+    drift:    with the flag HAS_DRIFT, three lists of tags: changed, astray, stopped
 
 A later release may append bytes and set further flags, which are ignored here. Another MAGIC needs a protocol level, because
 a keeper that ignores a beat reports that the sender does not hold.
@@ -14,6 +15,7 @@ a keeper that ignores a beat reports that the sender does not hold.
 from collections.abc import Collection, Iterator
 from itertools import accumulate, pairwise
 
+from corolistener.core.model.hold.drift import Drift
 from corolistener.core.model.hold.records import Beat, Voters
 from corolistener.core.model.quorum import Whole
 from corolistener.ids import Instant, NodeId
@@ -21,6 +23,8 @@ from corolistener.ids import Instant, NodeId
 MAGIC = b"K\x01"
 """The second byte is the version."""
 HOLDS = 1
+HAS_DRIFT = 2
+DRIFT_UNKNOWN = 4
 BYTES_MOST = 4096
 """Only this much of a message is read."""
 
@@ -28,7 +32,7 @@ BYTES_MOST = 4096
 def encode(beat: Beat) -> bytes:
     voters = beat.voters
     nodes = sorted(set[NodeId]().union(*(whole.nodes for whole in voters.wholes), *voters.without))
-    numbers = [beat.ring, beat.sent_at, HOLDS if beat.holds else 0, len(nodes)]
+    numbers = [beat.ring, beat.sent_at, _flags(beat), len(nodes)]
     numbers += [node - former for former, node in pairwise([0, *nodes])]
     numbers.append(len(voters.wholes))
     for whole in voters.wholes:
@@ -36,7 +40,19 @@ def encode(beat: Beat) -> bytes:
         numbers += [whole.device, _mask(nodes, whole.nodes), _mask(nodes, unusual), *unusual.values()]
     numbers.append(len(voters.without))
     numbers += [_mask(nodes, each) for each in voters.without]
+    if beat.drift is not None:
+        for tags in (beat.drift.changed, beat.drift.astray, beat.drift.stopped):
+            numbers += [len(tags), *sorted(tags)]
     return MAGIC + b"".join(map(_bytes, numbers))
+
+
+def _flags(beat: Beat) -> int:
+    flags = HOLDS if beat.holds else 0
+    if beat.drift is not None:
+        flags |= HAS_DRIFT
+        if beat.drift.unknown:
+            flags |= DRIFT_UNKNOWN
+    return flags
 
 
 def decode(message: bytes) -> Beat | None:
@@ -47,14 +63,23 @@ def decode(message: bytes) -> Beat | None:
     try:
         ring = next(numbers)
         sent_at = Instant(next(numbers))
-        holds = bool(next(numbers) & HOLDS)
+        flags = next(numbers)
         differences = [next(numbers) for _ in range(next(numbers))]
         nodes = [NodeId(node) for node in accumulate(differences)]
         wholes = [_whole(nodes, numbers) for _ in range(next(numbers))]
         without = [frozenset(_chosen(nodes, next(numbers))) for _ in range(next(numbers))]
+        drift = _drift(flags, numbers) if flags & HAS_DRIFT else None
     except StopIteration:
         return None
-    return Beat(ring, sent_at, holds, Voters(tuple(wholes), tuple(without)))
+    return Beat(ring, sent_at, bool(flags & HOLDS), Voters(tuple(wholes), tuple(without)), drift)
+
+
+def _drift(flags: int, numbers: Iterator[int]) -> Drift:
+    return Drift(_tags(numbers), _tags(numbers), _tags(numbers), bool(flags & DRIFT_UNKNOWN))
+
+
+def _tags(numbers: Iterator[int]) -> frozenset[int]:
+    return frozenset([next(numbers) for _ in range(next(numbers))])
 
 
 def _whole(nodes: list[NodeId], numbers: Iterator[int]) -> Whole:

@@ -14,7 +14,8 @@ import os
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from corolistener.core.model.hold.records import NO_REPORT, HoldReport, Permit, Sighting, Voters
+from corolistener.core.model.hold.drift import Drift
+from corolistener.core.model.hold.records import NO_REPORT, Drifts, HoldReport, Permit, Sighting, Voters
 from corolistener.core.model.quorum import Whole
 from corolistener.effects.keeper import files
 from corolistener.ids import Instant, NodeId
@@ -29,7 +30,13 @@ FED = f"{FOLDER}/fed"
 """The time at which a keeper last fed the watchdog, for `files.read`."""
 FEEDING = f"{FOLDER}/feeding"
 LAST_RESET = f"{FOLDER}/last-reset"
+STATE = f"{FOLDER}/state"
+"""The path of the state directory."""
+DRIFTS = "drifts.json"
+"""In the state directory: `HoldReport.drifts`, for the next boot."""
 SLOT_BYTES = 16384
+SET_TAGS_MOST = 256
+"""The room for each set of a drift, which all nodes share. A report that exceeds its slot would end the hold."""
 READS_MOST = 5
 """Both slots look torn only if the reader overlaps both writes. After this number of reads, the file counts as damaged."""
 UNREADABLE = (ValueError, KeyError, TypeError, OverflowError)
@@ -118,7 +125,11 @@ def write_report(run: str, report: HoldReport) -> None:
         "heard_from": report.heard_from,
         "heard_upto": report.heard_upto,
         "barred": report.barred,
-        "sightings": [{"node": each.node, "after": each.after, "before": each.before} for each in report.sightings],
+        "sightings": [
+            {"node": each.node, "after": each.after, "before": each.before, "has_drift": each.has_drift}
+            for each in report.sightings
+        ],
+        "drifts": _drift_fields(report.drifts),
     }
     _write(run, REPORT, fields)
 
@@ -126,6 +137,50 @@ def write_report(run: str, report: HoldReport) -> None:
 def read_report(run: str) -> HoldReport:
     """Return the last report of a keeper of this boot, or NO_REPORT."""
     return _report(_read(run, REPORT))
+
+
+def store_drifts(run: str, drifts: Drifts) -> None:
+    """Keep the drifts for the next boot, if a daemon has named the state directory. Raises OSError."""
+    state = json.loads(_read(run, STATE) or b"null")
+    if state is None or drifts == _stored_drifts(state):
+        return
+    with open(f"{state}/{DRIFTS}.new", "wb") as file:
+        file.write(json.dumps(_drift_fields(drifts)).encode())
+        file.flush()
+        os.fsync(file)
+    os.replace(file.name, f"{state}/{DRIFTS}")
+    files.sync(state)
+
+
+def recall_drifts(run: str, state: str) -> None:
+    """For a daemon, before its first permit: begin the report of this boot with the stored drifts. Raises OSError."""
+    drifts = _stored_drifts(state)
+    if drifts and not _read(run, REPORT):
+        write_report(run, HoldReport(drifts=drifts))
+    _write(run, STATE, state)
+
+
+def _stored_drifts(state: str) -> Drifts:
+    try:
+        return _drifts(json.loads(files.content(state, DRIFTS)))
+    except UNREADABLE:
+        return ()
+
+
+def _drift_fields(drifts: Drifts) -> list[object]:
+    bounded = ((node, drift.bounded(SET_TAGS_MOST // len(drifts))) for node, drift in drifts)
+    return [[node, sorted(each.changed), sorted(each.astray), sorted(each.stopped), each.unknown] for node, each in bounded]
+
+
+def _drifts(fields: Any) -> Drifts:
+    return tuple(
+        (NodeId(int(node)), Drift(_tags(changed), _tags(astray), _tags(stopped), unknown is True))
+        for node, changed, astray, stopped, unknown, *_later in fields
+    )
+
+
+def _tags(values: Any) -> frozenset[int]:
+    return frozenset(map(int, values))
 
 
 def write_feeding(run: str, feeding: Feeding) -> None:
@@ -200,13 +255,16 @@ def _report(text: bytes) -> HoldReport:
             heard_upto=_time(fields["heard_upto"]),
             sightings=tuple(map(_sighting, fields["sightings"])),
             barred=fields["barred"] is True,
+            drifts=_drifts(fields.get("drifts", ())),
         )
     except UNREADABLE:
         return NO_REPORT
 
 
 def _sighting(fields: dict[str, Any]) -> Sighting:
-    return Sighting(NodeId(int(fields["node"])), _time(fields["after"]), _time(fields["before"]))
+    return Sighting(
+        NodeId(int(fields["node"])), _time(fields["after"]), _time(fields["before"]), fields.get("has_drift") is True
+    )
 
 
 def _time(value: Any) -> Instant:

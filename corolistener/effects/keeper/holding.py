@@ -15,6 +15,7 @@ from corolistener.effects.keeper.feeder import Feeder, in_time
 from corolistener.effects.keeper.groups import Connection
 from corolistener.effects.keeper.notices import Notices
 from corolistener.effects.keeper.output import Changes
+from corolistener.effects.keeper.surveyor import Surveyor
 from corolistener.ids import Instant, NodeId
 
 TURN_MS = 250
@@ -43,6 +44,7 @@ class Holding:
         self.serving = serving
         self.needed_until = 0
         self.feeder = Feeder(run)
+        self.surveyor = Surveyor(run)
         self._notices = Notices(run)
         self._problem = Changes()
 
@@ -51,6 +53,7 @@ class Holding:
         hold_files.remove_doubtful_permit(self.run)
         _thread.stack_size(STACK_BYTES)
         _thread.start_new_thread(self.feeder.run, ())
+        _thread.start_new_thread(self.surveyor.run, ())
         _thread.start_new_thread(self._live, ())
 
     def permit(self) -> Permit | None:
@@ -122,11 +125,13 @@ class Turns:
         around = Surroundings(permit, self._mixed, self._holding.serving())
         now = _now()
         self._hold.look(around)
+        self._hold.surveyed(self._holding.surveyor.found(), now)
         for event in events:
             self._take(event, permit, now)
         self._send(now)
         self._publish()
         self._feed(read_at, now)
+        self._holding.surveyor.request(self._hold.survey(now), self._hold.report.drifts)
         self._notices.follow(permit, self._hold.report, now)
         return self._pause_ms(now)
 

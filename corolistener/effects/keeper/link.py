@@ -52,6 +52,11 @@ class Keeper:
         self.deadline = Instant(0 if found in (None, self._report) else found or 0)
         return None if found is None else self.deadline
 
+    def recall_drifts(self, state: str) -> None:
+        """Pass on what the keeper of the last boot has stored in this directory. Call this before the first permit."""
+        with contextlib.suppress(OSError):  # `set_permit` fails in the same way
+            hold_files.recall_drifts(self._run, state)
+
     def set(self, deadline: Instant) -> None:
         """Write the deadline. If that fails, the keeper enforces the previous deadline."""
         first, self.deadline = not self.deadline, deadline

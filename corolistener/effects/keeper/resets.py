@@ -103,7 +103,7 @@ def remove(state: str) -> None:
     """Remove the note for good. Blocks. Raises OSError."""
     with contextlib.suppress(FileNotFoundError):
         os.unlink(f"{state}/{NOTE}")
-        _sync(state)
+        files.sync(state)
 
 
 def _boot() -> str:
@@ -124,12 +124,4 @@ def _store(state: str, reset: Reset) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
-    _sync(state)
-
-
-def _sync(directory: str) -> None:
-    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+    files.sync(state)

@@ -32,10 +32,11 @@ from corolistener.effects.vm.devices.watch import DeviceWatch, Host
 from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import BackgroundTasks, CallsInFlight, VmAction, heard, name_of
-from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, survey
+from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, stamp_now, survey
 from corolistener.effects.vm.jobs import JobFiles, locked_texts
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
+from corolistener.effects.vm.recorded import Recorded
 from corolistener.effects.vm.reports import reverts
 from corolistener.effects.vm.reports.sights import Announced, same_instance, suspended_in, written_paths
 from corolistener.effects.vm.settings import VmSettings
@@ -112,6 +113,7 @@ class Hypervisor:
         self._announced = Announced(self._observe)
         self._upkeep = Upkeep(me, told, self.tasks.spawn, definition)
         self.managed: Mapping[str, Placed] = {}
+        self.recorded = Recorded(me, self._driver.folders, lambda: (self._sights if self._listed else None, self.managed))
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
@@ -203,7 +205,12 @@ class Hypervisor:
                     self._look_at(name)
 
     def _changed(self, suspended: Mapping[VmName, tuple[str, bool]], jobs: Mapping[VmName, str]) -> frozenset[VmName]:
-        return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs))
+        return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs, self._has_other_disks))
+
+    def _has_other_disks(self, name: VmName) -> bool:
+        """libvirt may write the status file of an instance after the event, or send none."""
+        was = self._sights.get(name)
+        return was is not None and was.observed is not None and was.stamp.disks != stamp_now(self._driver, name).disks
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
@@ -294,6 +301,7 @@ class Hypervisor:
         if any(uuid in rows and uuid not in self.managed for uuid in self._orphans):
             self._lost.set()  # force a reconnect: orphaned processes are terminated on connect
         self.managed = self._storages.rows = rows
+        self.recorded.wake()
         for inspected in self._sights.values() if self._listed else ():
             if inspected.written is not None:
                 self._compare(inspected)
@@ -328,6 +336,7 @@ class Hypervisor:
         for _, inspected in sorted(sights.items()):
             self._compare(inspected)
         self._listed = True
+        self.recorded.wake()
         self._announced.everything((self._flights.careful(each) for each in instances), sights)
         self._ended_unheard(before)
         for name in lost:
@@ -423,6 +432,7 @@ class Hypervisor:
         return written_paths(self._sights[name], self.pools)
 
     def _tell(self, name: VmName, inspected: Inspection | None) -> None:
+        self.recorded.wake()
         was = self._sights.get(name)
         if inspected is not None:
             inspected = self._followed(inspected)

@@ -23,6 +23,7 @@ from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.meanings import GONE, Job, Meaning, meaning_of
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
 from corolistener.effects.vm.storages import POOL, Disk, storage_of
+from corolistener.host.hypervisor.baseline import UNRECORDED, Stamp, stamp_of
 from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
 
@@ -79,6 +80,7 @@ class Inspection:
     - `job`: the long job that libvirt runs for the instance, or "".
     - `labelled`: True if the label was written on this instance. A migration, a restore or a revert brings an earlier one.
     - `reverting`: True while a revert loads the instance (reports/reverts).
+    - `stamp`: libvirt's files just before the read (effects/vm/recorded).
     """
 
     name: VmName
@@ -99,6 +101,7 @@ class Inspection:
     reverting: bool = False
     belongings: Mapping[Kind, Place] = field(default_factory=dict)
     parsed: Parsed | None = field(default=None, compare=False, repr=False)
+    stamp: Stamp = field(default=Stamp(), compare=False)
 
 
 def find(connection: Connection, name: VmName) -> Domain | None:
@@ -160,8 +163,17 @@ def _uncopied(written: Content, live: Content, rules: Rules) -> str:
     return " and ".join(sorted(set(_own_state(written, live, rules)) - copied))
 
 
+def stamp_now(driver: Qemu, name: VmName) -> Stamp:
+    """Return the stamp of a VM's files. If they cannot be read, it equals no stamp of the keeper."""
+    try:
+        return Stamp() if driver.folders is None else stamp_of(driver.folders, name)
+    except OSError:
+        return Stamp(definition=UNRECORDED)
+
+
 def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = None) -> Inspection:
     """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
+    stamp = stamp_now(rules.driver, name)
     now, secure = texts_of(domain)
     job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
     active, state, reason, number = rules.driver.standing(domain)
@@ -205,6 +217,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         labelled=(live.labelled_id, live.birth) == (str(number), jobs.birth_of(name)),
         belongings=copied_places(live, rules),
         parsed=parsed,
+        stamp=stamp,
     )
 
 

@@ -5,7 +5,7 @@ keeps each job in the instance's status file, from which it recovers after a res
 """
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
@@ -104,6 +104,7 @@ class JobFiles:
     def __init__(self) -> None:
         self._files = DefinitionFiles((STATUS,))
 
-    def changed(self, known: Mapping[VmName, str]) -> list[VmName]:
-        """Return the VMs whose job is no longer the `known` job. Blocks: call it in a thread."""
-        return [name for name in self._files.changed().union(filter(known.get, known)) if job_of(name) != known.get(name, "")]
+    def changed(self, known: Mapping[VmName, str], differs: Callable[[VmName], bool] = lambda name: False) -> list[VmName]:
+        """Return the VMs whose job is no longer the `known` job, or whose new status `differs`. Blocks: call it in a thread."""
+        names = self._files.changed().union(filter(known.get, known))
+        return [name for name in names if job_of(name) != known.get(name, "") or differs(name)]

@@ -84,6 +84,8 @@ class Instance:
     def observed(self, hidden: bool = False) -> ObservedInstance:
         why = LET_GO if self.let_go else "the settings say so" if hidden else ""
         vm = replace(self.vm, definition="") if why else self.vm
+        if vm.later:
+            vm = needs.attended(vm)
         if needs.state_of(vm):
             vm = with_tpm(vm)
         elif origin.recorded(vm):

@@ -145,7 +145,7 @@ class Machine:
         self.ailments.died.clear()
         self.frozen, self.deadline = False, None
         self.permit = None
-        self.hold = NO_REPORT
+        self.hold = HoldReport(drifts=self.hold.drifts)
 
     @property
     def state_disk(self) -> str:

@@ -5,11 +5,13 @@ of their own, so that a seed draws the same faults with and without holds.
 """
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 
+from corolistener.core.model.hold.drift import Drift
 from corolistener.core.model.hold.records import Beat
 from corolistener.core.model.hold.rule import Hold, Surroundings
-from corolistener.core.model.levels import HOLD_SINCE
+from corolistener.core.model.levels import DRIFT_SINCE, HOLD_SINCE
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.process import Corosync
 from corolistener.sim.corosync.rings import Ring
@@ -22,14 +24,17 @@ HUNG = "hold"
 """In `Machine.hung`: the keeper takes no turns for its hold."""
 POLL_MS = 500
 
+Survey = Callable[[NodeId, Drift], Drift]
+
 
 class Holds:
-    """The keepers of all machines. `feed` feeds a node's watchdog."""
+    """The keepers of all machines. `feed` feeds a node's watchdog. `survey` compares its VMs with the ledger."""
 
-    def __init__(self, world: Nodes, seed: int | None, feed: Callable[[NodeId], None]) -> None:
+    def __init__(self, world: Nodes, seed: int | None, feed: Callable[[NodeId], None], survey: Survey) -> None:
         self.world = world
         self.chance = Chance(seed)
         self.feed = feed
+        self.survey = survey
         self.keepers = {node: HoldingKeeper(self, machine) for node, machine in world.machines.items()}
 
     def wake(self, node: NodeId) -> None:
@@ -44,9 +49,14 @@ class Holds:
             return False
         for node in ring.nodes:
             if self.keepers[node].ring is ring:
-                self.keepers[node].inbox.append((sender, beat))
+                self.keepers[node].inbox.append((sender, self._as_read(beat, sender, node)))
                 self.wake(node)
         return True
+
+    def _as_read(self, beat: Beat, sender: NodeId, reader: NodeId) -> Beat:
+        """A keeper of 0.5.0 neither sends nor reads a drift."""
+        older = any(self.world.machines[node].protocol < DRIFT_SINCE for node in (sender, reader))
+        return replace(beat, drift=None) if older and sender != reader else beat
 
 
 class HoldingKeeper:
@@ -98,6 +108,8 @@ class HoldingKeeper:
         machine = self.machine
         now = self.world.clock(machine.id)
         hold.look(Surroundings(machine.permit, self._mixed(), bool(machine.deadline) and (machine.service or machine.primary)))
+        before = hold.survey(now)
+        hold.surveyed(None if before is None else self.holds.survey(machine.id, before), now)
         for sender, beat in self.inbox:
             hold.heard(sender, beat, now)
         self.inbox.clear()

@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.needs import volumes_of
+from corolistener.core.model.needs import ASTRAY, has_drifted, own, volumes_of
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
@@ -442,6 +442,7 @@ class VmWorld:
             s = daemon.pump.core.state
             if s.role.acting:
                 self._wake(node)
+                self._force(node, s.replica.ledger, absent)
             if s.replica.ledger.panic is not None:
                 self.alarm(node, calm=True, by="operator" if s.replica.ledger.panic.evidence else "")
             for idle, each in s.replica.ledger.maintenance.items():
@@ -453,6 +454,13 @@ class VmWorld:
         for name in sorted(self.users.paused)[::2]:
             if not self.world.daemons[node].queue:
                 self.request(node, StartRequest(name))
+
+    def _force(self, node: NodeId, ledger: Ledger, absent: Sequence[NodeId]) -> None:
+        """Start the VMs by force that wait after a hold, if the return of their node will not help."""
+        for name, row in sorted(ledger.placements.items()):
+            hopeless = row.node in absent or own(row.vm, ASTRAY)
+            if hopeless and row.relocatable and has_drifted(row.vm) and not self.world.daemons[node].queue:
+                self.request(node, StartRequest(name, force=True))
 
     def _see_off(self, node: NodeId) -> None:
         """Power the node off if it is on, and periodically send all daemons an operator's confirmation that the node is off."""

@@ -5,12 +5,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.model.config import Config, XapiConfig
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift
 from corolistener.core.model.levels import HOLD_SINCE
 from corolistener.core.protocol.lanes import LaneKind
 from corolistener.engine.ports import Effect
 from corolistener.ids import Instant, NodeId
 from corolistener.sim.machine.machines import Port
-from corolistener.sim.world import actions, corosync_lane, serving
+from corolistener.sim.world import actions, corosync_lane, drift, serving
 from corolistener.sim.world.checks import Checks
 from corolistener.sim.world.databases import Databases
 from corolistener.sim.world.disk_lane import DiskLane
@@ -46,12 +47,17 @@ class World(Nodes):
         self.shared = SharedSettings(self)
         self.moments: list[Moment] = []
         self.keepers = {node: Keeper(self, machine) for node, machine in self.machines.items()}
-        self.holds = Holds(self, seed, self._feed)
+        self.holds = Holds(self, seed, self._feed, self._survey)
         self.totem.wake_keeper = self.holds.wake
 
     def _feed(self, node: NodeId) -> None:
         if self.vm_world is not None:
             self.vm_world.nodes[node].watchdog.feed()
+
+    def _survey(self, node: NodeId, before: Drift) -> Drift:
+        if self.vm_world is None:
+            return NO_DRIFT
+        return drift.survey(self.vm_world.nodes[node].hypervisor, self.vm_world.newest(), before)
 
     def changed(self, pulse: bool = False) -> None:
         """Run the checkers after an event, and call the callbacks whose condition now holds."""

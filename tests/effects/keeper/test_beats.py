@@ -1,7 +1,9 @@
 """The keepers' beats on the wire."""
 
 import random
+from dataclasses import replace
 
+from corolistener.core.model.hold.drift import Drift
 from corolistener.core.model.hold.records import Beat, Voters
 from corolistener.core.model.quorum import Whole
 from corolistener.effects.keeper import beats
@@ -14,6 +16,12 @@ def test_the_bytes_never_change_and_later_fields_are_ignored() -> None:
     assert beats.encode(BEAT) == BYTES
     assert beats.decode(BYTES) == BEAT
     assert beats.decode(BYTES + b"later\xff") == BEAT
+
+
+def test_a_drift_adds_only_flags_and_bytes_at_the_end() -> None:
+    beat = replace(BEAT, drift=Drift(frozenset({5, 6}), frozenset({6}), frozenset({7}), unknown=True))
+    assert beats.encode(beat) == BYTES[:5] + b"\7" + BYTES[6:] + bytes.fromhex("020506 0106 0107")
+    assert beats.decode(beats.encode(beat)) == beat
 
 
 def test_a_cut_beat_another_version_and_garbage_are_no_beats() -> None:

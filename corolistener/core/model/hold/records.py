@@ -3,10 +3,12 @@
 from collections.abc import Collection
 from dataclasses import dataclass
 
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift
 from corolistener.core.model.quorum import Quorum, Whole
 from corolistener.ids import Instant, NodeId
 
 NEVER = Instant(0)
+Drifts = tuple[tuple[NodeId, Drift], ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,21 +46,29 @@ class Permit:
 
 @dataclass(frozen=True, slots=True)
 class Beat:
-    """A keeper's message. `ring`: the ring's sequence number. `holds`: the sender asks to prolong its hold."""
+    """A keeper's message. `ring`: the ring's sequence number. `holds`: the sender asks to prolong its hold.
+
+    `drift` is None from a keeper of 0.5.0.
+    """
 
     ring: int
     sent_at: Instant
     holds: bool
     voters: Voters
+    drift: Drift | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Sighting:
-    """The last beat in this ring by which another node has asked to hold. It was made between `after` and `before`."""
+    """The last beat in this ring by which another node has asked to hold. It was made between `after` and `before`.
+
+    `has_drift` is False if its sender or this keeper is of 0.5.0.
+    """
 
     node: NodeId
     after: Instant
     before: Instant
+    has_drift: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,6 +79,7 @@ class HoldReport:
     - `leased_until`, `serves_until`: the newest times of all permits.
     - `heard_from`, `heard_upto`: the keeper has heard every beat that `ring` has carried between these times.
     - `barred`: a daemon of a release without holds may still run somewhere, so the keeper renews and confirms nothing.
+    - `drifts`: the last known drift of each node that has one, this node included. They outlast rings and boots.
     """
 
     until: Instant = NEVER
@@ -80,6 +91,10 @@ class HoldReport:
     heard_upto: Instant = NEVER
     sightings: tuple[Sighting, ...] = ()
     barred: bool = False
+    drifts: Drifts = ()
+
+    def drift(self, node: NodeId) -> Drift:
+        return dict(self.drifts).get(node, NO_DRIFT)
 
     def sighting(self, node: NodeId) -> Sighting | None:
         return next((each for each in self.sightings if each.node == node), None)

@@ -7,18 +7,24 @@ The keeper's process and the simulator drive `Hold` in turns. The order within a
 
 1. Fetch corosync's events.
 2. Read the permit, the daemons' group and the service's state, and then the clock. Pass them to `look`.
+   Pass the result of the last `survey` to `surveyed`.
 3. Pass the events to `new_ring` and `heard`, in their order.
 4. Send what `beat` returns, publish `report`, and feed the watchdog if `feeds` allows it at that moment.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift
 from corolistener.core.model.hold.records import NEVER, NO_REPORT, Beat, HoldReport, Permit, Sighting, Voters, shortened
 from corolistener.ids import Instant, NodeId
 
 UNCONFIRMED_MOST = 4
 CERTAIN_BEATS = 2
 """The bar changes after this many beats in a row. A newer daemon looks older for a moment while it exits."""
+UNATTENDED_BEATS = 3
+"""The VMs are unattended once the daemon has not renewed its lease for this number of beats."""
+CATCH_UP_MS = 30_000
+"""After this time with a lease, the daemon's own reports say what it cannot record, and the drift is dropped."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +75,8 @@ class Hold:
         self._around = Surroundings()
         self._beats = Listening()
         self._barred = report.barred
+        self._drifts = dict(report.drifts)
+        self._attended_since: Instant | None = None
 
     def look(self, around: Surroundings) -> None:
         """Take the facts of this turn."""
@@ -81,6 +89,28 @@ class Hold:
             self._lease_ms = permit.lease_ms
         if permit is None or not permit.granted:
             self._end()
+
+    def survey(self, now: Instant) -> Drift | None:
+        """Return the drift from which libvirt's files must be compared with the ledger; None if no comparison is needed."""
+        if self._is_unattended(now):
+            return self._drift
+        return None if self._drift == NO_DRIFT else NO_DRIFT
+
+    def surveyed(self, found: Drift | None, now: Instant) -> None:
+        """Take the newest result of a comparison, if there is one. A change under a working daemon is no drift."""
+        unattended = self._is_unattended(now)
+        if unattended or now >= self._leased_until:
+            self._attended_since = None
+        elif self._attended_since is None:
+            self._attended_since = now
+        elif now >= self._attended_since + CATCH_UP_MS:
+            found = NO_DRIFT
+        if found is None:
+            return
+        drift = found.bounded() if unattended else self._drift.remaining(found)
+        if drift != self._drift:
+            self._beats.next_at = now
+            self._note_drift(self.me, drift)
 
     def new_ring(self, ring: int, now: Instant) -> None:
         """Begin anew, because the beats of another ring confirm nothing. The keeper must have joined its group."""
@@ -106,7 +136,7 @@ class Hold:
             return None
         self._beats.next_at = Instant(now + permit.beat_ms)
         voters = Voters() if self._barred else permit.voters
-        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters)
+        self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters, self._drift)
         return self._beats.in_flight
 
     def heard(self, node: NodeId, beat: Beat, now: Instant) -> None:
@@ -128,12 +158,30 @@ class Hold:
         """Return whether the keeper may feed the watchdog."""
         return now < self._until and not self._service_overruns(now)
 
+    @property
+    def _drift(self) -> Drift:
+        return self._drifts.get(self.me, NO_DRIFT)
+
+    def _is_unattended(self, now: Instant) -> bool:
+        """That outlasts the hold, because the VMs run on until the reset."""
+        permit = self._around.permit
+        if permit is None or not permit.granted:
+            return False
+        return now >= self._leased_until - self._lease_ms + UNATTENDED_BEATS * permit.beat_ms
+
+    def _note_drift(self, node: NodeId, drift: Drift) -> None:
+        if drift != self._drifts.get(node, NO_DRIFT):
+            self._drifts[node] = drift
+            drifts = tuple((each, self._drifts[each]) for each in sorted(self._drifts) if self._drifts[each] != NO_DRIFT)
+            self.report = replace(self.report, drifts=drifts)
+
     def _sight(self, node: NodeId, beat: Beat, now: Instant) -> None:
         beats = self._beats
         if node not in beats.marks:
             beats.next_at = now  # a change of the ring has used most of that node's hold
         if beat.holds:
-            beats.sightings[node] = Sighting(node, beats.marks.get(node, NEVER), now)
+            beats.sightings[node] = Sighting(node, beats.marks.get(node, NEVER), now, has_drift=beat.drift is not None)
+        self._note_drift(node, beat.drift or NO_DRIFT)
         beats.marks[node] = beats.heard_upto
 
     def _came_back(self, beat: Beat, now: Instant) -> None:
@@ -209,6 +257,7 @@ class Hold:
             heard_upto=self._beats.heard_upto,
             sightings=tuple(self._beats.sightings.values()),
             barred=self._barred,
+            drifts=self.report.drifts,
         )
 
 

@@ -35,10 +35,12 @@ from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.inflight import VmAction
 from corolistener.effects.vm.inspection import Inspection, copied_places, find
 from corolistener.effects.vm.operations import DONE, undefine
+from corolistener.effects.vm.recorded import Copied, places_of
 from corolistener.effects.vm.starting import Text, text_of
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.errors import EffectError
 from corolistener.host import files
+from corolistener.host.hypervisor.baseline import checksum_of
 from corolistener.host.threads import detached
 from corolistener.ids import VmName
 
@@ -118,7 +120,9 @@ class BelongingsEffect:
             case SaveCopy():
                 seen = self._seen(vm.name, vm.uuid)
                 local = self._files(vm.name, vm.uuid, seen.belongings)
+                before = await self._run(vm.uuid, partial(checksum_of, places_of(seen)))
                 sha256 = await self._run(vm.uuid, partial(local.save, action, active=seen.observed is not None))
+                self._hypervisor.recorded.copied(vm.uuid, Copied(sha256, before))
                 return Outcome(Result.DONE, facts=(("sha256", sha256),))
             case RestoreFiles():
                 await self._run(vm.uuid, partial((await self._for_a_start(vm)).restore_files, action))

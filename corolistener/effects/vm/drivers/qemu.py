@@ -12,6 +12,7 @@ from corolistener.effects.vm.connections import Connection, Domain, code
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.stop_causes import Ends
+from corolistener.host.hypervisor.baseline import Folders
 from corolistener.ids import VmName
 
 
@@ -29,6 +30,7 @@ class Qemu:
 
     kind = settings.QEMU
     ends = Ends
+    folders: Folders | None = Folders(jobs.DEFINITIONS, jobs.STATUS, "/var/lib/libvirt/qemu/save")
     hosts: frozenset[str] = frozenset()
     """The domains that are the host itself."""
 
@@ -150,6 +152,7 @@ class Mock(Qemu):
     """libvirt's test hypervisor."""
 
     kind = settings.TEST
+    folders = None
 
     def create(self, domain: Domain) -> None:
         """It cannot start a VM paused. A start and a suspend are safe, because it runs no guest code."""

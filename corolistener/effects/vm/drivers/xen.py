@@ -18,6 +18,7 @@ from corolistener.effects.vm.connections import Connection, Domain, Fault
 from corolistener.effects.vm.drivers.qemu import Qemu, Standing
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.stop_causes import Restarts
+from corolistener.host.hypervisor.baseline import Folders
 from corolistener.ids import VmName
 
 XL_S, READS_MOST = 14.0, 5
@@ -120,6 +121,7 @@ class Xen(Qemu):
     """Translates Xen's states into those of QEMU."""
 
     kind = settings.XEN
+    folders = Folders("/etc/libvirt/libxl", "/run/libvirt/libxl", "/var/lib/libvirt/libxl/save")
     ends = Restarts
     hosts = frozenset({"Domain-0"})
 

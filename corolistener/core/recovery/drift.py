@@ -1,0 +1,62 @@
+"""The master ties the VMs to a held node that may have changed there (safety rule 51).
+
+The tie is a need that only this node meets. So it binds every later master, and the node's next report of the VM ends it.
+"""
+
+from dataclasses import replace
+
+from corolistener.core.fencing import holds
+from corolistener.core.ledger import member_reports
+from corolistener.core.membership import presence
+from corolistener.core.model import needs, origin
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
+from corolistener.core.model.levels import DRIFT_SINCE
+from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.recovery.scope import RecoveryScope
+from corolistener.ids import Instant, NodeId
+
+
+def next_rows(s: RecoveryScope, now: Instant) -> Rows:
+    """Return the change that ties or frees VMs. It must precede every decision that starts a VM."""
+    if s.config.protocol < DRIFT_SINCE:
+        return EMPTY
+    ledger = s.replica.ledger
+    drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.here(s, node)}
+    heard = {node for node in drifts if holds.is_held(s, node, now)}
+    names = {name for node in drifts if node in heard or drifts[node] != NO_DRIFT for name in ledger.at[node]}
+    rows = (_changed(s, ledger.placements[name], drifts, heard) for name in sorted(names))
+    return Rows(placed=tuple(filter(None, rows)))
+
+
+def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: set[NodeId]) -> Placed | None:
+    """Return the row with other ties, or None. `heard`: the nodes whose drift is current."""
+    nodes = _unattended(s, row)
+    if not nodes or needs.DRIFTED in needs.loses(row.vm):
+        return None
+    ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
+    before = needs.needs_of(row.vm) & needs.OF_HOLDS
+    if not heard.issuperset(row.holders):
+        ties |= before  # an earlier master may have heard more
+    if ties == before:
+        return None
+    return replace(row, vm=needs.extended(needs.attended(row.vm), ties))
+
+
+def _unattended(s: RecoveryScope, row: Placed) -> list[NodeId]:
+    """Return the absent nodes that may have the VM's newest data. The target of a move gets it only by a live migration."""
+    if presence.here(s, row.node) and member_reports.report_of(s, row.vm.name, row.node) is not None:
+        return []
+    nodes = row.holders if row.live else (row.node,)
+    return [node for node in nodes if not presence.here(s, node)]
+
+
+def _tie(row: Placed, node: NodeId, drift: Drift) -> str:
+    """Return the need that follows from a node's drift, or ''."""
+    tag = tag_of(row.vm.name)
+    if tag not in drift.changed:
+        return needs.UNWATCHED if drift.unknown else ""
+    if tag in drift.astray:
+        return needs.ASTRAY
+    if origin.is_elsewhere(row.vm, node):
+        return needs.ASTRAY  # that node would take its newer definition for a leftover
+    return needs.DRIFTED

@@ -1,0 +1,81 @@
+"""Finds this node's drift, and stores the drifts of all nodes. It has its own thread, because the system disk may hang."""
+
+import _thread
+import time
+from dataclasses import dataclass, replace
+
+from corolistener.core.model.hold.drift import Drift
+from corolistener.core.model.hold.records import Drifts
+from corolistener.effects.keeper import files, hold_files
+from corolistener.effects.keeper.output import Changes
+from corolistener.host.hypervisor.baseline import Comparison
+
+REST_S = 0.1
+REST_FACTOR = 10
+"""The thread rests this much longer than it has computed, because it shares the keeper's priority and interpreter lock."""
+LATE_MS = 5000
+
+
+@dataclass(slots=True)
+class Survey:
+    """One series of comparisons. `at`: the time of `found`, or of the series' begin."""
+
+    before: Drift
+    at: int
+    comparison: Comparison
+    found: Drift | None = None
+
+
+class Surveyor:
+    """No method but `run` blocks."""
+
+    def __init__(self, run: str) -> None:
+        self._run = run
+        self._survey: Survey | None = None
+        self._drifts: Drifts | None = None
+        self._stored: Drifts | None = None
+        self._idle = _thread.allocate_lock()
+        self._idle.acquire()
+        self._problem = Changes()
+
+    def request(self, before: Drift | None, drifts: Drifts) -> None:
+        """Have `drifts` stored, and ask for a comparison unless `before` is None (`Hold.survey`)."""
+        self._drifts = drifts
+        if before is None:
+            self._survey = None
+        elif self._survey is None:
+            self._survey = Survey(before, files.now(), Comparison(self._run))
+        else:
+            self._survey.before = before
+        if (before is not None or drifts != self._stored) and self._idle.locked():
+            self._idle.release()
+
+    def found(self) -> Drift | None:
+        """Return the newest result; None if there is none yet."""
+        survey = self._survey
+        if survey is None:
+            return None
+        if files.now() > survey.at + LATE_MS:
+            return replace(survey.before, unknown=True)
+        return survey.found
+
+    def run(self) -> None:
+        """Serve the requests for ever."""
+        while self._idle.acquire():
+            began = time.thread_time()
+            if (survey := self._survey) is not None:
+                survey.found = survey.comparison.drift(survey.before)
+                survey.at = files.now()
+            self._store()
+            time.sleep(max(REST_S, REST_FACTOR * (time.thread_time() - began)))
+
+    def _store(self) -> None:
+        drifts = self._drifts
+        if drifts is None or drifts == self._stored:
+            return
+        try:
+            hold_files.store_drifts(self._run, drifts)
+            self._stored = drifts
+            self._problem.clear()
+        except OSError as error:
+            self._problem.say(f"cannot store which VMs have changed on held nodes: {error.strerror or error}")

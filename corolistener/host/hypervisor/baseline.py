@@ -1,0 +1,196 @@
+"""The baseline: libvirt's files of each VM, as they were when the ledger last agreed with them (safety rule 51).
+
+The daemon writes it, and the keeper compares it with the files. Neither asks libvirt for that. A keeper outlives an update, so
+the way in which a stamp is computed never changes. All functions block. The keeper imports this module: keep it light.
+"""
+
+import binascii
+import json
+import os
+import re
+from collections.abc import Callable, Iterable
+from typing import NamedTuple
+
+from corolistener.core.model.hold.drift import UNKNOWN_DRIFT, Drift, tag_of
+
+BASELINE = "hold/baseline"
+"""In the run directory, beside the permit."""
+ABSENT = 0
+UNRECORDED = -1
+"""No file has this checksum."""
+DISK = re.compile(rb"<disk [^<>]*device='(?:disk|lun)'.*?<source( [^<>]*)", re.DOTALL)
+PLACE = re.compile(rb" (?:file|dev|dir|name|pool|volume)='([^']*)'")
+RUNNING = b"<domstatus state='running'"
+
+
+class Folders(NamedTuple):
+    """Where libvirt has the definitions, the status files of instances, and saved memory."""
+
+    definitions: str
+    instances: str
+    saves: str
+
+
+class Stamp(NamedTuple):
+    """Checksums of a VM's definition, of the disks of its instance, and of its saved memory."""
+
+    definition: int = ABSENT
+    disks: int = ABSENT
+    saved: int = ABSENT
+
+
+class Entry(NamedTuple):
+    """One VM.
+
+    - `places`, `belongings`: the paths of its belongings, and their checksum when they were copied.
+    - `on`: True if it should run here.
+    - `passing`: True if it migrates, or has not run here yet. Its files come and go, and count only while it runs.
+    """
+
+    stamp: Stamp = Stamp(definition=UNRECORDED)
+    places: tuple[str, ...] = ()
+    belongings: int = ABSENT
+    on: bool = False
+    passing: bool = False
+
+
+class Baseline(NamedTuple):
+    """`folders` is None for libvirt's test hypervisor, which has no files."""
+
+    folders: Folders | None
+    vms: dict[str, Entry]
+
+
+def write(run: str, baseline: Baseline) -> None:
+    """Raises OSError."""
+    vms = {name: entry._asdict() for name, entry in baseline.vms.items()}
+    text = json.dumps({"folders": baseline.folders, "vms": vms})
+    os.makedirs(os.path.dirname(f"{run}/{BASELINE}"), 0o700, exist_ok=True)
+    with open(f"{run}/{BASELINE}.new", "wb") as file:
+        file.write(text.encode())
+    os.replace(file.name, f"{run}/{BASELINE}")
+
+
+def read(run: str) -> Baseline | None:
+    """Return the baseline; None if it is missing or damaged."""
+    try:
+        with open(f"{run}/{BASELINE}", "rb") as file:
+            fields = json.loads(file.read())
+        vms = {
+            name: Entry(Stamp(*each["stamp"]), tuple(each["places"]), each["belongings"], each["on"], each["passing"])
+            for name, each in dict(fields["vms"]).items()
+        }
+        return Baseline(Folders(*fields["folders"]) if fields["folders"] else None, vms)
+    except (OSError, ValueError, KeyError, TypeError):
+        return None
+
+
+class Xml(NamedTuple):
+    """What matters in one of libvirt's XML files."""
+
+    checksum: int = ABSENT
+    disks: int = ABSENT
+    running: bool = False
+
+
+def _xml(path: str) -> Xml:
+    try:
+        with open(path, "rb") as file:
+            text = file.read()
+    except FileNotFoundError:
+        return Xml()
+    disks = sorted(PLACE.findall(source) for source in DISK.findall(text))
+    return Xml(binascii.crc32(text), _checksum(disks), RUNNING in text)
+
+
+def _checksum(value: object) -> int:
+    return binascii.crc32(ascii(value).encode())
+
+
+def _names(directory: str) -> list[str]:
+    try:
+        return sorted(os.listdir(directory))
+    except FileNotFoundError:
+        return []
+
+
+def checksum_of(places: Iterable[str]) -> int:
+    """Return a value that changes with these files, and with the files in these directories. Raises OSError."""
+    paths = []
+    for place in sorted(places):
+        if os.path.isdir(place):
+            paths += [f"{place}/{name}" for name in _names(place) if name != ".lock"]
+        else:
+            paths.append(place)
+    found = []
+    for path in paths:
+        try:
+            status = os.stat(path)
+        except FileNotFoundError:
+            continue
+        found.append((path, status.st_ino, status.st_size, status.st_mtime_ns))
+    return _checksum(found) if found else ABSENT
+
+
+def stamp_of(folders: Folders, name: str, xml: Callable[[str], Xml] = _xml) -> Stamp:
+    """Raises OSError."""
+    return Stamp(
+        definition=xml(f"{folders.definitions}/{name}.xml").checksum,
+        disks=xml(f"{folders.instances}/{name}.xml").disks,
+        saved=checksum_of([f"{folders.saves}/{name}.save"]),
+    )
+
+
+class Comparison:
+    """Compares libvirt's files with the baseline, and reads only those that were written since the last time."""
+
+    def __init__(self, run: str) -> None:
+        self._run = run
+        self._known: dict[str, tuple[int, Xml]] = {}
+
+    def drift(self, before: Drift) -> Drift:
+        """Return the drift. `before`: the last result, because the end of an instance removes the evidence of its disks."""
+        baseline = read(self._run)
+        if baseline is None:
+            return UNKNOWN_DRIFT
+        if baseline.folders is None:
+            return Drift()
+        try:
+            return self._compared(baseline.folders, baseline.vms, before)
+        except OSError:
+            return Drift(before.changed, before.astray, unknown=True)
+
+    def _compared(self, folders: Folders, vms: dict[str, Entry], before: Drift) -> Drift:
+        changed = set[int]()
+        astray = set[int]()
+        stopped = set[int]()
+        instances = {name.removesuffix(".xml") for name in _names(folders.instances) if name.endswith(".xml")}
+        for name in instances | vms.keys():
+            entry = vms.get(name, Entry(passing=True))
+            tag = tag_of(name)
+            if not self._xml(f"{folders.instances}/{name}.xml").running:
+                changed |= before.changed & {tag}
+                astray |= before.astray & {tag}
+                if entry.on:
+                    stopped.add(tag)
+                if entry.passing:
+                    continue
+            stamp = stamp_of(folders, name, self._xml)
+            if _differs(entry, stamp):
+                changed.add(tag)
+            if stamp.disks not in (ABSENT, entry.stamp.disks, self._xml(f"{folders.definitions}/{name}.xml").disks):
+                astray.add(tag)
+        return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
+
+    def _xml(self, path: str) -> Xml:
+        version = checksum_of([path])
+        if path not in self._known or self._known[path][0] != version:
+            self._known[path] = version, _xml(path)
+        return self._known[path][1]
+
+
+def _differs(entry: Entry, stamp: Stamp) -> bool:
+    """The mere end of an instance outdates nothing."""
+    if stamp.disks == ABSENT:
+        stamp = stamp._replace(disks=entry.stamp.disks)
+    return stamp != entry.stamp or checksum_of(entry.places) != entry.belongings

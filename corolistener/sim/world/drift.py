@@ -1,0 +1,32 @@
+"""Stands in for the comparison of libvirt's files with their baseline (host/hypervisor/baseline)."""
+
+from corolistener.core.model import origin
+from corolistener.core.model.hold.drift import Drift, tag_of
+from corolistener.core.model.migration.belongings import copy_of
+from corolistener.core.model.rows import Ledger, Placed
+from corolistener.sim.machine.hypervisor import Hypervisor
+
+
+def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
+    """Return how the VMs of this machine differ from the ledger."""
+    changed = set[int]()
+    stopped = set[int]()
+    for row in ledger.on(hypervisor.node):
+        tag = tag_of(row.vm.name)
+        instance = hypervisor.instances.get(row.vm.name)
+        if instance is None or not instance.running:
+            changed |= before.changed & {tag}
+            if row.on and row.node == hypervisor.node:
+                stopped.add(tag)
+            if (row.to and row.live) or origin.is_elsewhere(row.vm, hypervisor.node):
+                continue
+        redefined = instance is not None and instance.vm.definition != row.vm.definition
+        if redefined or _has_newer_state(hypervisor, row):
+            changed.add(tag)
+    return Drift(changed=frozenset(changed), stopped=frozenset(stopped))
+
+
+def _has_newer_state(hypervisor: Hypervisor, row: Placed) -> bool:
+    copy = copy_of(row.vm)
+    kept = hypervisor.belongings.files.get(row.vm.uuid)
+    return copy is not None and kept is not None and kept.checksum(row.vm.uuid) != copy.sha256

@@ -1,0 +1,38 @@
+"""The drifts outlast a boot, and a comparison that hangs counts as a change."""
+
+import _thread
+from pathlib import Path
+
+import pytest
+from lab.waiting import wait_for
+
+from corolistener.core.model.hold.drift import NO_DRIFT, TAG_MASK, TAGS_MOST, UNKNOWN_DRIFT, Drift
+from corolistener.core.model.hold.records import HoldReport, Sighting
+from corolistener.effects.keeper import hold_files, surveyor
+
+
+def test_the_next_boot_begins_with_the_stored_drifts(tmp_path: Path) -> None:
+    drifts = ((2, Drift(frozenset({7}))),)
+    hold_files.recall_drifts(str(tmp_path), str(tmp_path))
+    working = surveyor.Surveyor(str(tmp_path))
+    _thread.start_new_thread(working.run, ())
+    working.request(None, drifts)
+    wait_for((tmp_path / hold_files.DRIFTS).exists, "they are stored")
+    hold_files.recall_drifts(str(tmp_path), str(tmp_path))
+    assert hold_files.read_report(str(tmp_path)) == HoldReport(drifts=drifts)
+
+
+def test_a_late_comparison_is_unknown(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(surveyor, "LATE_MS", -1)
+    hanging = surveyor.Surveyor(str(tmp_path))
+    hanging.request(NO_DRIFT, ())
+    assert hanging.found() == UNKNOWN_DRIFT
+
+
+def test_the_largest_drifts_fit_into_a_report_as_unknown(tmp_path: Path) -> None:
+    tags = frozenset(range(TAG_MASK - TAGS_MOST, TAG_MASK))
+    nodes = range(2**31, 2**31 + 64)
+    sightings = tuple(Sighting(node, 2**40, 2**40) for node in nodes)
+    drifts = tuple((node, Drift(tags, tags, tags)) for node in nodes)
+    hold_files.write_report(str(tmp_path), HoldReport(sightings=sightings, drifts=drifts))
+    assert all(hold_files.read_report(str(tmp_path)).drift(node).unknown for node in nodes)

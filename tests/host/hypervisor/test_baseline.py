@@ -1,0 +1,59 @@
+"""The keeper's comparison of libvirt's files. tests/lab/fencing/test_drift.py has the files of a real libvirt."""
+
+from pathlib import Path
+
+import pytest
+
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
+from corolistener.host.hypervisor import baseline
+from corolistener.host.hypervisor.baseline import Baseline, Comparison, Entry, Folders
+
+DB = frozenset({tag_of("db")})
+DOMAIN = "<domain><disk type='file' device='disk'>\n<source file='/a'/></disk></domain>"
+STATUS = f"<domstatus state='running'>{DOMAIN}</domstatus>"
+
+
+def host(top: Path, passing: bool = False) -> Comparison:
+    for name in ("etc", "run", "save", "tpm"):
+        (top / name).mkdir()
+    (top / "etc/db.xml").write_text(DOMAIN)
+    (top / "run/db.xml").write_text(STATUS)
+    folders = Folders(f"{top}/etc", f"{top}/run", f"{top}/save")
+    entry = Entry(baseline.stamp_of(folders, "db"), (f"{top}/tpm", f"{top}/vars"), on=True, passing=passing)
+    baseline.write(str(top), Baseline(folders, {"db": entry}))
+    comparison = Comparison(str(top))
+    assert comparison.drift(NO_DRIFT) == NO_DRIFT
+    return comparison
+
+
+@pytest.mark.parametrize("file", ["etc/db.xml", "save/db.save", "tpm/state", "vars"])
+def test_each_file_counts(tmp_path: Path, file: str) -> None:
+    comparison = host(tmp_path)
+    (tmp_path / file).write_text("new")
+    assert comparison.drift(NO_DRIFT) == Drift(changed=DB)
+
+
+def test_other_disks_are_remembered_when_the_instance_ends(tmp_path: Path) -> None:
+    comparison = host(tmp_path)
+    (tmp_path / "run/db.xml").write_text(STATUS.replace("/a", "/other"))
+    before = comparison.drift(NO_DRIFT)
+    (tmp_path / "run/db.xml").unlink()
+    assert comparison.drift(before) == Drift(DB, DB, DB)
+    assert comparison.drift(NO_DRIFT) == Drift(stopped=DB)
+
+
+def test_a_vm_that_has_migrated_away_has_not_changed(tmp_path: Path) -> None:
+    comparison = host(tmp_path, passing=True)
+    (tmp_path / "run/db.xml").unlink()
+    (tmp_path / "etc/db.xml").unlink()
+    assert not comparison.drift(NO_DRIFT).changed
+
+
+def test_unknown_counts_as_changed(tmp_path: Path) -> None:
+    comparison = host(tmp_path)
+    (tmp_path / "run/new.xml").write_text(STATUS)
+    assert comparison.drift(NO_DRIFT).changed == {tag_of("new")}
+    (tmp_path / "etc/new.xml").symlink_to("new.xml")
+    assert comparison.drift(NO_DRIFT).unknown
+    (tmp_path / baseline.BASELINE).write_text("[]")
+    assert comparison.drift(NO_DRIFT).unknown

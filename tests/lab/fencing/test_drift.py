@@ -1,0 +1,141 @@
+"""What users do with libvirt on a held host, and which VMs fail over afterwards (safety rule 51)."""
+
+import contextlib
+import os
+import shutil
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from released.trees import tree
+
+from lab.fencing.test_hold import FENCING, holds, keepers, lose_daemons, whole
+from lab.install.test_everyday import shell
+from lab.machine import SHARED
+from lab.node import Node
+from lab.uefi_guest import with_uefi
+from lab.vm_stories import Vms, vms
+from lab.vms.test_belongings import VARIABLES, furnish, holder, shown, start, xml_of
+from lab.waiting import stays, wait_for
+
+pytestmark = pytest.mark.usefixtures("machine_can")
+
+WITHOUT_DRIFT = "55baad7c"
+SNAPSHOT = "virsh snapshot-create-as {0} {1} --disk-only --no-metadata"
+CHANGES = {
+    "overlay": SNAPSHOT.format("overlay", "nightly"),
+    "commit": "virsh blockcommit commit hda --active --pivot",
+    "copy": f"virsh blockcopy copy hda {SHARED}/other.qcow2 --transient-job --pivot",
+    "attach": f"truncate -s 1M {SHARED}/more.img && virsh attach-disk attach {SHARED}/more.img vdb --live",
+    "record": "virsh checkpoint-create-as record monday",
+    "save": "virsh managedsave save",
+    "off": "virsh desc off --config edited",
+    "win": f"touch {VARIABLES}",
+}
+
+
+@contextlib.contextmanager
+def cluster(*names: str, release: Path | None = None) -> Iterator[Vms]:
+    """These VMs run on n3."""
+    timers = {"token": 3000, "coefficient": 0}
+    with vms(3, verdict=False, dogs=True, before=furnish, timers=timers, fencing=FENCING, release=release) as made:
+        made.witness.stop()  # it reads only raw images
+        for name in names:
+            start(made, made.node(3), name, with_uefi(xml_of(name, memory_mib=128)) if name == "win" else xml_of(name))
+        wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
+        yield made
+
+
+def disk_of(node: Node, name: str) -> str:
+    return shell(node)(f"virsh domblklist {name}").split()[-1]
+
+
+def await_tie(node: Node, name: str) -> None:
+    wait_for(lambda: "hold" in shown(node, name)["bound"], f"{name} is tied to its node")
+
+
+def test_a_snapshot_on_a_held_host_keeps_its_vm_from_the_old_image() -> None:
+    with cluster("web", "db") as made:
+        n1, _, n3 = made.on
+        before = shown(n1, "web")["definition"]
+        shell(n3)(SNAPSHOT.format("web", "early"))
+        wait_for(lambda: shown(n1, "web")["definition"] != before, "the ledger has the snapshot")
+        made.cared_for("web")
+        lose_daemons(n3)
+        shell(n3)(SNAPSHOT.format("db", "nightly"))
+        await_tie(n1, "db")
+        assert "its changes during the hold" in n1.cli("plan", "--lose", "n3", check=False).stdout
+
+        said = n1.cli("fence", "n3").stdout
+        assert said.startswith("db will wait")
+        assert "web" not in said
+        assert disk_of(holder(made, "web"), "web").endswith("web.early")
+        for words in ((), ("--on", "n1")):
+            assert "--force" in n1.cli("vm", "start", "db", *words, check=False).stderr
+
+        made.power.switch_on(n3)
+        assert holder(made, "db") is n3
+        assert disk_of(n3, "db").endswith("db.nightly")
+        wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
+
+
+@pytest.mark.long
+def test_each_kind_of_change_ties_its_vm_and_no_other() -> None:
+    if not shutil.which("swtpm_setup"):
+        pytest.skip("no UEFI guests here: scripts/setup everyday")
+    with cluster("crash", *CHANGES) as made:
+        n1, n2, n3 = made.on
+        sh = shell(n3)
+        sh(SNAPSHOT.format("commit", "early"))
+        sh("virsh checkpoint-create-as crash sunday")
+        start(made, n2, "moved", xml_of("moved"))
+        shell(n2)("virsh checkpoint-create-as moved sunday")
+        n1.cli("vm", "migrate", "moved", "--to", "n3")
+        for name in ("off", "win"):
+            n1.cli("vm", "stop", name, "--force")
+        lose_daemons(n3)
+        sh("virsh destroy crash")
+        wait_for(lambda: "has stopped" in shown(n1, "crash")["advice"], "the views know of the crash")
+        for name, command in CHANGES.items():
+            assert not shown(n1, name)["bound"]
+            sh(command)
+            await_tie(n1, name)
+        sh("virsh destroy attach")
+
+        n1.cli("fence", "n3")
+        n1.cli("vm", "start", "record", "--force")
+        for name in ("crash", "moved", "record"):
+            holder(made, name)
+        assert n1.cli("vm", "start", "off", check=False).returncode
+        assert {*n1.hypervisor.processes(), *n2.hypervisor.processes()} == {"crash", "moved", "record"}
+
+        made.power.switch_on(n3)
+        for name, image in (("overlay", "overlay.nightly"), ("commit", "commit.qcow2"), ("copy", "other.qcow2")):
+            assert disk_of(holder(made, name), name).endswith(image)
+        assert shown(n1, "attach")["why"] == "disks"
+        wait_for(lambda: not shown(n1, "off")["bound"], "the edit is recorded")
+
+
+@pytest.mark.long
+def test_an_older_keeper_holds_beside_newer_ones_and_its_vms_wait() -> None:
+    release = tree(WITHOUT_DRIFT) or pytest.skip("this checkout lacks the release")
+    with cluster("db", release=release) as made:
+        n1, _, n3 = made.on
+        older = keepers(n3)
+        for node in made.on:
+            node.cli("prepare-restart")
+            node.stop_daemon()
+            if node is not n3:
+                os.kill(*keepers(node), signal.SIGKILL)
+            node.release = None
+            node.start_daemon()
+            whole(made)
+        wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
+        lose_daemons(n3)
+        await_tie(n1, "db")
+        stays(lambda: holds(n3) and keepers(n3) == older, "the older keeper holds", 10)
+        n3.start_daemon()
+        wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
+        n3.power_off()
+        holder(made, "db")

@@ -1,0 +1,191 @@
+"""No VM boots from a definition or state that a held host may have outdated (safety rule 51)."""
+
+import pytest
+from gate import few
+
+from corolistener.core.placement import inputs
+from corolistener.core.protocol.requests import StartRequest
+from corolistener.core.status.vms import Selection, vms_of
+from corolistener.sim.faults import user
+from corolistener.sim.world.holds import HUNG
+
+from .test_hold import AGENTS, Site
+from .test_sequences import PAIR, THREE
+
+CONFIRMED = ("kill n2", "advance 8s", "fence --confirm n2 at n1")
+
+
+def site_with_two(nodes=THREE, options=AGENTS):
+    """n2 has v2, and the VM `same`, which nobody changes."""
+    site = Site(nodes, options)
+    site.play("vm create same on n2", "advance 2s")
+    return site
+
+
+def snapshot(site, wait="2s"):
+    user._redefined(site.world, 2, ["v2"])
+    site.play(f"advance {wait}")
+
+
+def state(site):
+    return site.world.daemons[min(site.world.daemons)].pump.core.state
+
+
+def shown(site, name="v2"):
+    return vms_of(state(site), Selection(frozenset({name})))["vms"][0]
+
+
+def assert_only_v2_waits(site):
+    site.play("advance 30s")
+    assert site.runs_on("same") - {2}, "\n".join(site.told)
+    assert not site.runs_on("v2")
+    assert "start --force" in shown(site)["advice"]
+
+
+def restart_as_0_5_0(site, node):
+    site.world.machines[node].protocol = 7
+    site.play(f"daemon-kill n{node}", f"daemon-start n{node}", "advance 10s")
+
+
+@pytest.mark.parametrize(
+    "story",
+    few(
+        [
+            (PAIR, "", "daemon-kill", ["order n1 fence n2"]),
+            (THREE, AGENTS, "sigstop", ["kill n2"]),
+            (THREE, AGENTS, "daemon-kill", ["order n1 fence n2"]),
+            (THREE, "proofs=operator", "daemon-kill", CONFIRMED),
+            (THREE, "hold=20s", "daemon-kill", ["advance 30s"]),
+            (THREE, "", "daemon-kill", ["kill n2", "kill n3", "advance 30s", "recover n1 without n2 n3"]),
+        ],
+        2,
+    ),
+)
+def test_a_changed_vm_waits_for_force_however_the_hold_ends(story):
+    nodes, options, fault, end = story
+    site = site_with_two(nodes, options)
+    site.play(f"{fault} n2", "advance 18s")
+    snapshot(site)
+    assert [each.vm.name for each in inputs.what_if(state(site), {2}).owed] == ["v2"]
+    site.play(*end)
+    assert_only_v2_waits(site)
+    version = state(site).replica.version
+    site.play("order n1 start v2", "order n1 start v2 n1", "advance 2s")
+    assert state(site).replica.version == version
+    site.world.vm_world.request(1, StartRequest("v2", force=True))
+    assert site.failover_ms(2) < 5000
+
+
+@pytest.mark.long
+def test_a_host_that_dies_before_it_counts_as_held():
+    site = site_with_two()
+    site.play("sigstop n2")
+    snapshot(site, "3s")
+    site.play("kill n2")
+    assert_only_v2_waits(site)
+
+
+def test_the_keepers_remember_what_no_daemon_has_heard_even_through_a_boot():
+    site = site_with_two()
+    site.each("daemon-kill")
+    snapshot(site, "4s")
+    site.each("kill")
+    site.world.power_on(1)
+    site.world.power_on(3)
+    site.play("advance 10s", "fence --confirm n2 at n1")
+    assert_only_v2_waits(site)
+
+
+def test_the_outdated_report_of_a_hung_keeper_frees_no_vm():
+    site = site_with_two()
+    site.play("daemon-kill n2", "vm crash same on n2", "advance 8s")
+    site.world.machines[1].hung.add(HUNG)
+    snapshot(site, "20s")
+    site.play("kill n2", "advance 30s")
+    assert shown(site)["why"] == "no-room"
+
+
+@pytest.mark.long
+def test_a_master_that_has_heard_nothing_keeps_the_tie():
+    site = site_with_two("nodes 5")
+    site.play("kill n1", "advance 20s", "daemon-kill n2", "advance 8s")
+    snapshot(site)
+    site.play("kill n2", "kill n3")
+    site.world.power_on(1)
+    assert_only_v2_waits(site)
+
+
+def test_a_repaired_daemon_records_the_change_and_frees_the_vm():
+    site = Site(THREE, AGENTS)
+    site.play("daemon-kill n2", "advance 8s")
+    snapshot(site)
+    site.play("daemon-start n2", "advance 5s", "kill n2")
+    assert site.failover_ms(2) < 15_000
+    assert shown(site)["definition"] == site.world.vm_world.users.vms["v2"].definition
+
+
+@pytest.mark.parametrize("held", [True, False])
+def test_tpm_state_without_a_copy_ties_a_vm_only_on_a_held_host(held):
+    site = Site(THREE, f"{AGENTS} state")
+    if held:
+        site.play("daemon-kill n2")
+    else:
+        site.world.machines[1].hung.add("copies")
+        site.world.machines[3].hung.add("copies")
+    site.play("advance 6s", "kill n2", "advance 20s")
+    assert bool(site.runs_on("v2")) is not held
+
+
+def test_a_crashed_guest_is_not_said_to_run_on_and_fails_over():
+    site = site_with_two()
+    site.play("daemon-kill n2", "advance 8s", "vm crash v2 on n2", "advance 2s")
+    assert shown(site, "same")["state"] == "held"
+    assert shown(site)["state"] == "in-doubt"
+    assert "has stopped" in shown(site)["advice"]
+    site.play("order n1 fence n2")
+    assert site.failover_ms(2) < 15_000
+
+
+@pytest.mark.parametrize("held", [True, False])
+def test_an_older_keeper_ties_its_vms_only_if_it_has_held_them(held):
+    site = Site(THREE, AGENTS)
+    restart_as_0_5_0(site, 2)
+    if held:
+        site.play("daemon-kill n2", "advance 8s")
+    site.play("kill n2", "advance 20s")
+    assert bool(site.runs_on("v2")) is not held
+
+
+@pytest.mark.parametrize("manner", few(["", "cold"], 1))
+def test_a_move_takes_no_changed_vm_from_its_held_source(manner):
+    site = site_with_two()
+    site.play("sigstop n2", f"order n1 move v2 n3 {manner}", "advance 18s")
+    snapshot(site)
+    site.play("kill n2")
+    assert_only_v2_waits(site)
+
+
+def test_a_vm_that_has_changed_on_its_held_target_does_not_boot_on_its_source():
+    site = Site(THREE, AGENTS)
+    site.play("sigstop n3", "order n1 move v2 n3", "advance 20s", "vm start v2 on n3")
+    snapshot(site)
+    site.play("kill n3", "advance 30s")
+    assert site.runs_on("v3")
+    assert not site.runs_on("v2")
+
+
+@pytest.mark.long
+def test_an_unchanged_vm_that_has_left_its_held_source_boots_on_its_target():
+    site = Site(THREE, AGENTS)
+    site.play("order n1 move v2 n3", "advance 500ms", "daemon-kill n2", "advance 15s", "kill n2", "advance 20s")
+    assert site.runs_on("v2") == {3}
+    assert not shown(site)["bound"]
+
+
+@pytest.mark.long
+def test_a_stuck_move_resets_no_host_whose_changed_vm_would_stay_down():
+    site = Site(THREE, AGENTS)
+    site.play("sigstop n2", "order n1 move v3 n2", "advance 20s")
+    snapshot(site, "70s")
+    assert not site.runs_on("v3")
+    assert site.runs_on("v2") == {2}
