@@ -305,7 +305,7 @@ def test_what_is_not_done_in_time_goes_on(typed: Type, scene: Scene) -> None:
         "corolistener: not done after 0.2 s, still in progress: db is running on n3; is being stopped; "
         "`corolistener vm show db` shows details\n"
     )
-    assert typed("vm", "start", "web", "--no-wait") == (0, "web will start on n1\n", "")
+    assert typed("vm", "start", "web", "--no-wait") == (0, "web was running already on n1\n", "")
 
 
 def test_who_stops_waiting_stops_nothing_else(scene: Scene, root: Path) -> None:
