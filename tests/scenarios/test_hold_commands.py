@@ -79,10 +79,12 @@ def test_an_unmanaged_vm_keeps_the_hold():
     assert not site.off()
 
 
-def test_a_restart_elsewhere_that_the_held_source_has_never_begun_ends_no_hold():
+def test_a_restart_elsewhere_ends_the_hold_of_its_source_only_when_the_guest_has_stopped():
     site = Site()
     site.play("sigstop n2", "order n1 move v2 n3 cold", "advance 90s")
     site.assert_unharmed()
+    site.play("vm crash v2 on n2", "advance 90s")
+    assert site.runs_on("v2") - {2}
 
 
 @pytest.mark.long

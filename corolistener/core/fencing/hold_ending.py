@@ -14,6 +14,7 @@ from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
+from corolistener.core.model.hold.drift import tag_of
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import KillNode, Until
@@ -86,18 +87,29 @@ def _stands_still(s: FencingScope, row: Placed, held: NodeId) -> bool:
     """Return whether a moving VM needs the end of this hold to run, and needs nothing else."""
     if not row.to or row.frozen:
         return False
-    if row.node == held:
-        report = member_reports.report_of(s, row.vm.name, row.to)
-        return row.live and report is not None and report.state is VmState.SUSPENDED  # or it may run on the source
-    match state := state_of(s, row.node):
+    leaves = row.node == held
+    match state := state_of(s, row.to if leaves else row.node):
         case NodeState.MEMBER:
-            return _stops_on_source(s, row)
+            return _waits_for_source(s, row) if leaves else _stops_on_source(s, row)
         case NodeState.OFF:
-            return True
+            return not leaves or _keeper_sees_it_stopped(s, row)
         case NodeState.RESTARTING | NodeState.HELD | NodeState.PERHAPS_HELD | NodeState.LOST:
             return False
         case _:
             assert_never(state)
+
+
+def _waits_for_source(s: FencingScope, row: Placed) -> bool:
+    """Return whether a VM runs neither on its held source nor on its target."""
+    report = member_reports.report_of(s, row.vm.name, row.to)
+    if report is not None:
+        return row.live and report.state is VmState.SUSPENDED
+    return member_reports.complete(s, row.to) and _keeper_sees_it_stopped(s, row)
+
+
+def _keeper_sees_it_stopped(s: FencingScope, row: Placed) -> bool:
+    """The daemon of a held source may never have begun the move."""
+    return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
 
 
 def _stops_on_source(s: FencingScope, row: Placed) -> bool:
