@@ -161,7 +161,7 @@ class Keeper:
         except OSError as error:
             self._unstarted = f"keeper: cannot be started: {error}"
             return
-        realtime.assign(self._child.pid, realtime.KEEPER_PRIORITY)  # on a busy host, even the start of Python takes seconds
+        realtime.assign(self._child.pid, realtime.PRIORITY)  # on a busy host, even the start of Python takes seconds
 
     def _tell(self) -> None:
         silent = f"keeper: the process {process.NAME} hangs or keeps failing" if self._misses > MISSES_MOST else ""
