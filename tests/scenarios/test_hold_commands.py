@@ -72,10 +72,24 @@ def test_one_vm_that_fits_nowhere_else_keeps_the_hold(option):
     assert site.runs_on("bound") == {3}
 
 
-def test_an_unmanaged_vm_keeps_the_hold():
+@pytest.mark.parametrize(
+    "story",
+    [
+        ("fault vm-let-go n3 v3", "advance 5s", *STUCK),
+        ("fault vm-let-go n3 v3", "advance 5s", *STUCK, "advance 20s", "daemon-kill n1 n2", "daemon-start n1 n2"),
+        (*STUCK, "advance 20s", "vm create new on n3"),
+    ],
+)
+def test_an_unmanaged_vm_keeps_the_hold(story):
     site = Site()
-    site.play("fault vm-let-go n3 v3", "advance 5s", *STUCK, "advance 90s")
-    assert "it has unmanaged VMs" in told(site)
+    site.play("vm create managed on n3", "advance 3s", *story, "advance 90s")
+    assert "it may have unmanaged VMs" in told(site)
+    assert not site.off()
+
+
+def test_a_moving_vm_that_its_user_has_stopped_ends_no_hold():
+    site = Site()
+    site.play(*STUCK, "advance 200ms", "vm vanish v2 on n2", "advance 95s")
     assert not site.off()
 
 

@@ -101,8 +101,8 @@ class Fencing:
     """The lost nodes that an operator has asked to fence."""
     given_up: set[NodeId] = field(default_factory=set)
     """The nodes in `requested` for which no operator has asked: their hold ends for a move."""
-    with_unmanaged: set[NodeId] = field(default_factory=set)
-    """The nodes whose last inventory had unmanaged VMs."""
+    all_managed: set[NodeId] = field(default_factory=set)
+    """The nodes whose last inventory had no unmanaged VM."""
     cleanup_awaited_since: dict[NodeId, Instant] = field(default_factory=dict)
     """Members with outdated instances, and the time at which the master began to wait for their cleanup."""
     spared_until: dict[NodeId, Instant] = field(default_factory=dict)

@@ -15,7 +15,7 @@ from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.hold.drift import tag_of
-from corolistener.core.model.reports import VmState
+from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import KillNode, Until
 from corolistener.core.protocol.log_codes import NoteCode
@@ -49,9 +49,9 @@ def proceed(s: FencingScope, objection: Objection, now: Instant) -> None:
 def _remember_unmanaged(s: FencingScope) -> None:
     for node, peer in s.group.peers.items():
         if peer.inventory.unprotected:
-            s.fencing.with_unmanaged.add(node)
+            s.fencing.all_managed.discard(node)
         elif peer.inventory.complete:
-            s.fencing.with_unmanaged.discard(node)
+            s.fencing.all_managed.add(node)
 
 
 def _judge(s: FencingScope, node: NodeId, hold: ForeignHold, objection: Objection, now: Instant) -> None:
@@ -113,13 +113,16 @@ def _keeper_sees_it_stopped(s: FencingScope, row: Placed) -> bool:
 
 
 def _stops_on_source(s: FencingScope, row: Placed) -> bool:
-    """Return whether a moving VM no longer runs on its source, or that node shuts down."""
+    """Return whether a moving VM no longer runs on its source, or that node shuts down. Its user's stop is no loss."""
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    ended = row.vm.name in s.group.peers[row.node].inventory.ended
+    if row.live and (ended or (report is not None and report.pause == Pause.USER.value)):
+        return False
     maintenance = s.replica.ledger.maintenance.get(row.node)
     if maintenance is not None and maintenance.incarnation:
         return True
     if not member_reports.complete(s, row.node):
         return False
-    report = member_reports.report_of(s, row.vm.name, row.node)
     return report is None or report.state is not VmState.RUNNING
 
 

@@ -8,6 +8,7 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import endangered, held_nodes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
+from corolistener.core.model.hold.drift import tag_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import inputs, networks, planner
 from corolistener.core.placement.inputs import what_if
@@ -66,8 +67,8 @@ def _all_stay(plan: planner.Plan, why: str) -> planner.Plan:
 def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     """Return why the reset of a held node would leave one of these VMs down, or stop other VMs; '' if it would not."""
     lost = frozenset({node})
-    if node in s.fencing.with_unmanaged:
-        return "it has unmanaged VMs"
+    if _may_have_unmanaged(s, node):
+        return "it may have unmanaged VMs"
     if held := endangered(s, lost):
         return f"the hold of {presence.listed(s, held)} would end too"
     if frozen := [row.vm.name for row in rows if row.frozen]:
@@ -82,6 +83,12 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     if gaps or not failover.keeps_quorum(s, lost):
         return f"its VMs might not start: see `corolistener plan --lose {presence.argument(s, node)}`"
     return ""
+
+
+def _may_have_unmanaged(s: StatusScope, node: NodeId) -> bool:
+    """The drift also names the VMs that a user has created during the hold."""
+    managed = {tag_of(row.vm.name) for row in s.replica.ledger.on(node)}
+    return node not in s.fencing.all_managed or not s.hold.report.drift(node).changed <= managed
 
 
 def _rivals(s: StatusScope) -> list[Placed]:

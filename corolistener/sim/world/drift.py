@@ -9,7 +9,8 @@ from corolistener.sim.machine.hypervisor import Hypervisor
 
 def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
     """Return how the VMs of this machine differ from the ledger."""
-    changed = set[int]()
+    running = (name for name, instance in hypervisor.instances.items() if instance.running and not instance.let_go)
+    changed = {tag_of(name) for name in running if name not in ledger.placements}
     stopped = set[int]()
     for row in ledger.on(hypervisor.node):
         tag = tag_of(row.vm.name)
