@@ -181,7 +181,14 @@ def test_a_wish_does_not_outlast_an_older_master():
     assert (site.ends(), site.runs_on("v2")) == ([], {2})
 
 
-@pytest.mark.parametrize(("then", "node"), [("daemon-kill n2; daemon-start n2", 2), ("order n1 move v2 n1", 1)])
+@pytest.mark.parametrize(
+    ("then", "node"),
+    [
+        ("daemon-kill n2; daemon-start n2", 2),
+        ("order n1 move v2 n1", 1),
+        ("vm suspend v2 on n2; advance 2s; vm resume v2 on n2", 2),
+    ],
+)
 def test_a_slow_guest_whose_stop_is_called_off_boots_again(then, node):
     site = Site("ends=40s")
     site.play("order n1 stop v2; advance 1s; order n1 start v2; advance 25s", then, "advance 25s")

@@ -285,6 +285,8 @@ class MarkVm:
     generation: int
     uuid: str = ""
     suspended: str = ""
+    ending: bool = False
+    """True to keep in the label that the power button was pressed."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ class Meaning:
     - `arrives`: True if the instance may be migrating to this node, and so may have no definition yet.
     - `reverted`: True if a revert to a snapshot has led to this state.
     - `by_user`: whether the last instance was stopped on purpose; None if that is unknown.
+    - `by_guest`: True if its guest has turned it off.
     """
 
     state: VmState | None
@@ -29,6 +30,7 @@ class Meaning:
     arrives: bool = False
     reverted: bool = False
     by_user: bool | None = None
+    by_guest: bool = False
 
 
 RUNS = Meaning(VmState.RUNNING)
@@ -76,7 +78,7 @@ STATES = {
     "SHUTDOWN": {"UNKNOWN": RUNS, "USER": RUNS},
     "SHUTOFF": {
         "UNKNOWN": GONE,  # libvirtd loses the reason when it restarts
-        "SHUTDOWN": STOPPED,
+        "SHUTDOWN": Meaning(None, by_user=True, by_guest=True),
         "DESTROYED": STOPPED,
         "CRASHED": FAILED,
         "MIGRATED": FAILED,

@@ -240,11 +240,11 @@ def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = F
 
 
 def mark(call: Call, action: MarkVm) -> Outcome:
-    """Record the generation and the pause reason in the instance's label. If both are unset (0, ''), remove the label."""
+    """Record the generation, the pause reason and a press in the instance's label. If all are unset, remove the label."""
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.active(domain):
             raise EffectError("MarkVm", "the VM has no instance on this node")
-        _mark(domain, action.generation, action.suspended)
+        _mark(domain, action.generation, action.suspended, action.ending)
     return DONE
 
 

@@ -92,7 +92,7 @@ class Ends:
         This is the fallback for a stop event that was missed, and for the end of a revert.
         """
         by_user = meaning.by_user
-        ours = self._asked.get(name, -math.inf) >= self._clock() or name in self._pressed
+        ours = self._asked.get(name, -math.inf) >= self._clock() or (name in self._pressed and meaning.by_guest)
         return by_user and not ours if by_user is not None else None
 
     def forget(self) -> None:

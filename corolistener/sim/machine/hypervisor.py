@@ -224,6 +224,7 @@ class Hypervisor(GuestHost):
             case MarkVm(generation=generation) if instance is not None:
                 if "vm-mark-lost" not in self.faults:
                     instance.mark(generation, action.suspended, self.heap.now)
+                    instance.ending = action.ending
             case MigrateVm():
                 return self._migrated(action, instance)
             case ShutDownVm() if instance is not None:
