@@ -148,8 +148,7 @@ def _runs_on(s: OperatorsScope, row: Placed) -> bool:
 
 def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     """Return whether the request has ended an instance, and its guest has not shut down."""
-    request = each.request
-    ends = isinstance(request, StopRequest | RestartRequest) or (isinstance(request, MoveRequest) and not request.live)
+    ends = isinstance(each.request, StopRequest | RestartRequest | MoveRequest)
     if not ends or each.before is None or not each.before.on:
         return False
     peer = s.group.peers.get(each.before.node)

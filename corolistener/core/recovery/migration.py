@@ -334,11 +334,13 @@ def busy(s: RecoveryScope, row: Placed) -> str:
 
 
 def _resumes(s: RecoveryScope, row: Placed, report: Report) -> bool:
-    """Return whether the VM's node has suspended the instance, and still tries to resume it."""
+    """Return whether the VM's node or an I/O error has suspended the instance, and the node still tries to resume it."""
     failing = any(
         each.name == row.vm.name and (each.given_up or each.elsewhere) for each in s.group.peers[row.node].inventory.troubles
     )
-    return (report.state, report.pause, report.generation) == (VmState.SUSPENDED, "", row.generation) and not failing
+    stumbled = report.pause == Pause.IO_ERROR.value and not report.immovable and not storage.lost(s, row.vm, row.node)
+    suspended = report.state is VmState.SUSPENDED and (stumbled or not report.pause)
+    return suspended and report.generation == row.generation and not failing
 
 
 def elsewhere(s: RecoveryScope, row: Placed, live: bool, companions: Sequence[Placed] = ()) -> Plan:
