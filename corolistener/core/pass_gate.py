@@ -203,7 +203,8 @@ def may_batch(s: State, before: tuple[int, ...], now: Instant) -> bool:
     stable = (
         s.lease.ends is not None and s.quorate and s.group.settled and s.mode is Mode.RUNNING and not s.instances.unadmitted
     )
-    if not stable or s.departure.emptying is not None or s.replica.ledger.moving or s.requests.followed or s.config.xapi:
+    awaited = s.requests.followed or s.requests.unconfirmed
+    if not stable or s.departure.emptying is not None or s.replica.ledger.moving or awaited or s.config.xapi:
         return False
     return not any(_awaits_start(s, name) for name in s.instances.waiting)
 

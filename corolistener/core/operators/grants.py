@@ -82,17 +82,21 @@ def _give_up(s: OperatorsScope, grant: Granted) -> None:
 
 
 def _confirm(s: OperatorsScope, each: Unconfirmed, grant: Granted) -> None:
-    upto = replication.committed(s)
-    by_master = not isinstance(each.request, PolicyRequest)
-    if by_master and same_term(each.at, s.replica.version):
-        if upto > each.at.index:  # the master's next change was the one for this request
-            _pass_on(s, grant)
+    """The master's next change after the grant is the one for this request, unless another master has overtaken it."""
+    if s.replica.version == each.at:
         return
-    if not replication.is_committed(s, each.request.name, upto):
+    shown = _is_in_ledger(s, each)
+    each.applied = each.applied or shown
+    if not replication.is_committed(s, each.request.name, replication.committed(s)):
         return
-    if _is_in_ledger(s, each):
+    if shown or (each.applied and same_term(each.at, s.replica.version)):
         _pass_on(s, grant)
-    elif by_master:
+    elif isinstance(each.request, PolicyRequest):
+        pass  # the master has not read the node's report yet
+    elif each.applied:
+        why = "the members and the VM have changed meanwhile; look at `corolistener vm list` before asking again"
+        s.requests.asked.answer(grant.request, "timed-out", (("why", why),), s.out)
+    else:
         s.requests.asked.answer(grant.request, "failed", (("why", UNSTORED),), s.out)
 
 

@@ -82,12 +82,14 @@ class Unconfirmed:
     """A request whose grant is passed on only when the ledger has committed it (core/operators/grants).
 
     `grant` is None until it has arrived. `at` and `before` are the ledger's version and the VM's row at that time.
+    `applied` is True once this node's ledger has shown the change.
     """
 
     request: VmRequest
     grant: Granted | None = None
     at: Version = Version()
     before: Placed | None = None
+    applied: bool = False
 
 
 @dataclass(slots=True)
