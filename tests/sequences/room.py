@@ -59,7 +59,7 @@ class Room:
     - `removed`: the hosts that the operator has really removed.
     """
 
-    def __init__(self, cluster: str, timers: Timers, referee) -> None:
+    def __init__(self, cluster: str, timers: Timers, referee, timing: str = "", options: str = "") -> None:
         self.timers = timers
         self.isolates = cluster.endswith("isolating")
         self.intent = Intent.of(cluster)
@@ -71,7 +71,7 @@ class Room:
         self.removed = set()
         self._ends = {}
         self.teller = Teller()
-        self.teller.play(_set_up(cluster, timers))
+        self.teller.play(_set_up(cluster, timers, timing, options))
         self.world = self.teller.w
         self.world.checker = self.referee = referee(self)
         self.teller.play(["boot", "advance 5s"])
@@ -218,13 +218,13 @@ class Room:
             self.advance(TRY_MS)
 
 
-def _set_up(cluster: str, timers: Timers) -> list[str]:
-    """Return the commands of a story that make the cluster as `init` and `join` do."""
+def _set_up(cluster: str, timers: Timers, timing: str, options: str) -> list[str]:
+    """Return the commands of a story that make the cluster as `init` and `join` do, with further words for each."""
     hosts = HOSTS[cluster]
     arbiter = "device=1 lease_ms=7130" if hosts == 2 else ""
     means = {"agents": "agents", "isolating": "isolation=10s"}.get(cluster.partition("-")[2], "")
     storage = f"locks={timers.lock}s storage-timeout={timers.storage}s disk-on-storage"
     return [
-        f"nodes {hosts} disk arbiter {arbiter} no-cloud start_grace_ms={timers.start_grace * 1000}",
-        f"vms watchdog={timers.watchdog}s boots=never progress memory={HOST_GIB[hosts]}G {storage} {means}",
+        f"nodes {hosts} disk arbiter {arbiter} no-cloud start_grace_ms={timers.start_grace * 1000} {timing}",
+        f"vms watchdog={timers.watchdog}s boots=never progress memory={HOST_GIB[hosts]}G {storage} {means} {options}",
     ]

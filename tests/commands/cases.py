@@ -1,0 +1,204 @@
+"""The commands, the states, and the cases that cross them. All are about the VM `web`, which begins on the host `home`."""
+
+import zlib
+from collections.abc import Iterator
+from itertools import product
+from typing import NamedTuple
+
+from corolistener.core.protocol import requests as r
+
+VM = "web"
+
+
+class Cluster(NamedTuple):
+    """`room` is a cluster of tests/sequences. n1 is the master."""
+
+    room: str
+    home: int
+    other: int
+
+
+CLUSTERS = {
+    "pair": Cluster("pair-isolating", home=2, other=1),
+    "pair-master": Cluster("pair-isolating", home=1, other=2),
+    "three": Cluster("three-agents", home=2, other=3),
+}
+REQUESTS = {
+    "start": lambda c: r.StartRequest(VM),
+    "start-on": lambda c: r.StartRequest(VM, c.other),
+    "start-force": lambda c: r.StartRequest(VM, c.other, force=True, overcommit=True, blank_state=True),
+    "stop": lambda c: r.StopRequest(VM),
+    "stop-force": lambda c: r.StopRequest(VM, force=True),
+    "migrate": lambda c: r.MoveRequest(VM, c.other),
+    "relocate": lambda c: r.MoveRequest(VM, live=False, overcommit=True),
+    "cancel": lambda c: r.CancelRequest(VM),
+    "manage-no": lambda c: r.PolicyRequest(VM, r.Policy(managed=False)),
+    "manage-yes": lambda c: r.PolicyRequest(VM, r.Policy(managed=True)),
+    "priority": lambda c: r.PolicyRequest(VM, r.Policy(priority=5)),
+    "forget": lambda c: r.ForgetRequest(VM),
+    "drain": lambda c: r.MaintenanceRequest(c.home, drain=True, overcommit=True),
+    "maintenance": lambda c: r.MaintenanceRequest(c.home),
+    "readmit": lambda c: r.MaintenanceRequest(c.home, on=False, stay=True),
+    "balance": lambda c: r.BalanceRequest(2, overcommit=True),
+    "balance-cancel": lambda c: r.BalanceRequest(0),
+    "fence": lambda c: r.FenceRequest(c.home),
+    "service-pause": lambda c: r.ServiceRequest(paused=True),
+    "service-resume": lambda c: r.ServiceRequest(paused=False),
+    "service-clear": lambda c: r.ServiceRequest(),
+    "accept-loss": lambda c: r.AcceptLossRequest(),
+    "drill-passed": lambda c: r.DrillRequest(c.home, "watchdog", passed=True, at="2026-01-01", text="reset"),
+    "drill-clear": lambda c: r.DrillRequest(c.home),
+}
+if hasattr(r, "RestartRequest"):  # PRODUCT may name a checkout without it
+    REQUESTS["restart"] = lambda c: r.RestartRequest(VM)
+    REQUESTS["restart-force"] = lambda c: r.RestartRequest(VM, force=True, overcommit=True)
+CALLS = {
+    "disarm": "disarm n{at} work",
+    "arm": "arm n{at}",
+    "panic": "panic n{at} doubt",
+    "recover": "recover n{at}",
+    "recover-ledger": "recover n{at} ledger",
+    "recover-without": "recover n{at} without n{home}",
+    "confirm": "fence --confirm n{home} at n{at}",
+}
+"""The commands that are no `OperatorRequest`, in the words of a story."""
+VIRSH = ("virsh-start", "virsh-start-other", "virsh-shutdown", "virsh-destroy", "virsh-suspend", "virsh-resume")
+NOTHING = "nothing"
+COMMANDS = (NOTHING, *REQUESTS, *CALLS, *VIRSH)
+
+STARTS = {"start", "start-on", "start-force"}
+STOPS = {"stop", "stop-force"}
+RESTARTS = {"restart", "restart-force"}
+RELEASES = {"manage-no", "forget"}
+ENDERS = {*STOPS, *RESTARTS, "relocate"}
+"""The commands that may end the guest."""
+ABOUT_VM = {NOTHING, *STARTS, *ENDERS, *RELEASES, *VIRSH, "migrate", "cancel", "manage-yes"}
+CHORES = (
+    *("priority", "manage-yes", "maintenance", "readmit", "balance-cancel", "service-pause", "service-resume"),
+    *("service-clear", "accept-loss", "drill-passed", "drill-clear", "recover-ledger", "recover", "arm"),
+)
+"""These must leave every guest alone, so one case gives them all."""
+SEQUELS = {
+    "forget": ("virsh-start-other",),
+    "disarm": ("switch-work",),
+}
+"""What an operator does next, in trust of the answer."""
+
+VM_STATES = {
+    "running": (),
+    "off": ("stop-force", "2s"),
+    "paused": ("virsh-suspend", "1s"),
+    "asleep": ("sleeps", "1s"),
+    "stopping": ("slow-guest", "stop", "1s"),
+    "in-job": ("job", "1s"),
+    "migrating": ("migrate", "1s"),
+    "relocating": ("slow-guest", "relocate", "1s"),
+    "frozen": ("second-instance", "1s"),
+    "booting": ("boots",),
+    "deaf": ("deaf-guest",),
+    "ignoring-stop": ("deaf-guest", "stop", "1s"),
+    "shutting-down": ("slow-guest", "virsh-shutdown", "1s"),
+    "starting": ("stop-force", "2s", "slow-start", "start", "1s"),
+    "unmanaged": ("manage-no", "1s"),
+    "io-error": ("io-error",),
+    "no-space": ("no-space",),
+    "panicked": ("panics",),
+    "watchdog": ("guest-watchdog",),
+}
+"""The steps that lead to each state. A step is a command, a time, or an event of `Site`."""
+HOST_STATES = {
+    "member": (),
+    "restarting": ("daemon-restarts", "1s"),
+    "held": ("daemon-dies", "10s"),
+    "long-held": ("daemon-dies", "35s"),
+    "perhaps-held": ("keeper-hangs", "4s", "daemon-dies", "6s"),
+    "lost": ("host-dies", "8s"),
+    "cut-off": ("cable-pulled", "8s"),
+    "off": ("host-dies", "8s", "confirm", "8s"),
+    "disarmed": ("disarm", "2s"),
+    "panic": ("panic", "1s"),
+    "beside-held": ("other-daemon-dies", "10s"),
+}
+"""Beside a host that is `long-held`, the other host of a pair can change the ledger alone."""
+MAIN_VM_STATES = tuple(VM_STATES)[: tuple(VM_STATES).index("booting")]
+MAIN_HOST_STATES = ("member", "restarting", "held", "lost", "disarmed")
+AFTERMATHS = ((), ("daemon-restarts",), ("host-dies",))
+
+
+class Case(NamedTuple):
+    cluster: str
+    vm: str
+    host: str
+    steps: tuple[str, ...]
+
+    def __str__(self) -> str:
+        return f"{self.cluster}/{self.vm}/{self.host}: {', '.join(self.steps)}"
+
+    @property
+    def path(self) -> tuple[str, ...]:
+        """All steps from a healthy cluster on."""
+        return (*VM_STATES[self.vm], *HOST_STATES[self.host], *self.steps)
+
+
+def read(text: str) -> Case:
+    """The reverse of `str`. Raises ValueError."""
+    situation, _, steps = text.partition(":")
+    names = situation.strip().split("/")
+    if len(names) != 3 or not steps.strip():
+        raise ValueError("a case reads CLUSTER/VM-STATE/HOST-STATE: STEP, ...")
+    for name, known in zip(names, (CLUSTERS, VM_STATES, HOST_STATES), strict=True):
+        if name not in known:
+            raise ValueError(f"{name!r} is none of {', '.join(known)}")
+    return Case(*names, tuple(steps.replace(",", " ").split()))
+
+
+def situations() -> Iterator[tuple[str, str, str]]:
+    """The main states are crossed with each other. Each of the others meets the states for which it makes a difference."""
+    for vm, host in product(VM_STATES, HOST_STATES):
+        if host == "member" or vm in ("running", "off") or (vm in MAIN_VM_STATES and host in MAIN_HOST_STATES):
+            yield "pair", vm, host
+    yield "pair", "migrating", "beside-held"
+    yield "pair", "relocating", "beside-held"
+    yield "pair", "stopping", "cut-off"
+    yield "pair", "ignoring-stop", "long-held"
+    yield "pair-master", "running", "held"
+    for host in ("held", "cut-off", "beside-held"):
+        yield "three", "running", host
+
+
+def singles() -> Iterator[Case]:
+    for situation in situations():
+        yield Case(*situation, CHORES)
+        for command in COMMANDS:
+            if command not in CHORES:
+                yield Case(*situation, (command, *SEQUELS.get(command, ())))
+
+
+def pairs() -> Iterator[Case]:
+    """A first command that changes nothing in a state is left out there: the pair would be a single command."""
+    seconds = sorted(ABOUT_VM.intersection(COMMANDS))
+    firsts = {
+        "running": {NOTHING, *ENDERS, "migrate", "manage-no", "virsh-shutdown", "virsh-destroy", "virsh-suspend"},
+        "off": {*STARTS, *RELEASES, "virsh-start"},
+    }
+    for vm, chosen in firsts.items():
+        for first, second, aftermath in product(sorted(chosen.intersection(COMMANDS)), seconds, AFTERMATHS):
+            yield Case("pair", vm, "member", (first, second, *aftermath))
+    for cluster, first, second, aftermath in product(("pair-master", "three"), (NOTHING, "stop"), seconds, AFTERMATHS[1:]):
+        if second in REQUESTS:
+            yield Case(cluster, "running", "member", (first, second, *aftermath))
+
+
+def longer() -> Iterator[Case]:
+    """The cases in which a timeout passes between the steps."""
+    for aftermath in AFTERMATHS:
+        yield Case("pair", "ignoring-stop", "member", ("manage-no", *aftermath, "70s", "manage-yes"))
+        yield Case("pair", "ignoring-stop", "member", ("start", *aftermath, "70s"))
+        yield Case("pair", "running", "held", ("stop", "70s", "start", *aftermath))
+    for cluster, move, event in product(CLUSTERS, ("migrate", "relocate", "drain"), ("daemon-dies", "other-daemon-dies")):
+        yield Case(cluster, "running", "member", (move, "1s", event, "120s"))
+
+
+def every(share: int = 1) -> list[Case]:
+    """Return all cases, or one in `share`."""
+    return [each for each in (*singles(), *pairs(), *longer()) if zlib.crc32(str(each).encode()) % share == 0]
