@@ -16,10 +16,9 @@ UNSTORED = "the members changed before the request was stored; ask again"
 
 
 class Done(NamedTuple):
-    """The result of a request that has reached its goal on `node`. `forced`: a guest has lost its power for that."""
+    """The result of a request that has reached its goal on `node`."""
 
     node: NodeId
-    forced: bool = False
 
 
 Result = Done | str | None

@@ -115,7 +115,9 @@ def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
             return anew or (wish is not None and (wish.goal, wish.force) == (Goal.RESTART, force))
         case MoveRequest():
             return anew or bool(row.to)
-        case ForgetRequest() | PolicyRequest() | CancelRequest():
+        case ForgetRequest():
+            return each.applied and row != each.before  # a user has started the VM, and it was adopted again
+        case PolicyRequest() | CancelRequest():
             return False
         case _:
             assert_never(each.request)

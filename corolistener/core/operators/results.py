@@ -50,6 +50,7 @@ def granted(s: OperatorsScope, grant: Granted) -> None:
     each.wished = wishes.are_kept(s)
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
+        each.ran = each.before is not None and _runs(s, each.before)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
 
 
@@ -63,6 +64,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
             if number not in s.requests.asked:  # refused, or never answered
                 del followed[number]
             continue
+        each.forced = each.forced or _has_cut_power(s, each)  # the next daemon of that node does not know it
         result = _result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.do(_answer(number, followed.pop(number), result))
@@ -82,7 +84,7 @@ def _answer(number: int, each: Followed, result: Result) -> Answer:
         return Answer(number, True, "failed", (("why", result),))
     if result is None:
         return Answer(number, True, "ok", (("node", str(each.where)), ("pending", "True")))
-    if result.forced:
+    if each.forced:
         return Answer(number, True, "ok", (("node", str(result.node)), ("forced", "True")))
     return Answer(number, True, "ok", (("node", str(result.node)),))
 
@@ -95,8 +97,6 @@ def _result(s: OperatorsScope, each: Followed) -> Result:
         result = node_results.maintenance(s, each, request)
     else:
         result = _vm(s, each, request)
-        if isinstance(result, Done) and _has_cut_power(s, each):
-            result = result._replace(forced=True)
     if isinstance(result, Done):
         # "Done" must outlast a loss of power, so it waits for the commit of the change that shows it.
         each.done_at = each.done_at if each.done_at and same_term(each.done_at, s.replica.version) else s.replica.version
@@ -200,7 +200,8 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
     if row.on and row.node == source and (presence.here(s, source) or not each.stranded):
         return f"{name} was not moved from {presence.called(s, source)}: {each.failures.get(name, [UNSTORED])[-1]}"
     if _lost_on_the_way(s, each, row, source):
-        return f"{name} was not migrated: {presence.called(s, source)} is lost, so it boots on {presence.called(s, row.node)}"
+        why = "it has ended on the way" if presence.here(s, source) else f"{presence.called(s, source)} is lost"
+        return f"{name} was not migrated: {why}, so it boots on {presence.called(s, row.node)}"
     if not _runs(s, row):
         return _hopeless(s, row)
     if row.node != each.where and not each.stranded:
@@ -209,10 +210,10 @@ def _moved(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> Re
 
 
 def _lost_on_the_way(s: OperatorsScope, each: Followed, row: Placed, source: NodeId) -> bool:
-    """Return whether a live migration has lost the VM's memory together with its source."""
+    """Return whether a live migration has lost the VM's memory."""
     live = isinstance(each.request, MoveRequest) and each.request.live and not each.stranded
     boots = row.on and each.before is not None and row.generation != each.before.generation
-    return live and boots and not presence.here(s, source)
+    return live and boots and (each.ran or not presence.here(s, source))
 
 
 def _followed(s: OperatorsScope, row: Placed, source: NodeId) -> Result:
