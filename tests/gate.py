@@ -27,6 +27,7 @@ STORIES = {
     "service": ["service_bounds without_good_settings_the_daemon_lets_go_and_says_so"],
     "keeper": ["service_once the_master_is_cut_off_and_its_daemon_hangs"],
     "hold": ["hold vms_outlive_all_daemons_until_a_host_is_cut_off"],
+    "drift": ["drift a_snapshot_on_a_held_host_keeps_its_vm_from_the_old_image"],
     "command line": ["cli list status check_on_healthy_nodes misuse"],
     "corosync.conf": ["config push show_diff_log_revert a_node_is_lost_after_a_push", "pull with_pull_it_joins"],
     "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good"],
