@@ -54,6 +54,7 @@ class Holding:
         _thread.stack_size(STACK_BYTES)
         _thread.start_new_thread(self.feeder.run, ())
         _thread.start_new_thread(self.surveyor.run, ())
+        _thread.start_new_thread(self.surveyor.store, ())
         _thread.start_new_thread(self._live, ())
 
     def permit(self) -> Permit | None:

@@ -1,4 +1,4 @@
-"""Finds this node's drift, and stores the drifts of all nodes. It has its own thread, because the system disk may hang."""
+"""Finds this node's drift, and stores the drifts of all nodes. Each has its own thread, because the system disk may hang."""
 
 import _thread
 import time
@@ -27,7 +27,7 @@ class Survey:
 
 
 class Surveyor:
-    """No method but `run` blocks."""
+    """No method but `run` and `store` blocks."""
 
     def __init__(self, run: str) -> None:
         self._run = run
@@ -36,6 +36,8 @@ class Surveyor:
         self._stored: Drifts | None = None
         self._idle = _thread.allocate_lock()
         self._idle.acquire()
+        self._unchanged = _thread.allocate_lock()
+        self._unchanged.acquire()
         self._problem = Changes()
 
     def request(self, before: Drift | None, drifts: Drifts) -> None:
@@ -47,8 +49,10 @@ class Surveyor:
             self._survey = Survey(before, files.now(), Comparison(self._run))
         else:
             self._survey.before = before
-        if (before is not None or drifts != self._stored) and self._idle.locked():
+        if before is not None and self._idle.locked():
             self._idle.release()
+        if drifts != self._stored and self._unchanged.locked():
+            self._unchanged.release()
 
     def found(self) -> Drift | None:
         """Return the newest result; None if there is none yet."""
@@ -60,14 +64,19 @@ class Surveyor:
         return survey.found
 
     def run(self) -> None:
-        """Serve the requests for ever."""
+        """Compare on request, for ever."""
         while self._idle.acquire():
             began = time.thread_time()
             if (survey := self._survey) is not None:
                 survey.found = survey.comparison.drift(survey.before)
                 survey.at = files.now()
-            self._store()
             time.sleep(max(REST_S, REST_FACTOR * (time.thread_time() - began)))
+
+    def store(self) -> None:
+        """Store on request, for ever. A slow fsync must not make a comparison late."""
+        while self._unchanged.acquire():
+            self._store()
+            time.sleep(REST_S)
 
     def _store(self) -> None:
         drifts = self._drifts

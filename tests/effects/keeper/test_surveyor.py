@@ -1,6 +1,7 @@
 """The drifts outlast a boot, and a comparison that hangs counts as a change."""
 
 import _thread
+import os
 from pathlib import Path
 
 import pytest
@@ -9,13 +10,14 @@ from lab.waiting import wait_for
 from corolistener.core.model.hold.drift import NO_DRIFT, TAG_MASK, TAGS_MOST, UNKNOWN_DRIFT, Drift
 from corolistener.core.model.hold.records import HoldReport, Sighting
 from corolistener.effects.keeper import hold_files, surveyor
+from corolistener.host.hypervisor import baseline
 
 
 def test_the_next_boot_begins_with_the_stored_drifts(tmp_path: Path) -> None:
     drifts = ((2, Drift(frozenset({7}))),)
     hold_files.recall_drifts(str(tmp_path), str(tmp_path))
     working = surveyor.Surveyor(str(tmp_path))
-    _thread.start_new_thread(working.run, ())
+    _thread.start_new_thread(working.store, ())
     working.request(None, drifts)
     wait_for((tmp_path / hold_files.DRIFTS).exists, "they are stored")
     hold_files.recall_drifts(str(tmp_path), str(tmp_path))
@@ -36,3 +38,17 @@ def test_the_largest_drifts_fit_into_a_report_as_unknown(tmp_path: Path) -> None
     drifts = tuple((node, Drift(tags, tags, tags)) for node in nodes)
     hold_files.write_report(str(tmp_path), HoldReport(sightings=sightings, drifts=drifts))
     assert all(hold_files.read_report(str(tmp_path)).drift(node).unknown for node in nodes)
+
+
+def test_a_store_that_hangs_delays_no_comparison(tmp_path: Path) -> None:
+    hold_files.recall_drifts(str(tmp_path), str(tmp_path))
+    os.mkfifo(tmp_path / f"{hold_files.DRIFTS}.new")
+    working = surveyor.Surveyor(str(tmp_path))
+    _thread.start_new_thread(working.run, ())
+    _thread.start_new_thread(working.store, ())
+    drifts = ((2, UNKNOWN_DRIFT),)
+    working.request(NO_DRIFT, drifts)
+    wait_for(working.found, "the first comparison has ended")
+    baseline.write(str(tmp_path), baseline.Baseline(None, {}))
+    working.request(NO_DRIFT, drifts)
+    wait_for(lambda: working.found() == NO_DRIFT, "the second comparison has ended")
