@@ -189,3 +189,11 @@ def test_a_stuck_move_resets_no_host_whose_changed_vm_would_stay_down():
     snapshot(site, "70s")
     assert not site.runs_on("v3")
     assert site.runs_on("v2") == {2}
+
+
+def test_a_change_after_the_eviction_is_heard_when_corosync_is_back():
+    site = site_with_two(PAIR, "watchdog=30s")
+    site.play("daemon-kill n2", "advance 8s", "order n1 fence n2", "advance 500ms")
+    assert 2 not in site.world.totem.nodes
+    snapshot(site, "30s")
+    assert_only_v2_waits(site)

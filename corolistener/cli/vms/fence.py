@@ -131,6 +131,10 @@ def _fence(args: argparse.Namespace, node: int) -> int:
     session.request(args.config, "fence", {"node": node})
     if held:
         print(f"the hold of {name} is being ended: its fence agent or its watchdog stops the host", flush=True)
+        print(
+            "change none of its VMs now: a snapshot may go unnoticed in its last second, or if its corosync stays down",
+            flush=True,
+        )
     else:
         print(f"the fence agents of {name} are being tried", flush=True)
 

@@ -36,10 +36,11 @@ CHANGES = {
 
 
 @contextlib.contextmanager
-def cluster(*names: str, release: Path | None = None) -> Iterator[Vms]:
+def cluster(*names: str, release: Path | None = None, watchdog_ms: int = 6000) -> Iterator[Vms]:
     """These VMs run on n3."""
     timers = {"token": 3000, "coefficient": 0}
-    with vms(3, verdict=False, dogs=True, before=furnish, timers=timers, fencing=FENCING, release=release) as made:
+    fencing = FENCING | {"watchdog_timeout_ms": watchdog_ms}
+    with vms(3, verdict=False, dogs=True, before=furnish, timers=timers, fencing=fencing, release=release) as made:
         made.witness.stop()  # it reads only raw images
         for name in names:
             start(made, made.node(3), name, with_uefi(xml_of(name, memory_mib=128)) if name == "win" else xml_of(name))
@@ -139,3 +140,18 @@ def test_an_older_keeper_holds_beside_newer_ones_and_its_vms_wait() -> None:
         wait_for(lambda: not shown(n1, "db")["bound"], "db can fail over again")
         n3.power_off()
         holder(made, "db")
+
+
+@pytest.mark.long
+def test_a_snapshot_between_the_eviction_and_the_reset_is_heard() -> None:
+    with cluster("web", "db", watchdog_ms=20_000) as made:
+        n1, _, n3 = made.on
+        lose_daemons(n3)
+        wait_for(lambda: shown(n1, "db")["state"] == "held", "the master sees the hold")
+        assert "may go unnoticed" in n1.cli("fence", "n3", "--no-wait").stdout
+        wait_for(lambda: n3.exits("corosync"), "corosync is evicted")
+        shell(n3)(SNAPSHOT.format("db", "nightly"))
+        await_tie(n1, "db")
+        wait_for(lambda: n3.dog.bitten, "the watchdog resets the host")
+        holder(made, "web")
+        assert not any("db" in node.hypervisor.processes() for node in made.on)
