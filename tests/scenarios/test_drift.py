@@ -197,3 +197,29 @@ def test_a_change_after_the_eviction_is_heard_when_corosync_is_back():
     assert 2 not in site.world.totem.nodes
     snapshot(site, "30s")
     assert_only_v2_waits(site)
+
+
+def force(site):
+    site.world.vm_world.request(1, StartRequest("v2", force=True))
+    site.play("advance 2s")
+
+
+def test_force_during_the_hold_accepts_no_later_change():
+    site = site_with_two()
+    site.play("daemon-kill n2", "advance 8s")
+    snapshot(site)
+    force(site)
+    snapshot(site)
+    site.play("kill n2")
+    assert_only_v2_waits(site)
+
+
+def test_a_stop_withdraws_a_force_that_has_found_no_node():
+    site = Site(THREE, AGENTS)
+    site.play("daemon-kill n2", "advance 8s")
+    snapshot(site)
+    site.play("kill n2", "advance 20s")
+    site.world.vm_world.request(1, StartRequest("v2", force=True))
+    site.play("order n1 stop v2", "advance 5s", "order n1 start v2")
+    site.play("advance 5s")
+    assert not site.runs_on("v2")

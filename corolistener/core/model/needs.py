@@ -27,7 +27,7 @@ CPU_KEY = "cpu"
 libvirt's `host-model`, a fresh start uses the CPU model of the new node."""
 LOSES_KEY = "loses"
 """The key in `Vm.later` for what the VM may lose on another node, and runs without: `medium PATH` and `console ADDRESS`.
-It has DRIFTED after `vm start --force`, so that the master does not tie the VM again."""
+It has DRIFTED after `vm start --force`, so that the master does not tie the VM again before it has left its node."""
 MEDIUM, CONSOLE = "medium ", "console "
 OWN = "its"
 """The kind of need for data that exists only on the VM's current node, such as `its firmware variables`. A live migration
@@ -97,6 +97,11 @@ def _attended(later: Later) -> Later:
 def has_drifted(vm: Vm) -> bool:
     """Return whether a held node may have outdated the VM's row."""
     return not OF_HOLDS.isdisjoint(needs_of(vm))
+
+
+def of_holds(vm: Vm) -> frozenset[str]:
+    """Return what a hold has added to the VM's row, even if `vm start --force` has overruled it."""
+    return OF_HOLDS.intersection((*needs_of(vm), *loses(vm)))
 
 
 def losing(vm: Vm, what: str) -> Vm:

@@ -9,7 +9,7 @@ of any partition that has lost quorum. So the highest version in a quorum contai
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 
-from corolistener.core.model import preferences, wish
+from corolistener.core.model import needs, preferences, wish
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.later import Extra, Later
 from corolistener.core.model.vm import COPY_KEY, Vm
@@ -226,6 +226,7 @@ class Ledger:
     - `returning`: the names of the VMs that have failback or a home (core/model/preferences).
     - `copied`: the names of the VMs that have a copy of their belongings.
     - `wished`: the names of the VMs whose row has a wish, even an outdated one (core/ledger/wishes).
+    - `drifted`: the names of the VMs to whose row a hold has added something (core/recovery/drift).
     - `names`: the VM names by UUID.
     - `orders`: the number of VMs with each start order.
     """
@@ -244,6 +245,7 @@ class Ledger:
     returning: set[VmName] = field(default_factory=set, compare=False)
     copied: set[VmName] = field(default_factory=set, compare=False)
     wished: set[VmName] = field(default_factory=set, compare=False)
+    drifted: set[VmName] = field(default_factory=set, compare=False)
     orders: dict[int, int] = field(default_factory=dict, compare=False)
     names: dict[str, VmName] = field(default_factory=dict, compare=False)
 
@@ -308,6 +310,8 @@ class Ledger:
             self.copied.add(name)
         if wish.KEY in dict(row.later):
             self.wished.add(name)
+        if needs.of_holds(row.vm):
+            self.drifted.add(name)
 
     def _forget(self, name: VmName) -> None:
         """Remove the placement of this VM and its index entries."""
@@ -319,6 +323,7 @@ class Ledger:
         self.returning.discard(name)
         self.copied.discard(name)
         self.wished.discard(name)
+        self.drifted.discard(name)
         if self.names.get(gone.vm.uuid) == name:
             del self.names[gone.vm.uuid]
         self._ordered(gone, -1)

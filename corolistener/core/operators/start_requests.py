@@ -27,7 +27,7 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
     """Return the row that starts the VM. Raises Refusal."""
     row = _started(s, _cleared(s, before, request), request.node)
     admission.start(before, row)
-    admission.warning = _blank(s, before, request) or admission.warning
+    admission.warning = _unforced(s, before, request) or _blank(s, before, request) or admission.warning
     _note_start(s, before, row)
     if row.node != before.node:
         return homes.ordered(s, wishes.cleared(row))
@@ -43,6 +43,19 @@ def _needs_wish(s: OperatorsScope, row: Placed) -> bool:
         return row.on
     plain = report.state is VmState.RUNNING and report.pause != Pause.ASLEEP.value and not report.ending
     return not plain or wishes.of(s, row) is not None
+
+
+def _stays_tied(s: OperatorsScope, row: Placed) -> bool:
+    """Return whether the VM has changed during a hold, and may change again. `--force` cannot accept that in advance."""
+    return needs.has_drifted(row.vm) and not presence.here(s, row.node) and state_of(s, row.node) is not NodeState.OFF
+
+
+def _unforced(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
+    """Return a warning if `--force` has no effect."""
+    if not request.force or not _stays_tied(s, row):
+        return ""
+    where = presence.called(s, row.node)
+    return f"{row.vm.name} still waits for {where}, where it may change again: fence that node, then repeat this command"
 
 
 def _blank(s: OperatorsScope, row: Placed, request: StartRequest) -> str:
@@ -61,7 +74,7 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if here and away and adoption.edit_pending(s, row):
         raise Refusal("busy", f"the definition of {name} has just changed on {where}; ask again in a moment")
     if request.force:
-        return replace(row, vm=holds.overruled(row.vm, request.blank_state))
+        return _forced(s, row, request)
     if here and name in s.group.peers[row.node].inventory.saved:
         use, discard = commands.virsh("start", name), commands.virsh("managedsave-remove", name)
         mend = f"there, `{use}` continues with it, and `{discard}` discards it"
@@ -70,6 +83,12 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if code or _would_lack_data(s, row, away):
         raise Refusal(code or "no-room", f"{name} is not started: {holds.advice(row.vm, where)}")
     return row
+
+
+def _forced(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
+    if _stays_tied(s, row):
+        return row
+    return replace(row, vm=holds.overruled(row.vm, request.blank_state))
 
 
 def _would_lack_data(s: OperatorsScope, row: Placed, away: bool) -> bool:

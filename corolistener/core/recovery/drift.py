@@ -3,6 +3,7 @@
 The tie is a need that only this node meets. So it binds every later master, and the node's next report of the VM ends it.
 """
 
+from collections.abc import Collection
 from dataclasses import replace
 
 from corolistener.core.fencing import holds
@@ -24,14 +25,16 @@ def next_rows(s: RecoveryScope, now: Instant) -> Rows:
     drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.here(s, node)}
     heard = {node for node in drifts if holds.is_held(s, node, now)}
     names = {name for node in drifts if node in heard or drifts[node] != NO_DRIFT for name in ledger.at[node]}
-    rows = (_changed(s, ledger.placements[name], drifts, heard) for name in sorted(names))
+    rows = (_changed(s, ledger.placements[name], drifts, heard) for name in sorted(names | ledger.drifted))
     return Rows(placed=tuple(filter(None, rows)))
 
 
 def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: set[NodeId]) -> Placed | None:
     """Return the row with other ties, or None. `heard`: the nodes whose drift is current."""
+    if needs.DRIFTED in needs.loses(row.vm):
+        return _after_force(s, row)
     nodes = _unattended(s, row)
-    if not nodes or needs.DRIFTED in needs.loses(row.vm):
+    if not nodes:
         return None
     ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
     before = needs.needs_of(row.vm) & needs.OF_HOLDS
@@ -39,7 +42,20 @@ def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: 
         ties |= before  # an earlier master may have heard more
     if ties == before:
         return None
+    return _with_ties(row, ties)
+
+
+def _with_ties(row: Placed, ties: Collection[str]) -> Placed:
     return replace(row, vm=needs.extended(needs.attended(row.vm), ties))
+
+
+def _after_force(s: RecoveryScope, row: Placed) -> Placed | None:
+    """Return the row without the mark of `vm start --force`; None while the VM waits to leave a node that is off."""
+    if presence.here(s, row.node):
+        return _with_ties(row, ())
+    if row.on and s.replica.ledger.proven(row.node) is not None:
+        return None
+    return _with_ties(row, {needs.DRIFTED})
 
 
 def _unattended(s: RecoveryScope, row: Placed) -> list[NodeId]:
