@@ -223,3 +223,13 @@ def test_a_stop_withdraws_a_force_that_has_found_no_node():
     site.play("order n1 stop v2", "advance 5s", "order n1 start v2")
     site.play("advance 5s")
     assert not site.runs_on("v2")
+
+
+def test_the_tie_of_a_stopped_vm_ends_when_its_node_has_nothing_to_report():
+    site = site_with_two()
+    site.play("order n1 stop v2", "advance 10s")
+    restart_as_0_5_0(site, 2)
+    site.play("daemon-kill n2", "advance 8s")
+    assert shown(site)["bound"]
+    site.play("daemon-start n2", "advance 5s")
+    assert not shown(site)["bound"]

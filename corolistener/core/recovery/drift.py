@@ -13,6 +13,7 @@ from corolistener.core.model import needs, origin
 from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
 from corolistener.core.model.levels import DRIFT_SINCE
 from corolistener.core.model.rows import EMPTY, Placed, Rows
+from corolistener.core.recovery import adoption
 from corolistener.core.recovery.scope import RecoveryScope
 from corolistener.ids import Instant, NodeId
 
@@ -35,7 +36,7 @@ def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: 
         return _after_force(s, row)
     nodes = _unattended(s, row)
     if not nodes:
-        return None
+        return _on_member(s, row)
     ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
     before = needs.needs_of(row.vm) & needs.OF_HOLDS
     if not heard.issuperset(row.holders):
@@ -56,6 +57,23 @@ def _after_force(s: RecoveryScope, row: Placed) -> Placed | None:
     if row.on and s.replica.ledger.proven(row.node) is not None:
         return None
     return _with_ties(row, {needs.DRIFTED})
+
+
+def _on_member(s: RecoveryScope, row: Placed) -> Placed | None:
+    """Return the row with other ties, or None, if the VM's node is back and has no instance."""
+    if row.node not in s.group.present or member_reports.report_of(s, row.vm.name, row.node) is not None:
+        return None
+    ties = needs.of_holds(row.vm)
+    if ties and needs.ASTRAY not in ties and _has_nothing_newer(s, row):
+        return _with_ties(row, ())
+    return None
+
+
+def _has_nothing_newer(s: RecoveryScope, row: Placed) -> bool:
+    """Return whether a member will never report its stopped VM, because it has no definition, or only a leftover."""
+    if row.on or not member_reports.complete(s, row.node) or adoption.edit_pending(s, row):
+        return False
+    return row.node not in member_reports.defining(s, row) or not origin.is_at(row.vm, row.node)
 
 
 def _unattended(s: RecoveryScope, row: Placed) -> list[NodeId]:
