@@ -233,3 +233,13 @@ def test_the_tie_of_a_stopped_vm_ends_when_its_node_has_nothing_to_report():
     assert shown(site)["bound"]
     site.play("daemon-start n2", "advance 5s")
     assert not shown(site)["bound"]
+
+
+def test_a_vm_that_was_started_by_hand_is_not_forgotten_and_its_stop_waits():
+    site = site_with_two()
+    site.play("order n1 stop v2", "advance 10s", "daemon-kill n2", "advance 8s", "vm start v2 on n2", "advance 3s")
+    site.play("order n1 forget v2", "advance 1s", "order n1 stop v2", "advance 1s")
+    assert site.runs_on("v2") == {2}
+    assert shown(site)["on"]
+    site.play("daemon-start n2", "advance 15s")
+    assert not site.runs_on("v2")

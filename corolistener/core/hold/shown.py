@@ -52,6 +52,13 @@ def has_stopped(s: MastershipScope, row: Placed) -> bool:
     return tag_of(row.vm.name) in s.hold.report.drift(row.node).stopped
 
 
+def may_be_on(s: MastershipScope, row: Placed) -> bool:
+    """Return whether the VM should run, or a user has started it while its node had no daemon."""
+    if row.on or state_of(s, row.node) in (NodeState.MEMBER, NodeState.OFF):
+        return row.on
+    return tag_of(row.vm.name) in s.hold.report.drift(row.node).changed and not has_stopped(s, row)
+
+
 def describe(s: MastershipScope, status: Status, now: Instant) -> None:
     """Add this node's hold, and mark the held nodes. No timeout runs for them."""
     if s.hold.announced:

@@ -7,6 +7,7 @@ where the request is carried out.
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Placed
@@ -69,12 +70,12 @@ def _by_node(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | No
             return Refusal("busy", f"{where}, whose daemon is restarting; ask again in a moment")
         case NodeState.HELD | NodeState.PERHAPS_HELD:
             return _on_held(s, request, row, where)
-        case NodeState.LOST if isinstance(request, ForgetRequest) and row.on:
+        case NodeState.LOST if isinstance(request, ForgetRequest) and may_be_on(s, row):
             confirm = f"corolistener fence --confirm {presence.argument(s, row.node)}"
             return Refusal("no-proof", f"{where}, which is lost, and may still run it: if that node is off, run `{confirm}`")
         case NodeState.LOST | NodeState.OFF:
             outlook = ": it is started elsewhere after a proof" if row.on else ""
-            return _on_absent(request, row, f"{where}, which is not here{outlook}")
+            return _on_absent(s, request, row, f"{where}, which is not here{outlook}")
         case _:
             assert_never(state)
 
@@ -88,20 +89,20 @@ def _on_member(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -
 def _on_held(s: OperatorsScope, request: VmRequest, row: Placed, where: str) -> Refusal | None:
     fence = f"corolistener fence {presence.argument(s, row.node)}"
     why = f"{where}, whose VMs may run on without a daemon: repair that daemon, or give the node up with `{fence}`"
-    if row.on and isinstance(request, ForgetRequest):
+    if may_be_on(s, row) and isinstance(request, ForgetRequest):
         return Refusal("no-proof", why)
-    if row.on and isinstance(request, StopRequest) and not wishes.are_kept(s):
+    if may_be_on(s, row) and isinstance(request, StopRequest) and not wishes.are_kept(s):
         return Refusal("node-lost", why)
-    return _on_absent(request, row, why)
+    return _on_absent(s, request, row, why)
 
 
-def _on_absent(request: VmRequest, row: Placed, why: str) -> Refusal | None:
+def _on_absent(s: OperatorsScope, request: VmRequest, row: Placed, why: str) -> Refusal | None:
     """Refuse what needs the node's daemon now. A start or a stop waits in the ledger."""
     match request:
         case StartRequest() | StopRequest() | ForgetRequest() | CancelRequest():
             return None
         case MoveRequest() | RestartRequest():
-            return Refusal("node-lost", why) if row.on else None
+            return Refusal("node-lost", why) if may_be_on(s, row) else None
         case PolicyRequest():
             return Refusal("node-lost", why)
         case _:

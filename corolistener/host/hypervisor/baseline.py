@@ -180,6 +180,7 @@ class Comparison:
                 changed.add(tag)
             if stamp.disks not in (ABSENT, entry.stamp.disks, self._xml(f"{folders.definitions}/{name}.xml").disks):
                 astray.add(tag)
+        stopped |= changed.difference(map(tag_of, instances))
         return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
 
     def _xml(self, path: str) -> Xml:

@@ -21,9 +21,11 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
                 stopped.add(tag)
             if (row.to and row.live) or origin.is_elsewhere(row.vm, hypervisor.node):
                 continue
-        redefined = instance is not None and instance.vm.definition != row.vm.definition
+        redefined = instance is not None and (not row.on or instance.vm.definition != row.vm.definition)
         if redefined or _has_newer_state(hypervisor, row):
             changed.add(tag)
+        if instance is None:
+            stopped |= changed & {tag}
     return Drift(changed=frozenset(changed), stopped=frozenset(stopped))
 
 

@@ -57,3 +57,15 @@ def test_unknown_counts_as_changed(tmp_path: Path) -> None:
     assert comparison.drift(NO_DRIFT).unknown
     (tmp_path / baseline.BASELINE).write_text("[]")
     assert comparison.drift(NO_DRIFT).unknown
+
+
+def test_an_edit_of_a_stopped_vm_differs_from_its_start(tmp_path: Path) -> None:
+    comparison = host(tmp_path)
+    record(tmp_path, {"db": Entry()})
+    assert comparison.drift(NO_DRIFT) == Drift(changed=DB)
+    (tmp_path / "run/db.xml").unlink()
+    assert comparison.drift(NO_DRIFT) == Drift(changed=DB, stopped=DB)
+
+
+def record(top: Path, vms: dict[str, Entry]) -> None:
+    baseline.write(str(top), baseline.read(str(top))._replace(vms=vms))

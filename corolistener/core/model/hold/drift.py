@@ -19,7 +19,7 @@ class Drift:
 
     - `changed`: their definition, disks, belongings or saved memory differ from what the ledger has.
     - `astray`: those of them whose instance has other disks than even the node's own definition.
-    - `stopped`: they should run, and do not.
+    - `stopped`: they should run and do not, or they have changed and have no instance.
     - `unknown`: any VM may have changed.
     """
 
