@@ -94,7 +94,7 @@ def changes_nothing(s: State, event: Event) -> bool:
         case TimePassed() | Speaking():
             return True
         case HoldSeen():
-            return not _reads_holds(s)
+            return not _reads_holds(s) and event.report.drifts == s.hold.report.drifts
         case Delivered(sender=sender, message=Heartbeat()):
             return not _awaits_store(s, sender)
         case Delivered(message=Definition() | Definitions()):

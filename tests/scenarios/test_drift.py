@@ -3,6 +3,7 @@
 import pytest
 from gate import few
 
+from corolistener.core.model.hold.drift import Drift, tag_of
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.requests import StartRequest
 from corolistener.core.status.vms import Selection, vms_of
@@ -243,3 +244,24 @@ def test_a_vm_that_was_started_by_hand_is_not_forgotten_and_its_stop_waits():
     assert shown(site)["on"]
     site.play("daemon-start n2", "advance 15s")
     assert not site.runs_on("v2")
+
+
+@pytest.mark.parametrize("boots", [False, True])
+def test_other_disks_of_an_ended_instance_are_not_forgotten_without_a_master(boots):
+    site = site_with_two()
+    site.each("daemon-kill")
+    site.play("advance 5s", "vm crash v2 on n2")
+    tags = frozenset({tag_of("v2")})
+    site.world.holds.keepers[2].hold.surveyed(Drift(tags, tags), site.world.clock(2))  # simulated instances have no disks
+    site.play("advance 2s")
+    if boots:
+        site.play("kill n2")
+        site.world.power_on(2)
+    else:
+        site.play("daemon-start n2")
+    site.play("advance 5s", "daemon-start n1", "daemon-start n3", "advance 40s")
+    assert shown(site)["why"] == "disks"
+    site.play("daemon-kill n2", "advance 8s", "daemon-start n2", "advance 5s")
+    assert not site.runs_on("v2")
+    force(site)
+    assert site.runs_on("v2") == {2}

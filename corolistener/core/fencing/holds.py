@@ -9,11 +9,13 @@ from dataclasses import replace
 from corolistener.core.fencing.evidence import ForeignHold
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.membership import presence
+from corolistener.core.model import origin
 from corolistener.core.model.config import ProofKind
-from corolistener.core.model.hold.drift import NO_DRIFT, Drift
+from corolistener.core.model.hold.drift import NO_DRIFT, Drift, tag_of
 from corolistener.core.model.hold.own import may_hold
 from corolistener.core.model.hold.records import NEVER, Sighting
 from corolistener.core.model.levels import HOLD_SINCE
+from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.ids import Instant, NodeId
 
@@ -112,6 +114,12 @@ def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
     if sighting is None or not sighting.has_drift or _is_unheard(s, node, now):
         return replace(drift, unknown=True)
     return drift
+
+
+def is_astray(s: FencingScope, row: Placed) -> bool:
+    """Return whether the keeper of the VM's node has seen its last instance with disks that no definition has."""
+    astray = s.hold.report.drift(row.node).astray
+    return tag_of(row.vm.name) in astray and not origin.is_elsewhere(row.vm, row.node)
 
 
 def held(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:

@@ -39,7 +39,9 @@ node starts the VM (safety rule 15)."""
 DRIFTED = "its changes during the hold"
 UNWATCHED = "its possible changes during the hold (a keeper could not check)"
 ASTRAY = f"{LAST_DISKS} (it was changed during a hold)"
-OF_HOLDS = frozenset({DRIFTED, UNWATCHED, ASTRAY})
+ENDED_ASTRAY = f"{LAST_DISKS} (it was changed during an earlier hold)"
+"""Replaces ASTRAY when the node is back without the instance. The drift of a later hold says nothing about that."""
+OF_HOLDS = frozenset({DRIFTED, UNWATCHED, ASTRAY, ENDED_ASTRAY})
 """The master adds these needs, and any report of the VM's node ends them (safety rule 51)."""
 VARIABLES = "its firmware variables"
 TPM_STATE = "its TPM state"

@@ -26,6 +26,7 @@ def next_rows(s: RecoveryScope, now: Instant) -> Rows:
     drifts = {node: holds.drift_of(s, node, now) for node in ledger.holders() if not presence.here(s, node)}
     heard = {node for node in drifts if holds.is_held(s, node, now)}
     names = {name for node in drifts if node in heard or drifts[node] != NO_DRIFT for name in ledger.at[node]}
+    names.update(name for node, drift in s.hold.report.drifts if drift.astray for name in ledger.at.get(node, ()))
     rows = (_changed(s, ledger.placements[name], drifts, heard) for name in sorted(names | ledger.drifted))
     return Rows(placed=tuple(filter(None, rows)))
 
@@ -39,6 +40,7 @@ def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: 
         return _on_member(s, row)
     ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
     before = needs.needs_of(row.vm) & needs.OF_HOLDS
+    ties |= before & {needs.ENDED_ASTRAY}
     if not heard.issuperset(row.holders):
         ties |= before  # an earlier master may have heard more
     if ties == before:
@@ -64,7 +66,11 @@ def _on_member(s: RecoveryScope, row: Placed) -> Placed | None:
     if row.node not in s.group.present or member_reports.report_of(s, row.vm.name, row.node) is not None:
         return None
     ties = needs.of_holds(row.vm)
-    if ties and needs.ASTRAY not in ties and _has_nothing_newer(s, row):
+    if needs.ENDED_ASTRAY in ties:
+        return None
+    if needs.ASTRAY in ties or holds.is_astray(s, row):
+        return _with_ties(row, {needs.ENDED_ASTRAY})
+    if ties and _has_nothing_newer(s, row):
         return _with_ties(row, ())
     return None
 

@@ -137,6 +137,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         s.group.settled,
         (s.mode, s.arming.stage, s.departure.halting),
         _on_hold(s, now),
+        s.hold.report.drift(s.me).astray,
         stopping(s, now),
         len(s.definitions.on_disk),
         s.definitions.sweeping is None,

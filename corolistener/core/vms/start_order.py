@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from corolistener.core.fencing import start_grace
+from corolistener.core.fencing import holds, start_grace
 from corolistener.core.ledger import replication, wishes
 from corolistener.core.model import needs
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
@@ -51,7 +51,7 @@ def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
 def _is_ready(s: VmsScope, row: Placed, upto: int) -> bool:
     """Return whether this VM meets all conditions for a start, apart from waiting for its turn among other VMs."""
     name = row.vm.name
-    if outages.affects(s, row.vm):
+    if outages.affects(s, row.vm) or holds.is_astray(s, row):
         return False
     return _wanted(s, row) and replication.is_committed(s, name, upto) and not s.instances.vms[name].ended and _defined(s, row)
 

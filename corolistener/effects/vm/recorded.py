@@ -82,6 +82,7 @@ class Recorded:
     def _entry(self, row: Placed, seen: Inspection | None, before: Entry) -> Entry:
         migrates = bool(row.to) and row.live
         entry = before._replace(on=row.on and row.node == self._me, passing=migrates or origin.is_elsewhere(row.vm, self._me))
+        entry = entry._replace(tied=bool(needs.own(row.vm, needs.LAST_DISKS)))
         if seen is None:
             return entry._replace(stamp=Stamp(), places=(), belongings=ABSENT)
         if _is_recorded(seen, row):

@@ -45,6 +45,7 @@ class Entry(NamedTuple):
     - `places`, `belongings`: the paths of its belongings, and their checksum when they were copied.
     - `on`: True if it should run here.
     - `passing`: True if it migrates, or has not run here yet. Its files come and go, and count only while it runs.
+    - `tied`: True if the ledger knows that its last instance had other disks than its definition.
     """
 
     stamp: Stamp = Stamp(definition=UNRECORDED)
@@ -52,6 +53,7 @@ class Entry(NamedTuple):
     belongings: int = ABSENT
     on: bool = False
     passing: bool = False
+    tied: bool = False
 
 
 class Baseline(NamedTuple):
@@ -77,7 +79,9 @@ def read(run: str) -> Baseline | None:
         with open(f"{run}/{BASELINE}", "rb") as file:
             fields = json.loads(file.read())
         vms = {
-            name: Entry(Stamp(*each["stamp"]), tuple(each["places"]), each["belongings"], each["on"], each["passing"])
+            name: Entry(
+                Stamp(*each["stamp"]), tuple(each["places"]), each["belongings"], each["on"], each["passing"], each["tied"]
+            )
             for name, each in dict(fields["vms"]).items()
         }
         return Baseline(Folders(*fields["folders"]) if fields["folders"] else None, vms)
@@ -161,8 +165,8 @@ class Comparison:
             return Drift(before.changed, before.astray, unknown=True)
 
     def _compared(self, folders: Folders, vms: dict[str, Entry], before: Drift) -> Drift:
-        changed = set[int]()
-        astray = set[int]()
+        astray = set(before.astray).difference(map(tag_of, vms))  # the first baseline of a boot may precede the ledger
+        changed = set(astray)
         stopped = set[int]()
         instances = {name.removesuffix(".xml") for name in _names(folders.instances) if name.endswith(".xml")}
         for name in instances | vms.keys():
@@ -170,7 +174,8 @@ class Comparison:
             tag = tag_of(name)
             if not self._xml(f"{folders.instances}/{name}.xml").running:
                 changed |= before.changed & {tag}
-                astray |= before.astray & {tag}
+                if not entry.tied:
+                    astray |= before.astray & {tag}
                 if entry.on:
                     stopped.add(tag)
                 if entry.passing:

@@ -1,6 +1,6 @@
 """Stands in for the comparison of libvirt's files with their baseline (host/hypervisor/baseline)."""
 
-from corolistener.core.model import origin
+from corolistener.core.model import needs, origin
 from corolistener.core.model.hold.drift import Drift, tag_of
 from corolistener.core.model.migration.belongings import copy_of
 from corolistener.core.model.rows import Ledger, Placed
@@ -11,12 +11,15 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
     """Return how the VMs of this machine differ from the ledger."""
     running = (name for name, instance in hypervisor.instances.items() if instance.running and not instance.let_go)
     changed = {tag_of(name) for name in running if name not in ledger.placements}
+    astray = set[int]()
     stopped = set[int]()
     for row in ledger.on(hypervisor.node):
         tag = tag_of(row.vm.name)
         instance = hypervisor.instances.get(row.vm.name)
         if instance is None or not instance.running:
             changed |= before.changed & {tag}
+            if not needs.own(row.vm, needs.LAST_DISKS):
+                astray |= before.astray & {tag}
             if row.on and row.node == hypervisor.node:
                 stopped.add(tag)
             if (row.to and row.live) or origin.is_elsewhere(row.vm, hypervisor.node):
@@ -26,7 +29,7 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
             changed.add(tag)
         if instance is None:
             stopped |= changed & {tag}
-    return Drift(changed=frozenset(changed), stopped=frozenset(stopped))
+    return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
 
 
 def _has_newer_state(hypervisor: Hypervisor, row: Placed) -> bool:

@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.needs import ASTRAY, has_drifted, own, volumes_of
+from corolistener.core.model.needs import LAST_DISKS, has_drifted, own, volumes_of
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
@@ -458,7 +458,7 @@ class VmWorld:
     def _force(self, node: NodeId, ledger: Ledger, absent: Sequence[NodeId]) -> None:
         """Start the VMs by force that wait after a hold, if the return of their node will not help."""
         for name, row in sorted(ledger.placements.items()):
-            hopeless = row.node in absent or own(row.vm, ASTRAY)
+            hopeless = row.node in absent or own(row.vm, LAST_DISKS)
             if hopeless and row.relocatable and has_drifted(row.vm) and not self.world.daemons[node].queue:
                 self.request(node, StartRequest(name, force=True))
 

@@ -69,3 +69,12 @@ def test_an_edit_of_a_stopped_vm_differs_from_its_start(tmp_path: Path) -> None:
 
 def record(top: Path, vms: dict[str, Entry]) -> None:
     baseline.write(str(top), baseline.read(str(top))._replace(vms=vms))
+
+
+def test_other_disks_are_remembered_until_the_ledger_has_the_tie(tmp_path: Path) -> None:
+    comparison = host(tmp_path)
+    (tmp_path / "run/db.xml").unlink()
+    record(tmp_path, {})
+    assert comparison.drift(Drift(DB, DB)).astray == DB
+    record(tmp_path, {"db": Entry(tied=True)})
+    assert not comparison.drift(Drift(DB, DB)).astray

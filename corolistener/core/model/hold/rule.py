@@ -94,7 +94,9 @@ class Hold:
         """Return the drift from which libvirt's files must be compared with the ledger; None if no comparison is needed."""
         if self._is_unattended(now):
             return self._drift
-        return None if self._drift == NO_DRIFT else NO_DRIFT
+        if self._drift == NO_DRIFT:
+            return None
+        return Drift(changed=self._drift.astray, astray=self._drift.astray)  # no daemon can find these in the files
 
     def surveyed(self, found: Drift | None, now: Instant) -> None:
         """Take the newest result of a comparison, if there is one. A change under a working daemon is no drift."""
