@@ -42,7 +42,8 @@ ASTRAY = f"{LAST_DISKS} (it was changed during a hold)"
 ENDED_ASTRAY = f"{LAST_DISKS} (it was changed during an earlier hold)"
 """Replaces ASTRAY when the node is back without the instance. The drift of a later hold says nothing about that."""
 OF_HOLDS = frozenset({DRIFTED, UNWATCHED, ASTRAY, ENDED_ASTRAY})
-"""The master adds these needs, and any report of the VM's node ends them (safety rule 51)."""
+"""The master adds these needs, and a report of the VM's node ends them (safety rule 51). Those that begin with LAST_DISKS
+need the report of an instance, or of a definition with other disks."""
 VARIABLES = "its firmware variables"
 TPM_STATE = "its TPM state"
 STATE = (VARIABLES, TPM_STATE)

@@ -1,6 +1,6 @@
 """The master ties the VMs to a held node that may have changed there (safety rule 51).
 
-The tie is a need that only this node meets. So it binds every later master, and the node's next report of the VM ends it.
+The tie is a need that only this node meets. So it binds every later master. `needs.OF_HOLDS` says which report ends it.
 """
 
 from collections.abc import Collection
