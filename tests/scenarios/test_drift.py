@@ -215,15 +215,23 @@ def test_force_during_the_hold_accepts_no_later_change():
     assert_only_v2_waits(site)
 
 
+def test_force_without_a_proof_leaves_the_tie_as_it_is():
+    site = Site(THREE, "proofs=operator")
+    restart_as_0_5_0(site, 2)
+    site.play("daemon-kill n2", "advance 8s", "kill n2", "advance 10s")
+    force(site)
+    assert "could not check" in shown(site)["bound"]
+
+
 def test_a_stop_withdraws_a_force_that_has_found_no_node():
     site = Site(THREE, AGENTS)
     site.play("daemon-kill n2", "advance 8s")
     snapshot(site)
-    site.play("kill n2", "advance 20s")
-    site.world.vm_world.request(1, StartRequest("v2", force=True))
-    site.play("order n1 stop v2", "advance 5s", "order n1 start v2")
-    site.play("advance 5s")
-    assert not site.runs_on("v2")
+    site.play("kill n2", "advance 30s")
+    assert state(site).replica.ledger.proven(2)
+    site.play("order n1 start v2 force", "order n1 stop v2", "advance 5s")
+    assert not shown(site)["on"]
+    assert "hold" in shown(site)["bound"]
 
 
 def test_the_tie_of_a_stopped_vm_ends_when_its_node_has_nothing_to_report():
