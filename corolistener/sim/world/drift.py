@@ -9,8 +9,7 @@ from corolistener.sim.machine.hypervisor import Hypervisor
 
 def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
     """Return how the VMs of this machine differ from the ledger."""
-    running = (name for name, instance in hypervisor.instances.items() if instance.running and not instance.let_go)
-    changed = {tag_of(name) for name in running if name not in ledger.placements}
+    changed = _created(hypervisor, ledger)
     astray = set[int]()
     stopped = set[int]()
     for row in ledger.on(hypervisor.node):
@@ -30,6 +29,11 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
         if instance is None:
             stopped |= changed & {tag}
     return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
+
+
+def _created(hypervisor: Hypervisor, ledger: Ledger) -> set[int]:
+    running = (name for name, instance in hypervisor.instances.items() if instance.running and not instance.let_go)
+    return {tag_of(name) for name in running if name not in ledger.placements}
 
 
 def _has_newer_state(hypervisor: Hypervisor, row: Placed) -> bool:
