@@ -138,7 +138,7 @@ def _awaits_store(s: State, node: NodeId) -> bool:
 
 def _reads_every_change(s: State) -> bool:
     """Return whether this node acts as master, follows a request to its result (core/operators/results), or serves xapi."""
-    return s.role.acting or bool(s.requests.followed or s.requests.unconfirmed) or s.config.xapi is not None
+    return s.role.acting or s.requests.watching or s.config.xapi is not None
 
 
 def _awaits_start_order(s: State) -> bool:
@@ -203,8 +203,7 @@ def may_batch(s: State, before: tuple[int, ...], now: Instant) -> bool:
     stable = (
         s.lease.ends is not None and s.quorate and s.group.settled and s.mode is Mode.RUNNING and not s.instances.unadmitted
     )
-    awaited = s.requests.followed or s.requests.unconfirmed
-    if not stable or s.departure.emptying is not None or s.replica.ledger.moving or awaited or s.config.xapi:
+    if not stable or s.departure.emptying is not None or s.replica.ledger.moving or s.requests.watching or s.config.xapi:
         return False
     return not any(_awaits_start(s, name) for name in s.instances.waiting)
 

@@ -104,15 +104,14 @@ def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
     row = s.replica.ledger.placements.get(each.request.name)
     if row is None or each.before is None:
         return isinstance(each.request, ForgetRequest | PolicyRequest)
-    wish = wishes.of(s, row)
     anew = row.generation != each.before.generation
     match each.request:
         case StartRequest():
             return row.on and not wishes.ends(s, row)
         case StopRequest(force=force):
-            return not row.on or (wish is not None and (wish.goal, wish.force) == (Goal.STOP, force))
+            return not row.on or _has_wish(s, row, Goal.STOP, force)
         case RestartRequest(force=force):
-            return anew or (wish is not None and (wish.goal, wish.force) == (Goal.RESTART, force))
+            return anew or _has_wish(s, row, Goal.RESTART, force)
         case MoveRequest():
             return anew or bool(row.to)
         case ForgetRequest():
@@ -121,6 +120,11 @@ def _is_in_ledger(s: OperatorsScope, each: Unconfirmed) -> bool:
             return False
         case _:
             assert_never(each.request)
+
+
+def _has_wish(s: OperatorsScope, row: Placed, goal: Goal, force: bool) -> bool:
+    wish = wishes.of(s, row)
+    return wish is not None and wish.goal is goal and wish.force == force
 
 
 def _pass_on(s: OperatorsScope, grant: Granted) -> None:

@@ -151,8 +151,14 @@ def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     ends = isinstance(each.request, StopRequest | RestartRequest | MoveRequest)
     if not ends or each.before is None or not each.before.on:
         return False
+    name = each.before.vm.name
+    row = s.replica.ledger.placements.get(name)
     peer = s.group.peers.get(each.before.node)
-    return peer is not None and (each.before.vm.name, each.before.generation) in peer.inventory.forced
+    if row is None or peer is None:
+        return False
+    wish = wishes.of(s, row)
+    forces = wish is not None and wish.force and _runs(s, row)
+    return forces or (name, each.before.generation) in peer.inventory.forced
 
 
 def _stopped(s: OperatorsScope, row: Placed, before: Placed, wished: bool) -> Result:

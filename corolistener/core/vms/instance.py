@@ -218,6 +218,11 @@ class Instance:
         return Instant(self.shutdown.pressed_at + PRESS_MS)
 
     @property
+    def pressed(self) -> bool:
+        """Return True if a press of the power button may still explain the guest's end."""
+        return self.shutdown is not None and not self.shutdown.ignored
+
+    @property
     def ending(self) -> bool:
         """Return True if the guest may be shutting down because this node has asked for that."""
         return self.shutdown is not None and not self.shutdown.lapsed
@@ -341,7 +346,7 @@ class Instance:
                 self.gone()
             case Operation.MARK:
                 self.labelled = self.pause is Pause.USER  # the generation counts when the hypervisor reports it
-                if self.shutdown is not None and self.shutdown.ignored:
+                if not self.pressed:
                     self.shutdown = None
             case Operation.SHUT_DOWN if self.shutdown is not None:
                 self.shutdown.presses += 1

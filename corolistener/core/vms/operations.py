@@ -51,8 +51,7 @@ def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operatio
             shutdowns.destroys(s, instance, row, now)
             s.out.do(StopVm(ticket, name, _why_destroyed(s, name, instance, row, now), instance.vm.uuid))
         case Operation.MARK:
-            pressed = instance.shutdown is not None and not instance.shutdown.ignored
-            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, pauses.label(instance).value, pressed))
+            s.out.do(MarkVm(ticket, name, generation, instance.vm.uuid, pauses.label(instance).value, instance.pressed))
         case Operation.SHUT_DOWN:
             assert instance.shutdown is not None
             instance.shutdown.pressed_at = now
