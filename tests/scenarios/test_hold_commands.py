@@ -78,6 +78,7 @@ def test_one_vm_that_fits_nowhere_else_keeps_the_hold(option):
         ("fault vm-let-go n3 v3", "advance 5s", *STUCK),
         ("fault vm-let-go n3 v3", "advance 5s", *STUCK, "advance 20s", "daemon-kill n1 n2", "daemon-start n1 n2"),
         (*STUCK, "advance 20s", "vm create new on n3"),
+        ("order n1 stop v3 force", "advance 2s", *STUCK, "advance 20s", "vm start v3 on n3"),
     ],
 )
 def test_an_unmanaged_vm_keeps_the_hold(story):

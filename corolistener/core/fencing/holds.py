@@ -122,6 +122,13 @@ def is_astray(s: FencingScope, row: Placed) -> bool:
     return tag_of(row.vm.name) in astray and not origin.is_elsewhere(row.vm, row.node)
 
 
+def may_run_unprotected(s: FencingScope, node: NodeId) -> bool:
+    """Return whether a held node may run VMs that no other node would start: unmanaged ones, or those started since."""
+    drift = s.hold.report.drift(node)
+    protected = {tag_of(row.vm.name) for row in s.replica.ledger.on(node) if row.on}
+    return node not in s.fencing.all_managed or bool(drift.changed - drift.stopped - protected)
+
+
 def held(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:
     """Return the nodes for which `is_held` is true."""
     return tuple(node for node in s.group.ring_nodes if is_held(s, node, now))

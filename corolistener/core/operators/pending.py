@@ -52,7 +52,8 @@ class Followed:
     - `accepted`: True once the operator knows of the grant.
     - `wished`: True if the ledger kept wishes at the time of the grant.
     - `where`, `before`: the node that the grant named, and the VM's row at that time.
-    - `ran`: True if the VM was running at that time. `forced`: True if its node has cut its power since.
+    - `was_on`, `ran`: True if the VM may have been running at that time, and if it certainly was.
+    - `forced`: True if its node has cut its power since.
     - `stranded`: True if the VM's storage had failed on its node. A move may then include a fence of that node.
     - `moving`: the moves in progress, each with its target and the error that the source has reported.
     - `failures`: for each VM, the reasons of the moves that have failed since the grant.
@@ -69,6 +70,7 @@ class Followed:
     wished: bool = False
     where: NodeId = NodeId(0)
     before: Placed | None = None
+    was_on: bool = False
     ran: bool = False
     forced: bool = False
     stranded: bool = False

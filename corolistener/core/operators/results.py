@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.fencing.node_states import NodeState, state_of
+from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import copies, member_reports, replication, wishes
 from corolistener.core.membership import presence
 from corolistener.core.model import arming, needs
@@ -50,6 +51,7 @@ def granted(s: OperatorsScope, grant: Granted) -> None:
     each.wished = wishes.are_kept(s)
     if not isinstance(each.request, MaintenanceRequest | BalanceRequest):
         each.before = s.replica.ledger.placements.get(each.request.name)
+        each.was_on = each.before is not None and may_be_on(s, each.before)
         each.ran = each.before is not None and _runs(s, each.before)
         each.stranded = each.before is not None and bool(storage.lost(s, each.before.vm, each.before.node))
 
@@ -149,7 +151,7 @@ def _runs_on(s: OperatorsScope, row: Placed) -> bool:
 def _has_cut_power(s: OperatorsScope, each: Followed) -> bool:
     """Return whether the request has ended an instance, and its guest has not shut down."""
     ends = isinstance(each.request, StopRequest | RestartRequest | MoveRequest)
-    if not ends or each.before is None or not each.before.on:
+    if not ends or each.before is None or not each.was_on:
         return False
     name = each.before.vm.name
     row = s.replica.ledger.placements.get(name)

@@ -3,12 +3,11 @@
 from typing import assert_never
 
 from corolistener.answers.vms import Placement, Plan
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import holds, proofs
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import endangered, held_nodes
 from corolistener.core.membership import presence
 from corolistener.core.model import needs
-from corolistener.core.model.hold.drift import tag_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import inputs, networks, planner
 from corolistener.core.placement.inputs import what_if
@@ -67,7 +66,7 @@ def _all_stay(plan: planner.Plan, why: str) -> planner.Plan:
 def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     """Return why the reset of a held node would leave one of these VMs down, or stop other VMs; '' if it would not."""
     lost = frozenset({node})
-    if _may_have_unmanaged(s, node):
+    if holds.may_run_unprotected(s, node):
         return "it may have unmanaged VMs"
     if held := endangered(s, lost):
         return f"the hold of {presence.listed(s, held)} would end too"
@@ -83,12 +82,6 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     if gaps or not failover.keeps_quorum(s, lost):
         return f"its VMs might not start: see `corolistener plan --lose {presence.argument(s, node)}`"
     return ""
-
-
-def _may_have_unmanaged(s: StatusScope, node: NodeId) -> bool:
-    """The drift also names the VMs that a user has created during the hold."""
-    managed = {tag_of(row.vm.name) for row in s.replica.ledger.on(node)}
-    return node not in s.fencing.all_managed or not s.hold.report.drift(node).changed <= managed
 
 
 def _rivals(s: StatusScope) -> list[Placed]:
