@@ -273,3 +273,12 @@ def test_other_disks_of_an_ended_instance_are_not_forgotten_without_a_master(boo
     assert not site.runs_on("v2")
     force(site)
     assert site.runs_on("v2") == {2}
+
+
+def test_the_disks_of_an_ended_instance_keep_it_from_its_own_node_too():
+    site = site_with_two()
+    site.play("daemon-kill n2", "advance 8s", "vm crash v2 on n2", "advance 1s")
+    tags = frozenset({tag_of("v2")})
+    site.world.holds.keepers[2].hold.surveyed(Drift(tags, tags, tags), site.world.clock(2))
+    site.play("advance 5s", "daemon-start n2", "advance 10s")
+    assert shown(site)["why"] == "disks"

@@ -118,6 +118,9 @@ def drift_of(s: FencingScope, node: NodeId, now: Instant) -> Drift:
 
 def is_astray(s: FencingScope, row: Placed) -> bool:
     """Return whether the keeper of the VM's node has seen its last instance with disks that no definition has."""
+    known = s.replica.ledger.known.get(row.node)
+    if known is None or not may_hold(known):
+        return False  # without beats, a stored drift would never end
     astray = s.hold.report.drift(row.node).astray
     return tag_of(row.vm.name) in astray and not origin.is_elsewhere(row.vm, row.node)
 

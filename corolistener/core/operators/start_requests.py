@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from corolistener.core.fencing.holds import is_astray
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
@@ -88,6 +89,8 @@ def _cleared(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
 def _forced(s: OperatorsScope, row: Placed, request: StartRequest) -> Placed:
     if _stays_tied(s, row):
         return row
+    if row.node in s.group.present and is_astray(s, row):
+        raise Refusal("busy", f"{presence.called(s, row.node)} is still recording its hold; ask again in a moment")
     return replace(row, vm=holds.overruled(row.vm, request.blank_state))
 
 

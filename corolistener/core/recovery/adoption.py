@@ -8,6 +8,7 @@ and neither VM is touched. See safety rules 1, 9 and 12.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 
+from corolistener.core.fencing import holds
 from corolistener.core.ledger import adopted, member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import Readmitted, ViewFormed
@@ -148,6 +149,8 @@ def _edited(draft: Draft, node: NodeId, report: Report) -> None:
         return
     if report.let_go:
         draft.forget(row, report.unmanaged)
+    elif holds.is_astray(draft.s, row):
+        draft.again.add(node)  # the edit would end a tie that the node's keeper has not seen, and would cause again
     elif vm.name != row.vm.name:
         if draft.named(vm.name) is None and not row.on:
             draft.forget(row, f"it is called {vm.name} now")

@@ -41,6 +41,8 @@ def _changed(s: RecoveryScope, row: Placed, drifts: dict[NodeId, Drift], heard: 
     ties = {tie for node in nodes if (tie := _tie(row, node, drifts[node]))}
     before = needs.needs_of(row.vm) & needs.OF_HOLDS
     ties |= before & {needs.ENDED_ASTRAY}
+    if needs.ASTRAY in before and any(tag_of(row.vm.name) in drifts[node].stopped for node in nodes):
+        ties = {needs.ASTRAY} | (ties - {needs.DRIFTED})  # the keeper forgets the disks of an ended instance that is tied
     if not heard.issuperset(row.holders):
         ties |= before  # an earlier master may have heard more
     if ties == before:

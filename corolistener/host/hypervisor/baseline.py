@@ -183,7 +183,8 @@ class Comparison:
             stamp = stamp_of(folders, name, self._xml)
             if _differs(entry, stamp):
                 changed.add(tag)
-            if stamp.disks not in (ABSENT, entry.stamp.disks, self._xml(f"{folders.definitions}/{name}.xml").disks):
+            defined = self._xml(f"{folders.definitions}/{name}.xml").disks
+            if name in vms and stamp.disks not in (ABSENT, entry.stamp.disks, defined):
                 astray.add(tag)
         stopped |= changed.difference(map(tag_of, instances))
         return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))

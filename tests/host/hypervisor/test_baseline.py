@@ -78,3 +78,11 @@ def test_other_disks_are_remembered_until_the_ledger_has_the_tie(tmp_path: Path)
     assert comparison.drift(Drift(DB, DB)).astray == DB
     record(tmp_path, {"db": Entry(tied=True)})
     assert not comparison.drift(Drift(DB, DB)).astray
+
+
+def test_a_transient_vm_leaves_the_drift_when_it_ends(tmp_path: Path) -> None:
+    comparison = host(tmp_path)
+    (tmp_path / "run/appliance.xml").write_text(STATUS)
+    before = comparison.drift(NO_DRIFT)
+    (tmp_path / "run/appliance.xml").unlink()
+    assert comparison.drift(before) == NO_DRIFT
