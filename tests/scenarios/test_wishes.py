@@ -221,3 +221,19 @@ def test_a_stop_never_boots_a_vm():
     site.play("order n1 stop v2 force; advance 2s; hypervisor n2 stop; advance 2s; order n1 stop v2; advance 1s")
     site.play("install 7 n1; advance 8s; hypervisor n2 start; advance 5s")
     assert not site.runs_on("v2")
+
+
+def test_outdated_memory_is_not_resumed_for_a_shutdown():
+    site = Site()
+    site.play("vm suspend v2 on n2; advance 1s; daemon-kill n2; advance 30s; order n1 stop v2; advance 1s")
+    site.world.vm_world.nodes[2].hypervisor.instances["v2"].generation += 1
+    site.play("daemon-start n2; advance 10s")
+    assert site.ends() == CUT
+
+
+def test_a_stop_that_has_timed_out_in_the_queue_does_not_strike_later():
+    site = Site(nodes=test_hold.THREE)
+    site.play("memory n1 full; memory n2 full; memory n3 full; daemon-kill n3; daemon-start n3; advance 3s")
+    assert site.order("n2 stop v2").startswith("timed-out why=no answer")
+    site.play("advance 1s; memory n1 room; memory n2 room; memory n3 room; advance 45s")
+    assert site.ends() == []
