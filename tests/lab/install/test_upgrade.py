@@ -211,3 +211,22 @@ def test_an_upgrade_brings_back_a_definition_that_all_nodes_have_deleted(machine
         wait_for(lambda: n1.cli("plan", "--lose", "n3", check=False).returncode == 0, "plan says yes")
         n3.power_off()
         made.runs_on("web", n1, n2)
+
+
+@pytest.mark.long
+def test_vms_are_stopped_beside_a_release_without_wishes(machine_can: None) -> None:
+    with cluster_of(built("55baad7c")) as made:
+        n1, n2, n3 = made.cluster.nodes
+        made.start("old", n3)
+        switch(made, n2, None)
+        made.start("new", n2)
+        for master_is_new in (False, True):
+            if master_is_new:
+                switch(made, n1, None)
+            assert "older version" in n2.cli("vm", "restart", "new", check=False).stderr
+            for name, asked in (("old", n2), ("new", n3)):
+                assert asked.cli("vm", "stop", name, timeout=120).stdout.endswith(f"{name} is off\n")
+                assert f"{name} runs on" in asked.cli("vm", "start", name, timeout=120).stdout
+        switch(made, n3, None)
+        assert n2.cli("vm", "restart", "old", timeout=120).stdout.endswith("old runs on n3\n")
+        assert not [line for node in made.cluster.nodes for line in noted(node, "bad-message")]
