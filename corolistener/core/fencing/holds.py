@@ -127,9 +127,9 @@ def is_astray(s: FencingScope, row: Placed) -> bool:
 
 def may_run_unprotected(s: FencingScope, node: NodeId) -> bool:
     """Return whether a held node may run VMs that no other node would start: unmanaged ones, or those started since."""
-    drift = s.hold.report.drift(node)
+    drift = drift_of(s, node, s.pace.last_step)
     protected = {tag_of(row.vm.name) for row in s.replica.ledger.on(node) if row.on}
-    return node not in s.fencing.all_managed or bool(drift.changed - drift.stopped - protected)
+    return node not in s.fencing.all_managed or drift.unknown or bool(drift.changed - drift.stopped - protected)
 
 
 def held(s: FencingScope, now: Instant) -> tuple[NodeId, ...]:

@@ -184,7 +184,8 @@ class Comparison:
             if _differs(entry, stamp):
                 changed.add(tag)
             defined = self._xml(f"{folders.definitions}/{name}.xml").disks
-            if name in vms and stamp.disks not in (ABSENT, entry.stamp.disks, defined):
+            known = name in vms or defined != ABSENT  # not a transient VM outside the ledger
+            if known and stamp.disks not in (ABSENT, entry.stamp.disks, defined):
                 astray.add(tag)
         stopped |= changed.difference(map(tag_of, instances))
         return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
