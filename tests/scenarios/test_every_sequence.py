@@ -36,7 +36,7 @@ ONCE_WRONG = [
 ]
 PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}
 """The endings that the manual names as worse than with an earlier release."""
-HOLD_PRICES = {daemons.SECOND_FAULT, daemons.STUCK_MOVE, daemons.UNATTENDED_STOP, judge.TOO_FEW_DAEMONS}
+HOLD_PRICES = {daemons.SECOND_FAULT, daemons.STUCK_MOVE, daemons.UNATTENDED_STOP, judge.TOO_FEW_DAEMONS, judge.HOLD_STAYS}
 """Without a hold, the first reset would have moved the VMs, or ended the hang."""
 BY_CHANCE = {"pair: n1 cable-long, switch-long"}
 """With 0.2.0, n1 does not join again in time, so the switch takes nothing from n2."""

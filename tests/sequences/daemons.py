@@ -21,6 +21,7 @@ class Daemons:
     - `ended`: the number of finished executions at the last tick.
     - `permitted`: the hosts on which a daemon has worked since their boot. Only their keepers beat.
     - `absent_at`: when each host last was on without a working daemon.
+    - `met`: for each host, the daemons that ran when its own last worked.
     - `moves`: for each VM, the hosts of its last migration and the time of that, until the VM is resumed somewhere.
     - `causes`: for each host, the last cause for its hold to end, and the time of that.
     """
@@ -32,6 +33,7 @@ class Daemons:
         self.ended = 0
         self.permitted = set()
         self.absent_at = {}
+        self.met = {}
         self.moves = {}
         self.causes = {}
         self.wrong = set()
@@ -59,6 +61,8 @@ class Daemons:
         on = set(filter(room.is_on, room.hosts))
         working = set(filter(room.has_daemon, on))
         self.permitted = (self.permitted & on) | working
+        for host in working:
+            self.met[host] = list(room.world.daemons.values())
         for host in on - working:
             self.absent_at[host] = room.now
         for host in on:

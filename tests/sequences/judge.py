@@ -14,6 +14,7 @@ from .writes import Writes
 
 NO_ROOM = "no host has room"
 TOO_FEW_DAEMONS = "too few daemons work"
+HOLD_STAYS = "a move waits for a host without a daemon, whose reset could leave VMs down"
 
 
 class Ending(NamedTuple):
@@ -93,9 +94,23 @@ class Judge:
         roomy = {host for host in self.sides.on() if self._has_room(host, name)}
         if not roomy:
             return NO_ROOM
+        if any(self._keeps_hold(host, name) for host in self.sides.on() - working):
+            return HOLD_STAYS
         if roomy & working or self.memory.instances[name]:
             return ""
         return TOO_FEW_DAEMONS
+
+    def _keeps_hold(self, held: int, name: str) -> bool:
+        """Return whether a VM moves from or to this host, and the others cannot take its VMs, or do not know them."""
+        room = self.room
+        hosts, _ = self.daemons.moves.get(name, ((), 0))
+        if held not in hosts:
+            return False
+        working = self.sides.working()
+        places = HOST_GIB[len(room.hosts)] // VM_GIB
+        free = sum(places - len(room.instances(host)) for host in working if host not in room.intent.drained)
+        unknown = any(room.world.daemons[host] not in self.daemons.met[held] for host in working)
+        return free < len(room.instances(held)) or unknown
 
     def _has_room(self, host: int, name: str) -> bool:
         """A host keeps the VMs that it has. A drained host takes no other."""
