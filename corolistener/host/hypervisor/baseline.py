@@ -8,7 +8,7 @@ import binascii
 import json
 import os
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from corolistener.core.model.hold.drift import UNKNOWN_DRIFT, Drift, tag_of
@@ -18,7 +18,7 @@ BASELINE = "hold/baseline"
 ABSENT = 0
 UNRECORDED = -1
 """No file has this checksum."""
-DISK = re.compile(rb"<disk [^<>]*device='(?:disk|lun)'.*?<source( [^<>]*)", re.DOTALL)
+DEVICES = (b"device='disk'", b"device='lun'")
 PLACE = re.compile(rb" (?:file|dev|dir|name|pool|volume)='([^']*)'")
 RUNNING = b"<domstatus state='running'"
 
@@ -103,8 +103,17 @@ def _xml(path: str) -> Xml:
             text = file.read()
     except FileNotFoundError:
         return Xml()
-    disks = sorted(PLACE.findall(source) for source in DISK.findall(text))
+    disks = sorted(PLACE.findall(source) for source in _sources(text))
     return Xml(binascii.crc32(text), _checksum(disks), RUNNING in text)
+
+
+def _sources(text: bytes) -> Iterator[bytes]:
+    """Yield the attributes of each disk's first source. The others are its backing files, or the target of a copy."""
+    for disk in text.split(b"<disk ")[1:]:
+        attributes, _, content = disk.partition(b">")
+        if any(device in attributes for device in DEVICES):
+            source = content.partition(b"<source ")[2]
+            yield b" " + source.partition(b">")[0]
 
 
 def _checksum(value: object) -> int:
