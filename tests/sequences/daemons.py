@@ -23,6 +23,7 @@ class Daemons:
     - `absent_at`: when each host last was on without a working daemon.
     - `met`: for each host, the daemons that ran when its own last worked.
     - `moves`: for each VM, the hosts of its last migration and the time of that, until the VM is resumed somewhere.
+    - `stalled`: the VMs that have held up the shutdown of their host, until they run anew. Their migration may never begin.
     - `causes`: for each host, the last cause for its hold to end, and the time of that.
     """
 
@@ -35,6 +36,7 @@ class Daemons:
         self.absent_at = {}
         self.met = {}
         self.moves = {}
+        self.stalled = {}
         self.causes = {}
         self.wrong = set()
 
@@ -58,6 +60,7 @@ class Daemons:
         for name, (_, began) in list(self.moves.items()):
             if any(each.since > began for each in self.executions.now.get(name, {}).values()):
                 del self.moves[name]
+        self._follow_stalled()
         on = set(filter(room.is_on, room.hosts))
         working = set(filter(room.has_daemon, on))
         self.permitted = (self.permitted & on) | working
@@ -70,6 +73,15 @@ class Daemons:
                 self.causes[host] = cause, room.now
             elif host not in working and not room.instances(host) and self.excuse(host) == SECOND_FAULT:
                 self.causes[host] = SECOND_FAULT, room.now  # its hold has lapsed, but an empty host has no watchdog
+
+    def _follow_stalled(self) -> None:
+        room = self.room
+        for name, at in list(self.stalled.items()):
+            if any(each.since > at for each in self.executions.now.get(name, {}).values()):
+                del self.stalled[name]
+        for host, since in room.stopping.items():
+            if room.now >= since + MOVE_MS:
+                self.stalled |= dict.fromkeys(room.instances(host), room.now)
 
     def _cause(self, host: int) -> str:
         room = self.room

@@ -104,7 +104,7 @@ class Judge:
         """Return whether a VM moves from or to this host, and the others cannot take its VMs, or do not know them."""
         room = self.room
         hosts, _ = self.daemons.moves.get(name, ((), 0))
-        if held not in hosts:
+        if held not in hosts and name not in self.daemons.stalled:
             return False
         working = self.sides.working()
         places = HOST_GIB[len(room.hosts)] // VM_GIB
