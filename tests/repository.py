@@ -9,7 +9,7 @@ from pathlib import Path
 
 TOP = Path(__file__).resolve().parent.parent
 SOURCE = "corolistener/__init__.py"
-GROUPS = "tests/soak/groups.txt"
+RESULTS = "tests/soak/results/unit.txt"
 FILES = (
     "scripts/release",
     "scripts/setup",
@@ -49,14 +49,13 @@ class Repository:
         for name in FILES:
             (path / name).parent.mkdir(exist_ok=True)
             shutil.copy2(TOP / name, path / name)
-        shutil.copytree(TOP / "tests/soak", path / "tests/soak")
+        shutil.copytree(TOP / "tests/soak", path / "tests/soak", ignore=shutil.ignore_patterns("results"))
         self.write("scripts/setup", '#!/bin/sh\nexit "${SETUP:-0}"\n')
         self.write(SOURCE, '__version__ = "0.1.1.dev0"\n')
         self.write("CHANGELOG.md", "## Unreleased\n\n- New.\n\n## 0.1.0\n\n- Old.\n")
         script = self.read("scripts/test").replace("\nmode=parts", PARTS + "mode=parts")
         # At idle priority, a part could wait for minutes beside other tests.
         self.write("scripts/test", script.replace("chrt --idle 0 ", "").replace("echo 19", "echo 0"))
-        self.write(GROUPS, "unit test_a - - -\nunit test_[ab] - - -\nunit . - - -\n")
         self.write("tests/conftest.py", 'pytest_plugins = ["soak.plugin"]\n')
         for name in "abc":
             self.write(f"tests/unit/test_{name}.py", TEST.format(name))

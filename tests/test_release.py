@@ -5,7 +5,7 @@ import re
 
 import pytest
 from packaging.version import Version
-from repository import GROUPS, SOURCE, TOP, Repository
+from repository import RESULTS, SOURCE, TOP, Repository
 
 import corolistener
 
@@ -116,7 +116,7 @@ def test_a_run_without_real_nodes_or_micromamba_does_not_count(repository):
 
 
 def test_a_known_failure_of_the_soak_blocks_a_release(repository):
-    repository.write(GROUPS, "unit . - - 0123abcd\n")
+    repository.write(RESULTS, "FAILED 0123abcd 1.0 tests/unit/test_a.py::test_a\n")
     repository.commit()
     assert "FAILED at 0123abcd" in refused(repository)
 

@@ -1,1 +1,1 @@
-"""The soak: all tests, in groups, of which the longest untested run first (testing.md#the-soak)."""
+"""The soak: all tests that the gate leaves out, with a record of each (testing.md#the-soak)."""
