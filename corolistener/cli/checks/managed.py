@@ -5,6 +5,7 @@ import os
 import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from corolistener.answers.vms import Layout, Vm, Vms
 from corolistener.cli.checks import drbd, locks, ownership
@@ -22,6 +23,9 @@ from corolistener.host.programs import ENVIRONMENT
 from corolistener.host.vm_addresses import located
 from corolistener.ids import VmName
 from corolistener.text import vm_text
+
+if TYPE_CHECKING:
+    from corolistener.effects.vm.audit import Audit
 
 NAMES_MOST = 5
 NO_PROGRAM = "no program exists at this path, or it is not executable"
@@ -72,6 +76,22 @@ def _definitions(found: Found) -> Iterator[Finding]:
     if copying := [name for name, audit in audits.items() if audit.host_cpu]:
         text = f"host-passthrough in {_some(copying)}: a live migration needs equal CPUs, and nothing compares them"
         yield Finding(NOTE, "vms", f"{text}; with host-model, only a suitable node is chosen")
+    yield from _risky_disks(audits)
+
+
+def _risky_disks(audits: dict[str, "Audit"]) -> Iterator[Finding]:
+    """These VMs do fail over. So the warnings have no code, and cause no mail, and no `no` of `plan`."""
+    from corolistener.effects.vm.audit import Risk
+
+    late = "a killed QEMU's write can land after a failover"
+    for risk, setting, harm, mend in (
+        (Risk.IO_URING, "io='io_uring' on a block device", late, "set io='native' and cache='none'"),
+        (Risk.OWN_CLIENT, "QEMU's own iSCSI or NBD client", late, "use a block device of the host"),
+        (Risk.NO_FLUSH, "cache='unsafe'", "a host that dies loses confirmed writes", "set cache='none'"),
+    ):
+        if names := [name for name, audit in audits.items() if risk in audit.risks]:
+            text = f"with {setting} in {_some(names)}, {harm}"
+            yield Finding(WARNING, "vms", f"{text}: {mend} in `virsh edit`, then stop and start the VM")
 
 
 def _texts(found: Found, vms: Sequence[Vm]) -> dict[str, bytes]:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import fencing, host, locks, ownership
+from corolistener.cli.checks import fencing, gaps, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import libvirt_defaults, migration_probe
@@ -45,6 +45,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _guests, "systemd"),
         Check("vms", _rivals),
         Check("vms", fencing.watchdog, "the watchdog's driver"),
+        Check("vms", gaps.look, "the kernel"),
         Check("vms", _agents, "the resolver"),
         Check("vms", needs),
         Check("peers", _migration, "libvirt on the other nodes", more_s=migration_probe.ROUNDS * local_s(), noisy=True),

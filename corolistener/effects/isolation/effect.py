@@ -51,7 +51,7 @@ class IsolationEffect:
         self.record = _load(self._record_file, Record)
         self.ability = _load(self._ability_file, Ability) or Ability()
         self._paths = paths
-        self._recovery = reconnection.LockRecovery(Path(run, "isolation-recovers"))
+        self._recovery = reconnection.LockRecovery(run)
         self._recovering: asyncio.Task[None] | None = None
         self._bypass: NfsCells | None = None
         self._examined: set[int] = set()

@@ -22,15 +22,21 @@ def reconnect(servers: Collection[Server]) -> None:
 class LockRecovery:
     """Lets the kernel take locks again that the server has given up. Otherwise the guests would get I/O errors.
 
-    That is right only while no other instance can have had the locks. The file `note` says that we have switched it on.
+    That is right only while no other instance can have had the locks. A file in `run` says that we have switched it on.
     """
 
-    def __init__(self, note: Path) -> None:
-        self._note = note
+    def __init__(self, run: str) -> None:
+        self._note = Path(run, "isolation-recovers")
 
     @property
     def allowed(self) -> bool:
         return self._note.exists()
+
+    def is_foreign(self) -> bool:
+        """Return whether the recovery is on although the daemon has not switched it on."""
+        with contextlib.suppress(OSError):
+            return RECOVER.read_text().strip() == "Y" and not self.allowed
+        return False
 
     def allow(self) -> None:
         with contextlib.suppress(OSError):

@@ -1,6 +1,7 @@
 """Compares what this node has with the definitions of managed VMs, for `corolistener check`. Blocks, and changes nothing."""
 
 import contextlib
+import enum
 import os
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import NamedTuple
@@ -14,7 +15,16 @@ from corolistener.effects.vm.inspection import texts_of
 from corolistener.effects.vm.storages import POOL
 
 FILE_POOLS = ("dir", "fs", "netfs")
+BLOCK_POOLS = ("logical", "disk", "iscsi", "scsi", "mpath", "zfs")
 DAC = "seclabel[@model='dac']"
+
+
+class Risk(enum.Enum):
+    """A setting of a disk by which a failover can damage it (safety.md#what-can-lose-data-or-run-a-vm-twice)."""
+
+    IO_URING = enum.auto()
+    OWN_CLIENT = enum.auto()
+    NO_FLUSH = enum.auto()
 
 
 class Audit(NamedTuple):
@@ -23,11 +33,13 @@ class Audit(NamedTuple):
     - `differs`: True if libvirt has a definition of the VM with another text.
     - `missing`: the pools, volumes and images of the VM that this node lacks.
     - `host_cpu`: True if the VM gets the CPU of its node as it is, which libvirt does not compare before a migration.
+    - `risks`: those of the definition, and of the VM's instance on this node, which an edit does not change.
     """
 
     differs: bool
     missing: tuple[str, ...]
     host_cpu: bool
+    risks: frozenset[Risk]
 
 
 def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> dict[str, Audit]:
@@ -43,10 +55,35 @@ def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> di
                 here = defined.get(top.findtext("uuid"))
                 differs = here is not None and canonical(texts_of(here).written) != text
                 host_cpu = top.get("type") == "kvm" and top.find("cpu[@mode='host-passthrough']") is not None
-                found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu)
+                risks = set(_risks(connection, top))
+                if here is not None and here.isActive():
+                    risks.update(_risks(connection, ElementTree.fromstring(here.XMLDesc())))
+                found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu, frozenset(risks))
             return found
 
     return plainly(work)()
+
+
+def _risks(connection: Connection, top: ElementTree.Element) -> Iterator[Risk]:
+    for disk in top.iterfind("devices/disk"):
+        source = disk.find("source")
+        if source is None or disk.find("readonly") is not None or disk.find("transient") is not None:
+            continue
+        pool = _pool_type(connection, source)
+        is_block = pool in BLOCK_POOLS or "dev" in source.attrib
+        if source.get("protocol") in ("iscsi", "nbd") or source.get("mode") == "direct" or pool == "iscsi-direct":
+            yield Risk.OWN_CLIENT
+        elif is_block and disk.find("driver[@io='io_uring']") is not None:
+            yield Risk.IO_URING
+        if disk.find("driver[@cache='unsafe']") is not None:
+            yield Risk.NO_FLUSH
+
+
+def _pool_type(connection: Connection, source: ElementTree.Element) -> str:
+    if name := source.get("pool"):
+        with contextlib.suppress(libvirt.libvirtError):  # `_lack` reports it
+            return ElementTree.fromstring(connection.storagePoolLookupByName(name).XMLDesc()).get("type", "")
+    return ""
 
 
 class Use(NamedTuple):

@@ -1,6 +1,8 @@
-"""What `check` finds about pools and CPUs, against libvirt's test hypervisor."""
+"""What `check` finds about pools, disks and CPUs, against libvirt's test hypervisor."""
 
-from corolistener.effects.vm.audit import audited
+import pytest
+
+from corolistener.effects.vm.audit import Risk, audited
 
 DISK = "<disk type='volume' device='disk'><source pool='{}' volume='{}'/></disk>"
 
@@ -10,4 +12,19 @@ def test_missing_pools_and_volumes_and_a_cpu_that_is_not_compared() -> None:
     disks += "<disk type='block' device='disk'><source dev='/dev/vg0/inactive'/></disk>"
     text = f"<domain type='kvm'><cpu mode='host-passthrough'/><devices>{disks}</devices></domain>"
     (found,) = audited("test:///default", {"a": text.encode()}, ["/dev/vg0"]).values()
-    assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), True)
+    assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), True, set())
+
+
+@pytest.mark.parametrize(
+    ("disk", "risks"),
+    [
+        ("<driver io='io_uring' cache='unsafe'/><source dev='/dev/a'/>", {Risk.IO_URING, Risk.NO_FLUSH}),
+        ("<driver io='io_uring' cache='unsafe'/><source dev='/dev/a'/><readonly/>", set()),
+        ("<driver io='io_uring'/><source pool='default-pool' volume='a'/>", set()),
+        ("<source protocol='iscsi'/>", {Risk.OWN_CLIENT}),
+        ("<source protocol='rbd'/>", set()),
+    ],
+)
+def test_disks_that_a_failover_can_damage(disk: str, risks: set[Risk]) -> None:
+    text = f"<domain><devices><disk>{disk}</disk></devices></domain>"
+    assert audited("test:///default", {"a": text.encode()}, [])["a"].risks == risks
