@@ -1,8 +1,5 @@
 """The README's pair with the package and its VM: a gentle restart, and commands beside a held host."""
 
-import pytest
-
-from lab.rack.rack import cannot
 from lab.rack.recipe import Recipe
 from lab.rack.test_hold import lose_daemon
 
@@ -14,8 +11,6 @@ def said(node, words):
 
 
 def test_commands_mean_what_they_say(package):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe(package) as rack:
         rack.found()
         rack.await_short_watchdogs()

@@ -8,7 +8,6 @@ import pytest
 from lab.fencing.test_drill import RESULT
 from lab.machine import CHECKOUT
 from lab.rack import power
-from lab.rack.rack import cannot
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.test_isolation import Before, problems
 
@@ -35,8 +34,6 @@ def prepare(rack):
 
 @pytest.fixture(scope="module")
 def founded():
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe() as rack:
         rack.found()
         prepare(rack)

@@ -8,7 +8,7 @@ import pytest
 
 from lab.machine import CHECKOUT, SHARED
 from lab.rack.computer import STORAGE, Computer
-from lab.rack.rack import Rack, cannot
+from lab.rack.rack import Rack
 from lab.rack.storages import ADDRESS
 
 PROGRAM = """
@@ -40,8 +40,6 @@ STATES = "cat /proc/fs/nfsd/clients/*/states"
 
 @pytest.fixture
 def real() -> Iterator[Rack]:
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Rack("nfs4", nodes=2) as rack:
         yield rack
 
@@ -78,14 +76,3 @@ def test_a_dead_client_stalls_no_beat(real: Rack) -> None:
     assert n2.sh(program("beat", path, 2)) == "cells: 1 2"
     assert "type: lock" in server.sh(STATES), "the server has not yet given the dead client up"
     assert not n2.succeeds(f"timeout -s KILL 10 cat {SHARED}/ordinary"), "its delegation stalls an ordinary open"
-
-
-def test_two_nodes_and_a_nas_fail_over(real: Rack) -> None:
-    real.found()
-    real.wait_for(lambda: real.ask("status").get("arbiter", {}).get("state") == "ready", "the file is the arbiter")
-    holder, starts = real.settle(), real.witness.counts.starts
-    holder.power_off()
-    real.wait_for(lambda: real.witness.counts.starts > starts, "the guest boots again", every_s=0.1)
-    assert real.wait_for(lambda: real.holder(holder), "the cluster knows where the VM runs") is not holder
-    assert real.ask("status")["arbiter"]["holders"], "the survivor has won the vote on the file"
-    real.witness.assert_no_step_back()

@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from lab.rack.rack import cannot, on_all
+from lab.rack.rack import on_all
 from lab.rack.recipe import Recipe
 from lab.rack.test_isolation import Before, problems
 from lab.rack.updates import DAEMON, KEEPER, Feeds, Watched, await_new_keepers, install, install_in_turn, offer, pid
@@ -19,8 +19,6 @@ KEEPER_MOST_KB = 20_000
 
 @pytest.fixture(scope="module")
 def founded(package):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe(package) as rack:
         offer(rack, package)
         rack.found()

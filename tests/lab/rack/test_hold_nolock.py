@@ -5,7 +5,6 @@ import time
 import pytest
 
 from lab.rack.computer import RING
-from lab.rack.rack import cannot
 from lab.rack.recipe import SHARE, NolockRecipe
 from lab.rack.test_hold import lose_daemon
 from lab.rack.test_isolation import problems
@@ -16,8 +15,6 @@ PAST_PROOF_S = 50
 
 @pytest.fixture(scope="module")
 def real(package):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with NolockRecipe(package) as rack:
         rack.found()
         yield rack

@@ -3,10 +3,8 @@
 import shutil
 import time
 
-import pytest
-
 from lab import packages
-from lab.rack.rack import cannot, on_all
+from lab.rack.rack import on_all
 from lab.rack.recipe import Recipe
 from lab.rack.test_hold import PAST_SHORT_WATCHDOG_S, lose_daemon, regain_daemon
 from lab.rack.updates import Watched, await_new_keepers, install, offer
@@ -43,8 +41,6 @@ def back_from_a_broken_package(rack):
 
 
 def test_an_upgrade_brings_the_hold_and_the_way_back_stays_open(package, tmp_path):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     former = packages.build(tmp_path, WITHOUT_HOLDS)
     with Recipe(former) as rack:
         offer(rack, package)

@@ -1,20 +1,12 @@
 """Who may open the images on real NFS: with a squashed root, and after the end of an outdated instance."""
 
-import pytest
-
 from lab.machine import CHECKOUT, SHARED
 from lab.rack.computer import RING
-from lab.rack.rack import Rack, cannot
+from lab.rack.rack import Rack
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.test_recipe import failed_writes
 
 BYTES_READ = f"awk '/mounted on/ {{ ours = $5 == \"{SHARE}\" }} ours && /bytes:/ {{ print $4 }}' /proc/self/mountstats"
-
-
-@pytest.fixture(autouse=True)
-def can():
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
 
 
 def test_a_share_that_squashes_root():

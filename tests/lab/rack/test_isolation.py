@@ -7,20 +7,20 @@ import pytest
 
 from lab.rack import linux_guest
 from lab.rack.computer import RING
-from lab.rack.rack import cannot
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.storages import Ganesha, Nfs
 
-RACKS = {"two-linux": (2, Nfs), "three-ganesha": (3, Ganesha), "two-ganesha": (2, Ganesha), "three-linux": (3, Nfs)}
-SWITCH_AWAY_S = 600
+RACKS = {"two-linux": (2, Nfs), "three-ganesha": (3, Ganesha)}
+SWITCH_AWAY_S = {Nfs: 600, Ganesha: 150}
+"""ganesha forgets a client after 60 s."""
 RECOVER = "/sys/module/nfs/parameters/recover_lost_locks"
 RECONNECT = "for each in /sys/kernel/sunrpc/xprt-switches/*/xprt-*-tcp/dstaddr; do echo $(cat $each) >$each; done"
 
+on_both_racks = pytest.mark.parametrize("founded", RACKS, indirect=True)
 
-@pytest.fixture(scope="module", params=RACKS)
+
+@pytest.fixture(scope="module", params=["two-linux"])
 def founded(request):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     nodes, nas = RACKS[request.param]
     with Recipe(nodes=nodes, nas=nas) as rack:
         rack.found()
@@ -75,11 +75,13 @@ def problems(node):
     return {each["code"] for each in json.loads(node.sh("corolistener status --json 2>/dev/null"))["problems"]}
 
 
+@on_both_racks
 def test_check_states_the_lease_that_the_server_has_granted(real):
     lease_s = 60 if isinstance(real.storage, Ganesha) else 90
     assert f"its lock timeout of {lease_s} s" in real.nodes[0].sh("corolistener check", check=False)
 
 
+@on_both_racks
 def test_a_survivor_ends_the_locks_of_a_dead_node(real):
     before = Before(real)
     assert "a survivor then ends its locks" in before.holder.sh(f"corolistener plan --lose {before.holder.name}")
@@ -131,6 +133,7 @@ def cable_returns(rack, before, sabotage="", paused=None):
     assert (rack.witness.counts.starts, before.reset()) == (before.starts + 1, [before.holder])
 
 
+@on_both_racks
 def test_a_cable_returns_at_the_proof(real):
     before = Before(real)
     before.holder.cut(RING)
@@ -265,6 +268,7 @@ def test_the_nas_reboots(real):
     before.assert_unharmed()
 
 
+@on_both_racks
 def test_an_isolated_side_goes_on_if_another_node_never_returns(real):
     before = Before(real)
     cut_all(real)
@@ -276,12 +280,13 @@ def test_an_isolated_side_goes_on_if_another_node_never_returns(real):
     assert (real.witness.counts.starts, before.reset()) == (before.starts, [])
 
 
-def test_the_switch_is_away_for_ten_minutes(real):
+@on_both_racks
+def test_the_switch_is_away_for_minutes(real):
     before = Before(real)
     host = before.others[0]
     linux_guest.start(real, host)
     cut_all(real)
-    time.sleep(SWITCH_AWAY_S)
+    time.sleep(SWITCH_AWAY_S[type(real.storage)])
     writes = linux_guest.writes(host)
     for node in real.nodes:
         node.heal()

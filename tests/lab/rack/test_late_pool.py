@@ -1,15 +1,10 @@
 """A `netfs` pool of libvirt mounts the share instead of fstab, and the NAS boots last."""
 
-import pytest
-
 from lab.rack.computer import RING
-from lab.rack.rack import cannot
 from lab.rack.recipe import SHARE, Recipe
 
 
 def test_the_pool_is_started_when_the_nas_is_back(machine_can):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe(nodes=1) as rack:
         (node,) = rack.nodes
         server, _, export = node.sh(f"findmnt -no SOURCE {SHARE}").partition(":")

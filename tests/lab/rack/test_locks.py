@@ -5,14 +5,10 @@ No cluster is founded. The test calls the hook as the daemon would after a proof
 
 import shlex
 
-import pytest
-
 from lab.machine import CHECKOUT, SHARED
 from lab.rack.computer import Computer
-from lab.rack.rack import Rack, cannot
+from lab.rack.rack import Rack
 from lab.rack.storages import ADDRESS
-
-pytestmark = pytest.mark.skipif(bool(cannot()), reason=f"no rack here: {cannot()}")
 
 HOOK, IMAGE = f"{CHECKOUT}/vmmgr_hooks/storage", f"{SHARED}/web.img"
 FINDINGS = f"""from corolistener.cli.checks import locks

@@ -3,11 +3,8 @@
 import subprocess
 import time
 
-import pytest
-
 from lab.machine import CHECKOUT
 from lab.rack.computer import RING
-from lab.rack.rack import cannot
 from lab.rack.recipe import MixedRecipe
 from lab.rack.test_isolation import Before, cable_returns
 
@@ -45,8 +42,6 @@ def is_upgraded(rack):
 
 
 def test_an_earlier_release_joins_takes_over_from_an_isolated_host_and_is_upgraded():
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with MixedRecipe() as rack:
         rack.found()
         takes_over(rack)

@@ -2,12 +2,9 @@
 
 import re
 
-import pytest
-
 from lab import manual
 from lab.manual import Step
 from lab.rack.computer import LIMIT_S
-from lab.rack.rack import cannot
 from lab.rack.recipe import SHARE, Recipe
 from lab.rack.storages import SecondNas
 from lab.rack.witness import Witness
@@ -48,8 +45,6 @@ def move(rack: Recipe, typist: Typist, new: SecondNas) -> None:
 
 
 def test_the_move_loses_no_write_and_resets_no_host() -> None:
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe() as rack:
         new = SecondNas(rack.lab)
         rack.found()

@@ -7,7 +7,7 @@ import pytest
 
 from lab.machine import CHECKOUT, SHARED
 from lab.rack.computer import STORAGE
-from lab.rack.rack import Rack, cannot
+from lab.rack.rack import Rack
 
 WATCH = """
 import asyncio, json, os, sys
@@ -39,8 +39,6 @@ DISK = "disk hda of web"
 @pytest.fixture
 def real(request: pytest.FixtureRequest) -> Iterator[Rack]:
     """Provide a node whose VM writes, and on which the effect runs."""
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Rack(request.param, nodes=1) as rack:
         rack.nodes[0].write("/root/watch.py", WATCH)
         rack.nodes[0].sh("virsh define /root/web.xml; virsh start web")

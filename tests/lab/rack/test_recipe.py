@@ -4,7 +4,7 @@ import pytest
 
 from lab import everyday
 from lab.rack.computer import RING
-from lab.rack.rack import cannot, on_all
+from lab.rack.rack import on_all
 from lab.rack.recipe import SHARE, Recipe
 
 IMAGE = f"{SHARE}/web.qcow2"
@@ -13,8 +13,6 @@ HOOKS = "/etc/libvirt/hooks/qemu.d"
 
 @pytest.fixture(scope="module")
 def real(package):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe(package) as rack:
         rack.plain_failures = everyday.failures(rack.nodes[1].sh, "plain", "/var/lib/libvirt/images")
         rack.found()
@@ -53,6 +51,7 @@ def test_the_vm_fails_over(real):
     n1.power_off()
     real.wait_for(lambda: real.witness.counts.starts == starts + 1, "the guest boots again")
     assert real.wait_for(real.holder, "the cluster knows where the VM runs") is n2
+    assert real.ask("status")["arbiter"]["holders"], "the survivor has won the vote on the heartbeat file"
     assert "n2" in n2.sh(f"timeout 15 {real.command('corolistener vm list')}", check=False)
     assert "runs on n2" in real.typed(n2, "corolistener incident")
     assert real.repair() is n2

@@ -5,7 +5,6 @@ import time
 import pytest
 
 from lab.rack import test_drill, test_isolation, test_recipe
-from lab.rack.rack import cannot
 from lab.rack.recipe import Recipe
 
 OUTAGE_S = 60
@@ -14,8 +13,6 @@ OUTAGE_S = 60
 
 @pytest.fixture(scope="module")
 def founded(package):
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Recipe(package) as rack:
         rack.found()
         yield rack

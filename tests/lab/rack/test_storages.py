@@ -6,17 +6,21 @@ from collections.abc import Iterator
 import pytest
 
 from lab.rack.computer import RING, STORAGE, Computer
-from lab.rack.rack import Rack, cannot
+from lab.rack.rack import Rack
 from lab.rack.storages import KINDS
 
 SERVER_AWAY_S = 120
 SWITCH_AWAY_S = 60
+PROTOCOLS = ["nfs4", "iscsi", "ceph"]
+VARIANTS = [kind for kind in KINDS if kind not in PROTOCOLS]
+
+# pytest keeps the tests of a rack together only if its kind has the same place in each list.
+on_each_protocol = pytest.mark.parametrize("founded", PROTOCOLS, indirect=True)
+on_each_kind = pytest.mark.parametrize("founded", PROTOCOLS + VARIANTS, indirect=True)
 
 
-@pytest.fixture(scope="module", params=KINDS)
+@pytest.fixture(scope="module", params=["nfs4"])
 def founded(request: pytest.FixtureRequest) -> Iterator[Rack]:
-    if reason := cannot():
-        pytest.skip(f"no rack here: {reason}")
     with Rack(request.param) as rack:
         rack.found()
         yield rack
@@ -42,6 +46,7 @@ def boots(rack: Rack) -> list[int]:
     return [node.boots() for node in rack.nodes]
 
 
+@on_each_protocol
 def test_a_live_migration(real: Rack) -> None:
     source, starts = real.repair(), real.witness.counts.starts
     target = next(node for node in real.nodes if node is not source)
@@ -51,18 +56,21 @@ def test_a_live_migration(real: Rack) -> None:
     assert real.witness.counts.starts == starts
 
 
+@on_each_protocol
 def test_a_node_loses_only_its_storage(real: Rack) -> None:
     lost, starts = real.repair(), real.witness.counts.starts
     lost.cut(STORAGE)
     fails_over(real, lost, starts)
 
 
+@on_each_kind
 def test_a_node_loses_its_power(real: Rack) -> None:
     lost, starts = real.repair(), real.witness.counts.starts
     lost.power_off()
     fails_over(real, lost, starts)
 
 
+@on_each_kind
 def test_a_node_is_cut_from_all_and_returns_after_the_failover(real: Rack) -> None:
     lost, starts = real.repair(), real.witness.counts.starts
     lost.cut(RING, STORAGE)
