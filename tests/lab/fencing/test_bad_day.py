@@ -1,7 +1,9 @@
-"""An ordinary bad day costs no VM: the ordinary events of docs/fencing.md on real nodes, with default durations."""
+"""An ordinary bad day costs no VM: the ordinary events of docs/fencing.md on real nodes, with default durations.
+
+Most play on one kind of cluster. tests/scenarios/test_bad_day.py plays them on all kinds.
+"""
 
 import contextlib
-import re
 import signal
 import time
 from pathlib import Path
@@ -19,8 +21,6 @@ from lab.vm_stories import Vms
 from lab.vms.test_recover import recover
 from lab.vms.test_storage import NAS, mount, runs, start
 
-NO_TIMEOUTS = {"proofs": ["farewell", "agent", "operator"]}
-
 
 @pytest.fixture(autouse=True)
 def can(machine_can: None) -> None:
@@ -28,7 +28,7 @@ def can(machine_can: None) -> None:
         pytest.skip(f"no shared disk here: {why}")
 
 
-@on("three", "three-agents", "two-agents", "two-device", "two-disk")
+@on("two-disk")
 def test_the_switch_is_away_for_five_minutes_and_its_ports_return_40_s_apart(site: Site) -> None:
     with busy(site) as made:
         *early, late = nodes = made.cluster.nodes
@@ -49,66 +49,44 @@ def test_check_names_the_cluster_that_does_not_survive_the_switch() -> None:
         assert "such as the reboot of a switch, boots all VMs" in made.node(2).cli("check", check=False).stdout
 
 
-def stated(node: Node) -> float | None:
-    """Return the seconds without network and storage that the VMs survive according to `check`; None for any time."""
-    said = " ".join(node.cli("check", check=False).stdout.split())
-    found = re.search(r"network and storage together of (?:any length|up to ([\d.]+) s)", said)
-    assert found, said
-    return float(found[1]) if found[1] else None
+def checked(node: Node) -> str:
+    return " ".join(node.cli("check", check=False).stdout.split())
 
 
-def ring_and_storage_are_away(made: Vms, san: San, limit_s: float | None) -> None:
-    nodes = made.cluster.nodes
-    for name, node in zip(san.luns, nodes, strict=True):
-        san.start(made, name, node)
-    wait_for(lambda: stated(nodes[1]) == limit_s, "check states the limit", every=1)
-    before = processes(*nodes)
-    with san.hanging(*nodes):
-        for node in nodes:
-            node.cut()
-        unharmed(before, 100 if limit_s is None else limit_s - 1)
-        made.cluster.heal()
-    for name in san.luns:
-        san.await_writes(name)
-    unharmed(before, 20)
-    assert {san.counts(name).starts for name in san.luns} == {1}
-
-
-@pytest.mark.parametrize(
-    ("kind", "fencing", "limit_s"),
-    [
-        pytest.param("three", {"watchdog_timeout_ms": 120_000}, 116.5, id="three-watchdog-of-init"),
-        pytest.param("three", NO_TIMEOUTS, None, id="three-no-timeouts"),
-        pytest.param("two-agents", {}, None, id="two-agents"),
-        pytest.param("two-disk", {"watchdog_timeout_ms": 120_000}, 116.5, id="two-disk"),
-        pytest.param("two-device", {"watchdog_timeout_ms": 120_000}, 116.5, id="two-device"),
-    ],
-)
-def test_ring_and_storage_are_away_for_the_time_that_check_states(
-    kind: str, fencing: dict[str, object], limit_s: float | None, tmp_path: Path
-) -> None:
-    site = SITES[kind]
+def test_ring_and_storage_are_away_for_the_time_that_check_states(tmp_path: Path) -> None:
+    limit_s = 116.5
     with (
-        contextlib.closing(San(tmp_path, NAMES[: site.nodes], faults=True)) as san,
-        sites.empty(site, san.attach, vms=san.settings, fencing=fencing) as made,
+        contextlib.closing(San(tmp_path, NAMES[:2], faults=True)) as san,
+        sites.empty(SITES["two-disk"], san.attach, vms=san.settings, fencing={"watchdog_timeout_ms": 120_000}) as made,
     ):
-        ring_and_storage_are_away(made, san, limit_s)
+        nodes = made.cluster.nodes
+        for name, node in zip(san.luns, nodes, strict=True):
+            san.start(made, name, node)
+        wait_for(lambda: f"storage together of up to {limit_s} s" in checked(nodes[1]), "check states the limit", every=1)
+        before = processes(*nodes)
+        with san.hanging(*nodes):
+            for node in nodes:
+                node.cut()
+            unharmed(before, limit_s - 1)
+            made.cluster.heal()
+        for name in san.luns:
+            san.await_writes(name)
+        unharmed(before, 20)
+        assert {san.counts(name).starts for name in san.luns} == {1}
 
 
 @pytest.mark.parametrize("kind", [pytest.param(kind, marks=() if kind == "two-agents" else pytest.mark.long) for kind in SITES])
-@pytest.mark.parametrize("pulled", [pytest.param(1, id="master"), pytest.param(2, id="slave", marks=pytest.mark.long)])
-def test_the_only_cable_of_a_node_is_pulled(kind: str, pulled: int) -> None:
+def test_the_only_cable_of_a_node_is_pulled(kind: str) -> None:
     with busy(SITES[kind]) as made:
-        others = made.cluster.others(made.node(pulled))
+        others = made.cluster.others(made.node(1))
         before = processes(*others)
-        made.node(pulled).cut()
+        made.node(1).cut()
         all_run(made, *others)
         unharmed(before, 10)
-        assert nothing(made.node(pulled))
+        assert nothing(made.node(1))
 
 
-@on("two-device", "two-disk")
-@pytest.mark.parametrize("clean", [True, False], ids=["shut-down", "died"])
+@pytest.mark.parametrize(("site", "clean"), [(SITES["two-device"], True), (SITES["two-disk"], False)], ids=["device", "disk"])
 def test_device_or_disk_is_away_while_a_node_is_off_and_while_it_boots(site: Site, clean: bool) -> None:
     with busy(site) as made:
         n1, n2 = made.cluster.nodes
@@ -140,9 +118,6 @@ def ended_cleanly(made: Vms, name: str) -> bool:
     ("kind", "seconds"),
     [
         pytest.param("three-watchdogs", (15, 0, 0), id="three-two-at-once"),
-        pytest.param("three", (0, 15, 30), id="three-master-first"),
-        pytest.param("two-agents", (15, 0), id="two-agents"),
-        pytest.param("two-device", (0, 15), id="two-device"),
         pytest.param("two-disk", (15, 0), id="two-disk"),
     ],
 )
@@ -163,7 +138,7 @@ def test_a_ups_shuts_the_hosts_down_in_turn(kind: str, seconds: tuple[int, ...])
         assert made.on == nodes
 
 
-@on("three", "three-watchdogs")
+@on("three-watchdogs")
 def test_a_host_reboots_while_another_is_down(site: Site) -> None:
     with busy(site) as made:
         n1, n2, n3 = made.cluster.nodes
@@ -189,7 +164,7 @@ def boots_with_a_late_port(node: Node, seconds: float) -> None:
     wait_for(lambda: status(node).get("ledger", {}).get("committed"), f"{node.name} has the ledger", LIMIT_S)
 
 
-@on("two-agents", "two-device", "two-disk")
+@on("two-disk")
 def test_a_former_survivor_boots_and_its_port_forwards_late(site: Site, tmp_path: Path) -> None:
     """Its ledger says that it alone is in sync, but the operator has recovered the other node without it."""
     with (
