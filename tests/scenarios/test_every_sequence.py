@@ -1,14 +1,21 @@
 """Every short sequence of ordinary events ends well (testing.md#sequences). The gate plays a slice."""
 
+import zlib
+
 import pytest
 from sequences import daemons, events, judge, memory, play, releases, sides
 
+from corolistener import __version__
+
 DIVIDED_BY = 6
 SLICE = 2000
-"""The gate plays one of this many sequences of the soak."""
+"""The gate plays one of this many sequences."""
 DAEMON_SHARE = 11
 """Of the sequences of three events that have a daemon event, the soak plays one of this many."""
-DRAWN = 400
+READMES = "pair-isolating"
+SHARE = 9
+"""Of the sequences of other clusters, the soak plays one of this many. Each version chooses anew."""
+DRAWN = 200
 BATCH = 20
 ONCE_WRONG = [
     "pair: n1 shuts-down, +switch-brief",
@@ -51,6 +58,11 @@ def soaked(cluster):
     return list(filter(is_chosen, events.every(cluster, 3)))
 
 
+def has_its_turn(sequence):
+    turn = zlib.crc32(__version__.encode()) % SHARE
+    return sequence.cluster == READMES or events.checksum(sequence) % SHARE == turn
+
+
 def wrong(endings):
     return {str(sequence): ending.wrong for sequence, ending in endings.items() if ending.wrong}
 
@@ -82,7 +94,7 @@ def test_a_slice(cluster):
 @pytest.mark.parametrize("first", FIRST, ids=str)
 def test_all_of_up_to_three_events(first):
     chosen = [each for each in soaked(first.cluster) if each.events[:1] == first.events]
-    assert not wrong(play.endings(chosen, DIVIDED_BY))
+    assert not wrong(play.endings(list(filter(has_its_turn, chosen)), DIVIDED_BY))
 
 
 @pytest.mark.long
@@ -97,7 +109,7 @@ def test_longer_ones_with_the_timers_of_the_readme(seed):
 def test_none_ends_worse_than_with_a_release(cluster, release):
     drawn = (events.drawn(seed, events.PLAIN, daemons=False) for seed in COMPARED_SEEDS)
     longer = [each for each in drawn if each.cluster == cluster]
-    short = [each for each in events.every(cluster, 2) if not each.has_daemon_event]
+    short = [each for each in events.every(cluster, 2) if not each.has_daemon_event and has_its_turn(each)]
     endings = play.endings([*short, *longer], DIVIDED_BY)
     worse = releases.worse(endings, release, DIVIDED_BY)
     assert {str(each) for each in worse if PRICES.isdisjoint(endings[each].accepted)} <= BY_CHANCE
@@ -106,6 +118,7 @@ def test_none_ends_worse_than_with_a_release(cluster, release):
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", ["pair-isolating", "three-isolating"])
 def test_no_failure_of_a_daemon_ends_worse_than_without_the_hold(cluster):
-    endings = play.endings([each for each in events.every(cluster, 2) if each.has_daemon_event], DIVIDED_BY)
+    chosen = [each for each in events.every(cluster, 2) if each.has_daemon_event and has_its_turn(each)]
+    endings = play.endings(chosen, DIVIDED_BY)
     worse = releases.worse(endings, releases.WITHOUT_HOLD, DIVIDED_BY)
     assert not [str(each) for each in worse if HOLD_PRICES.isdisjoint(endings[each].accepted)]

@@ -32,6 +32,7 @@ SETUPS = [
     for each in product(KINDS, FENCING, (1, 2))
     if each[:2] != ("two_node", "watchdogs")  # such a pair has no proof
 ]
+PAIRS = [each for each in SETUPS if each.values[0].kind != "three"]
 
 
 class Scene:
@@ -99,10 +100,9 @@ def test_a_ledger_on_its_reserve_still_commits(scene: Scene) -> None:
 @pytest.mark.parametrize(
     "restart", [("daemon-kill SICK", "daemon-start SICK"), ("kill SICK", "power SICK")], ids=["daemon", "boot"]
 )
+@pytest.mark.parametrize("scene", PAIRS, indirect=True)
 def test_the_old_ledger_never_goes_on_alone(scene: Scene, restart: tuple[str, str]) -> None:
     """The node's disk says that it is in sync, and lacks the VM `new`."""
-    if not scene.pair:
-        pytest.skip("one of three nodes has no quorum")
     scene.play("memory SICK full", "vm create new on WELL", "advance 5s")
     assert scene.out_of_sync() == {scene.sick}
     said = scene.play("kill WELL", restart[0], "memory SICK room", restart[1], "advance 100s")
