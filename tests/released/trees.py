@@ -14,10 +14,15 @@ RELEASES = sorted(each.parent.name for each in HERE.glob("*/ring.json"))
 """The commits that count as released. Each has a directory of what it wrote."""
 
 
+def numbered_releases() -> list[str]:
+    """Return the commits of the releases that have a version, oldest first."""
+    page = (CHECKOUT / "docs/compatibility.md").read_text(encoding="utf-8")
+    return re.findall(r"(?m)^\| [\d.]+, commit `(\w+)`", page)
+
+
 def last_release() -> str:
     """Return the commit of the newest release."""
-    page = (CHECKOUT / "docs/compatibility.md").read_text(encoding="utf-8")
-    return re.findall(r"(?m)^\| [\d.]+, commit `(\w+)`", page)[-1]
+    return numbered_releases()[-1]
 
 
 def tree(commit: str) -> Path | None:

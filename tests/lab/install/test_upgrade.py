@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from released.trees import RELEASES, tree
+from released.trees import RELEASES, numbered_releases, tree
 
 from lab.machine import CHECKOUT, SHARED
 from lab.node import Node
@@ -14,6 +14,7 @@ from lab.vm_stories import Vms, vms
 from lab.waiting import wait_for
 
 FIRST, SECOND = "fcaa2b9", "8fce17c4"
+ROLLING = [FIRST, *numbered_releases()[-2:]]
 
 
 def built(commit: str) -> Path:
@@ -57,7 +58,14 @@ def listed(node: Node) -> dict[str, int]:
     return {each["name"]: each["node"] for each in json.loads(node.cli("vm", "list", "--json").stdout)["vms"]}
 
 
-@pytest.mark.parametrize("lost", [pytest.param(3, id="old-master"), pytest.param(1, id="new-master", marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    ("previous", "lost"),
+    [
+        *(pytest.param(each, 3, id=f"{each}-old-master") for each in RELEASES),
+        *(pytest.param(each, 1, id=f"{each}-new-master", marks=pytest.mark.long) for each in ROLLING),
+    ],
+    indirect=["previous"],
+)
 def test_an_old_node_dies_in_the_middle_of_an_upgrade(previous: Path, lost: int) -> None:
     with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
@@ -98,6 +106,7 @@ def test_requests_end_under_an_old_master_and_with_an_old_daemon(machine_can: No
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("previous", ROLLING, indirect=True)
 def test_a_new_node_dies_after_the_upgrade(previous: Path) -> None:
     """The nodes get their ledgers' owner at different times. The two that are left must not be strangers to each other."""
     with cluster_of(previous) as made:
@@ -172,6 +181,7 @@ def test_the_old_protocol_ends_with_the_last_old_node(previous: Path) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("previous", ROLLING, indirect=True)
 def test_upgrade_node_by_node_and_back(previous: Path) -> None:
     with cluster_of(previous) as made:
         n1, n2, n3 = made.cluster.nodes
