@@ -19,6 +19,7 @@ class Meaning:
     - `pause`: the cause of the pause. BUSY lasts as long as the job, if the instance `goes_on`.
     - `goes_on`: True if libvirt may resume the instance by itself.
     - `arrives`: True if the instance may be migrating to this node, and so may have no definition yet.
+    - `ends`: True if the instance is exiting, and may have closed its devices.
     - `reverted`: True if a revert to a snapshot has led to this state.
     - `by_user`: whether the last instance was stopped on purpose; None if that is unknown.
     - `by_guest`: True if its guest has turned it off.
@@ -28,12 +29,14 @@ class Meaning:
     pause: Pause = Pause.OTHER
     goes_on: bool = False
     arrives: bool = False
+    ends: bool = False
     reverted: bool = False
     by_user: bool | None = None
     by_guest: bool = False
 
 
 RUNS = Meaning(VmState.RUNNING)
+ENDS = Meaning(VmState.RUNNING, ends=True)
 CALLED = Meaning(VmState.SUSPENDED, Pause.CALL)
 IN_JOB = Meaning(VmState.SUSPENDED, Pause.BUSY, goes_on=True)
 PANICKED = Meaning(VmState.SUSPENDED, Pause.PANICKED)
@@ -75,7 +78,7 @@ STATES = {
         "POSTCOPY_FAILED": Meaning(VmState.SUSPENDED, Pause.BUSY),  # the target has run the VM, so this memory is outdated
         "API_ERROR": Meaning(VmState.SUSPENDED),  # libvirt could not resume the instance after a job
     },
-    "SHUTDOWN": {"UNKNOWN": RUNS, "USER": RUNS},
+    "SHUTDOWN": {"UNKNOWN": ENDS, "USER": ENDS},
     "SHUTOFF": {
         "UNKNOWN": GONE,  # libvirtd loses the reason when it restarts
         "SHUTDOWN": Meaning(None, by_user=True, by_guest=True),

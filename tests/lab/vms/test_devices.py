@@ -129,7 +129,7 @@ def test_failed_writes_are_only_shown_but_a_replaced_device_restarts_the_vm(tmp_
         assert not runs(n3, "web")
 
 
-def test_a_port_is_put_back_into_a_bridge_that_was_made_anew() -> None:
+def test_a_port_is_put_back_into_a_bridge_that_was_made_anew_and_may_vanish_in_a_stop() -> None:
     with vms(timers=TIMERS) as made:
         n1, _, n3 = made.cluster.nodes
         n3.run(["ip", "link", "add", BRIDGE, "type", "bridge"])
@@ -143,6 +143,14 @@ def test_a_port_is_put_back_into_a_bridge_that_was_made_anew() -> None:
         assert f"master {BRIDGE}" in n3.run(["ip", "link", "show", "vnet0"]).stdout
         assert noted(n3, "vm-port-reattached", vm="web", port="vnet0")
         assert made.witness.starts("web") == 1
+        slow = n3.path("/etc/libvirt/hooks/qemu.d/slow")  # libvirt reports the end long after the port has vanished
+        slow.parent.mkdir(parents=True, exist_ok=True)
+        slow.write_text('#!/bin/sh\n[ "$2" != stopped ] || sleep 8\n')
+        slow.chmod(0o755)
+        n3.send("libvirtd", signal.SIGHUP)
+        said = n1.cli("vm", "stop", "web").stdout
+        assert len(noted(n3, "storage-failed")) == 1, said
+        assert "doubt" not in said
 
 
 SLOW = """

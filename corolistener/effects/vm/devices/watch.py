@@ -65,6 +65,8 @@ class Watched:
     - `thorough`: True if the next examination must read the open files.
     - `errors`: the failed requests, by the alias of the disk.
     - `disks`, `ports`: the last two results. A finding counts if both have it, because a device may just be changing.
+    - `suspected`: for each device with a new finding, libvirt's last answer before that finding.
+    - `confirmed`: the devices whose instance has outlived their finding. A stop or a migration removes devices too.
     - `counting`: the call that counts successful writes.
     """
 
@@ -79,8 +81,16 @@ class Watched:
     errors: dict[str, Errors] = field(default_factory=dict)
     disks: tuple[Findings, Findings] = field(default_factory=lambda: ({}, {}))
     ports: tuple[dict[str, str], dict[str, str]] = field(default_factory=lambda: ({}, {}))
+    suspected: dict[str, Inspection] = field(default_factory=dict)
+    confirmed: set[str] = field(default_factory=set)
     reattached: list[float] = field(default_factory=list)
     counting: asyncio.Task[None] | None = None
+
+    def collect(self) -> None:
+        """Take the results of the examinations that are done."""
+        for request in [each for each in self.requests if each.done.is_set()]:
+            self.requests.remove(request)
+            self.disks = self.disks[1], request.findings or {}
 
     def hanging(self, now: float) -> Findings:
         """Return the findings of an examination that waits too long for a stale file."""
@@ -144,6 +154,7 @@ class DeviceWatch:
         for name, watched in steady.items():
             await self._examine(examiner, host, name, watched)
             await self._mend_ports(name, watched)
+            self._confirm(name, watched, host.managed[name])
             if watched.errors and (watched.counting is None or watched.counting.done()):
                 watched.counting = asyncio.create_task(_forgive(host.lines, name, watched))
 
@@ -171,7 +182,7 @@ class DeviceWatch:
         if self._is_stranded(watched):
             watched.thorough, watched.disks = True, ({}, {})
             return
-        self._collect(name, watched)
+        watched.collect()
         # If an earlier read still waits, another would wait too.
         thorough = not watched.requests and (watched.thorough or bool(watched.disks[1]))
         due = thorough or _now() >= watched.asked_at + ROUTINE_S
@@ -183,14 +194,7 @@ class DeviceWatch:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(ANSWER_S):
                 await request.done.wait()
-        self._collect(name, watched)
-
-    def _collect(self, name: VmName, watched: Watched) -> None:
-        for request in [each for each in watched.requests if each.done.is_set()]:
-            watched.requests.remove(request)
-            watched.disks = watched.disks[1], request.findings or {}
-            if watched.disks[1].keys() - watched.disks[0].keys():
-                self._reread(name)  # libvirt sends no event for some changes of a device
+        watched.collect()
 
     async def _mend_ports(self, name: VmName, watched: Watched) -> None:
         before, found = watched.ports[1], {port.name: why for port in watched.attached.ports if (why := ports.fault(port))}
@@ -205,7 +209,16 @@ class DeviceWatch:
         if mended:
             watched.reattached.append(_now())
         watched.ports = before, found
-        if found.keys() - before.keys():
+
+    def _confirm(self, name: VmName, watched: Watched, examined: Inspection) -> None:
+        """Ask libvirt about an instance with new findings. It reports an end late, and some changes of a device never."""
+        found = watched.disks[1].keys() | watched.ports[1].keys()
+        if not examined.meaning.ends:
+            watched.confirmed |= {device for device, before in watched.suspected.items() if before is not examined}
+        watched.confirmed &= found
+        watched.suspected = {}
+        if unconfirmed := found - watched.confirmed:
+            watched.suspected = dict.fromkeys(unconfirmed, self._host().managed.get(name, examined))
             self._reread(name)
 
     def _failures(self) -> tuple[StorageFailure, ...]:
@@ -218,7 +231,9 @@ class DeviceWatch:
         if not explained:
             refusing = (each.disk.target for each in watched.attached.drives if each.alias in watched.errors)
             findings |= dict.fromkeys(refusing, (Verdict.DOUBTFUL, REFUSED))
-            findings |= {disk: found for disk, found in watched.disks[1].items() if disk in watched.disks[0]}
+            for disk, (verdict, why) in watched.disks[1].items():
+                if disk in watched.disks[0] and (disk in watched.confirmed or verdict != Verdict.DOUBTFUL):
+                    findings[disk] = verdict, why
         findings |= watched.hanging(_now())
         for drive in watched.attached.drives:
             if (found := findings.get(drive.disk.target)) is not None:
@@ -228,7 +243,7 @@ class DeviceWatch:
                     f"disk {drive.disk.target} of {name}", why[:WHY_MOST], verdict == Verdict.HANGS, name, lies_on
                 )
         for port, why in watched.ports[1].items():
-            if port in watched.ports[0]:
+            if port in watched.confirmed:
                 yield StorageFailure(f"port {port} of {name}", why, vm=name)
 
 
