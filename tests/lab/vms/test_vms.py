@@ -109,7 +109,8 @@ def test_a_link_healed_before_the_proof_leaves_everything_where_it_was() -> None
 
 def test_a_vm_that_begins_on_a_node_that_is_cut_off_goes_on_when_the_node_is_back() -> None:
     """No other node knows the VM. So it is kept suspended, even when the others have proof that the node runs nothing."""
-    with vms(dogs=True, fencing=NO_AGENT) as made:
+    longer_than_a_start = {"watchdog_timeout_ms": 12_000}
+    with vms(dogs=True, fencing=NO_AGENT | longer_than_a_start) as made:
         n3 = made.node(3)
         n3.cut()
         wait_for(lambda: noted(n3, "lease-ended"), "it has no lease")
