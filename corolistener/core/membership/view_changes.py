@@ -21,7 +21,7 @@ from corolistener.core.membership.facts import (
     VotesChanged,
 )
 from corolistener.core.membership.scope import MembershipScope
-from corolistener.core.model.levels import RESIGN_SINCE
+from corolistener.core.model.levels import RESIGN_SINCE, STAYING_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.quorum import wholes
 from corolistener.core.model.rows import Version
@@ -324,10 +324,20 @@ def _hello(s: MembershipScope) -> Facts:
     members must receive a change at the same time (`out.hello`).
     """
     group = s.group
-    due = s.me not in group.said if group.open else s.me not in group.peers or s.out.hello
+    has_news = s.out.hello and not _awaits_epoch(s)
+    due = s.me not in group.said if group.open else s.me not in group.peers or has_news
     if due and not s.standing.aside and group.sent != (group.ring, group.here):
         group.sent = (group.ring, group.here)
         yield HelloDue()
+
+
+def _awaits_epoch(s: MembershipScope) -> bool:
+    """Return True if this process gets its first epoch with the vote counts, and an old member would quarantine it before."""
+    if s.quorum.needed or not s.quorate:
+        return False
+    if s.standing.epoch != Epoch() or s.standing.lease_expired:
+        return False
+    return any(peer.protocol < STAYING_SINCE for peer in s.group.peers.values())
 
 
 def beat(s: MembershipScope, now: Instant) -> None:
