@@ -221,6 +221,8 @@ def writable(xml: bytes) -> tuple[str, ...]:
             continue
         network = disk.get("type") == "network"
         place = f"{source.get('protocol')}:{source.get('name')}" if network else source.get("file") or source.get("dev")
+        if disk.get("type") == "volume":
+            place = f"pool:{source.get('pool')}/{source.get('volume')}"
         if place:
             found.add(place)
     return tuple(sorted(found))

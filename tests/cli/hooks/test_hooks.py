@@ -29,6 +29,7 @@ DISKS = """<devices>
     <disk type='file' device='cdrom'><source file='/iso/debian.iso'/><target dev='hda'/><readonly/></disk>
     <disk type='network' device='disk'><source protocol='rbd' name='rbd/web'/><target dev='vdb'/></disk>
     <disk type='block' device='disk'><source dev='/dev/vg/web'/><target dev='vdc'/></disk>
+    <disk type='volume' device='disk'><source pool='vms' volume='web'/><target dev='vdd'/></disk>
     <disk type='file' device='cdrom'><target dev='hdb'/></disk>
   </devices>"""
 
@@ -135,7 +136,7 @@ def test_a_vm_is_known_by_its_uuid_and_its_disks(hook: Path, root: Path, daemon:
     assert called(hook, "rescue", *start, domain=xml(OTHER, disks(DISK)))[0] == 1
     assert daemon.asked == [
         ("may-start", {"vm": "renamed", "uuid": UUID, "disks": []}),
-        ("may-start", {"vm": "rescue", "uuid": OTHER, "disks": ["/dev/vg/web", DISK, "rbd:rbd/web"]}),
+        ("may-start", {"vm": "rescue", "uuid": OTHER, "disks": ["/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web"]}),
     ]
     for more in ("<readonly/>", "<shareable/>"):
         assert called(hook, "reads", *start, domain=xml(OTHER, disks(DISK, more))) == (0, ""), "its CD is nobody's own"
@@ -144,8 +145,8 @@ def test_a_vm_is_known_by_its_uuid_and_its_disks(hook: Path, root: Path, daemon:
 
 def test_the_daemon_lists_the_disks_that_the_hook_looks_for() -> None:
     definition = xml(UUID, disks(DISK)).encode()
-    assert writable(definition) == ("/dev/vg/web", DISK, "rbd:rbd/web")
-    assert writable(xml(UUID, disks(DISK, "<shareable/>")).encode()) == ("/dev/vg/web", "rbd:rbd/web")
+    assert writable(definition) == ("/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web")
+    assert writable(xml(UUID, disks(DISK, "<shareable/>")).encode()) == ("/dev/vg/web", "pool:vms/web", "rbd:rbd/web")
     assert writable(b"") == ()
 
 
