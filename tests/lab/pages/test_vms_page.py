@@ -68,6 +68,7 @@ def start_twice(typist: Typist, n1: Node, n2: Node) -> None:
     n2.path(HOOK).unlink()
     n2.hypervisor.virsh("start", "web")
     typist.repeat(show)
+    assert n2.hypervisor.states()["web"] == "paused"
     assert "web is frozen" in typist.type("corolistener vm migrate web", code=1)
     typist.type(destroy)
     typist.repeat(listing)

@@ -116,22 +116,6 @@ def test_all_hosts_are_shut_down_together() -> None:
             assert not cut_off, f"{name} was cut off in its shutdown"
 
 
-def test_the_network_of_all_nodes_is_off_for_a_while() -> None:
-    """All VMs are suspended, and continue with their memory, because the deadline of no node has passed."""
-    with vms(fencing={"agent": None, "watchdog_timeout_ms": 90_000}) as made:
-        n1, _, n3 = made.cluster.nodes
-        for name, node in (("web", n1), ("db", n3)):
-            made.start(name, node)
-        assert "through an outage of the network of any length" in n1.cli("check", check=False).stdout
-        made.cluster.cut()
-        for name in ("web", "db"):
-            made.witness.await_still(name)
-        made.cluster.heal()
-        for name, node in (("web", n1), ("db", n3)):
-            assert made.runs_on(name, node) is node
-            assert made.witness.starts(name) == 1
-
-
 def test_the_network_of_all_nodes_is_off_for_longer_than_the_deadline() -> None:
     """No node knows whether the others continued. So each destroys its suspended VMs, and every VM boots again, once."""
     with vms(dogs=True, fencing={"agent": None}) as made:

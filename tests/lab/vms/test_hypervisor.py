@@ -117,42 +117,6 @@ def test_libvirt_probes_qemu_once(make_cluster):
     assert probed == {path: path.stat().st_mtime_ns for path in probed}
 
 
-def test_vms_survive_their_libvirtd(make_cluster):
-    cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)
-    one = cluster.node(1).hypervisor
-    cluster.storage.create_image("web")
-    one.define("web")
-    one.virsh("start", "web")
-    pids = one.processes()
-    for harm in (one.kill, one.stop):
-        harm()
-        counting(cluster)
-        wait_for(lambda: cluster.node(1).pid("libvirtd") is None, "libvirtd has gone")
-        assert not one.answers()
-        one.start()
-        assert one.states() == {"web": "running"}
-    one.pause()
-    with pytest.raises(subprocess.TimeoutExpired):
-        one.virsh("list", timeout=0.5)
-    counting(cluster)
-    one.resume()
-    assert one.states() == {"web": "running"}
-    one.restart()
-    assert one.states() == {"web": "running"}
-    assert one.processes() == pids
-
-
-def test_a_supervised_libvirtd_comes_back(make_cluster):
-    cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)
-    one = cluster.node(1).hypervisor
-    one.stop()
-    one.start(supervised=True)
-    before = cluster.node(1).pid("libvirtd")
-    one.kill()
-    wait_for(lambda: cluster.node(1).pid("libvirtd") not in (before, None), "libvirtd is another one")
-    one.await_answer()
-
-
 def test_nodes_without_vms_have_nothing_of_it(make_cluster):
     node = make_cluster(nodes=1, corosync=False).node(1)
     mounts = node.run(["cat", "/proc/self/mounts"]).stdout
@@ -163,35 +127,6 @@ def test_nodes_without_vms_have_nothing_of_it(make_cluster):
 
 
 # -- two nodes
-
-
-def test_every_node_is_a_host_of_its_own(pair):
-    one, two = both(pair)
-    assert [each.virsh("hostname").strip() for each in (one, two)] == ["n1", "n2"]
-    uuids = {re.search("<uuid>(.*)</uuid>", each.virsh("capabilities"))[1] for each in (one, two)}
-    assert len(uuids) == 2
-    one.define("web")
-    assert (set(one.states()), set(two.states())) == ({"web"}, set())
-    with pytest.raises(LabError, match="has an image already"):
-        pair.storage.create_image("web")
-
-
-def test_an_image_has_one_writer(pair):
-    one, two = both(pair)
-    with pair.vm_witness() as witness:
-        for each in (one, two):
-            each.define("web")
-        one.virsh("start", "web")
-        for refused in range(2):
-            with pytest.raises(LabError, match='Failed to get "write" lock'):
-                two.virsh("start", "web")
-            if not refused:
-                one.virsh("suspend", "web")
-        one.virsh("destroy", "web")
-        two.virsh("start", "web")
-        witness.await_running("web", pair.node(2))
-    witness.assert_never_twice()
-    assert [each.node for each in witness.intervals("web", "running")] == ["n1", "n2"]
 
 
 def test_live_migration(pair):

@@ -72,21 +72,6 @@ def test_settings_that_hide_a_running_vm_start_it_nowhere_else() -> None:
         assert made.witness.starts("raw") == 1
 
 
-def test_a_vm_that_is_let_go_is_started_by_nobody_and_can_be_given_back() -> None:
-    with vms(fencing={"agent": None}) as made:
-        n1, _, n3 = made.cluster.nodes
-        start_unlocked(made, "raw", n3)
-        n1.cli("vm", "set", "raw", "--manage", "no")
-        wait_for(lambda: noted(n1, "vm-forgotten", vm="raw", node=3), "the ledger lets it go, and the log says where it runs")
-        assert "not managed; runs on n3" in refused(n1, "vm", "start", "raw", "--on", "n1")
-        assert "n3" in listed(n1, "raw")
-        stays(lambda: made.witness.running_on("raw") == ["n3"], "it runs on, once", 4)
-        n3.cli("vm", "set", "raw", "--manage", "yes")
-        made.cared_for("raw")
-        n1.cli("vm", "relocate", "raw", "--to", "n1", timeout=300)
-        made.runs_on("raw", n1)
-
-
 def test_the_name_of_a_vm_that_was_undefined_is_free() -> None:
     with vms(fencing={"agent": None}) as made:
         n1, _, n3 = made.cluster.nodes

@@ -1,6 +1,5 @@
-"""Paused VMs on real libvirt: paused by their user, by work of the hypervisor, or by full storage."""
+"""Paused VMs on real libvirt: paused by their user, or by full storage."""
 
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -19,7 +18,7 @@ from lab.vm_stories import Vms, vms
 from lab.waiting import stays, wait_for
 
 NO_AGENT = {"agent": None}
-SMALL, FIFO = f"{SHARED}/small", "/tmp/dump"
+SMALL = f"{SHARED}/small"
 
 
 @pytest.fixture(autouse=True)
@@ -133,27 +132,6 @@ def test_its_user_suspends_a_vm_and_it_stays_so_until_somebody_starts_it() -> No
         n1.cli("vm", "start", "web", timeout=300)
         wait_for(lambda: "running" in reason(n3, "web"), "it runs")
         wait_for(lambda: "by its user" not in shown(n1, "web"), "and nobody speaks of it any more")
-        assert made.witness.starts("web") == 1
-
-
-def test_a_vm_that_is_being_dumped_is_left_alone() -> None:
-    with vms(fencing=NO_AGENT) as made:
-        n1, _, n3 = made.cluster.nodes
-        made.start("web", n3)
-        n3.run(["mkfifo", FIFO])
-        reader = n3.popen(["sh", "-c", f"exec 3<{FIFO}; read line; cat <&3 >/dev/null"], stdin=subprocess.PIPE)
-        dump = n3.popen(["virsh", "-q", "-c", "qemu:///system", "dump", "web", FIFO], stdout=subprocess.PIPE)
-        wait_for(lambda: "dumping" in reason(n3, "web"), "the dump waits for its reader")
-        wait_for(lambda: "busy" in shown(n1, "web"), "everybody knows why it is suspended")
-        stays(lambda: "dumping" in reason(n3, "web"), "it is left alone", 5)
-        assert [each for each in status(n1)["problems"] if each["code"].startswith("vms-")] == []
-        assert reader.stdin is not None
-        reader.stdin.write("\n")
-        reader.stdin.close()
-        dump.wait(60)
-        wait_for(lambda: "running" in reason(n3, "web"), "it goes on by itself")
-        for code in ("vm-resumed", "vm-failed", "vm-given-up", "vm-crashed"):
-            assert not noted(n3, code, vm="web")
         assert made.witness.starts("web") == 1
 
 

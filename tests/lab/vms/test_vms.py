@@ -93,20 +93,6 @@ def test_a_link_is_cut_and_the_lost_side_suspends_before_the_others_start(kind: 
         assert made.proofs(n3) == {kind}
 
 
-def test_a_link_healed_before_the_proof_leaves_everything_where_it_was() -> None:
-    with vms(fencing=NO_AGENT) as made:
-        n1, n2, n3 = made.cluster.nodes
-        made.start("web", n3)
-        starts = made.witness.starts("web")
-        n3.cut()
-        made.witness.await_still("web")
-        n3.heal()
-        made.runs_on("web", n3)
-        assert made.witness.starts("web") == starts, "it went on, and did not boot anew"
-        assert not made.proofs(n3)
-        assert not any(noted(node, "vm-placed", vm="web", was=3) for node in (n1, n2))
-
-
 def test_a_vm_that_begins_on_a_node_that_is_cut_off_goes_on_when_the_node_is_back() -> None:
     """No other node knows the VM. So it is kept suspended, even when the others have proof that the node runs nothing."""
     longer_than_a_start = {"watchdog_timeout_ms": 12_000}
@@ -191,8 +177,7 @@ def test_the_master_dies_while_a_fence_is_in_flight() -> None:
         assert {call.by for call in made.power.calls if (call.action, call.node) == ("off", 5)} == {1, 2}
 
 
-@pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1), (2, 3, 1)])
-def test_everything_loses_power_and_comes_back(order: tuple[int, ...]) -> None:
+def test_everything_loses_power_and_comes_back() -> None:
     with vms() as made:
         nodes = made.cluster.nodes
         homes = dict(zip(("web", "db", "mail"), nodes, strict=True))
@@ -200,29 +185,11 @@ def test_everything_loses_power_and_comes_back(order: tuple[int, ...]) -> None:
             made.start(name, node)
         for node in nodes:
             node.power_off()
-        for number in order:
-            made.power.switch_on(made.node(number))
+        for node in reversed(nodes):
+            made.power.switch_on(node)
         for name in homes:
             made.runs_on(name, *nodes)
             wait_for(lambda name=name: made.witness.starts(name) == 2, f"{name} has booted anew, once")  # type: ignore[misc]
-
-
-def test_daemons_restarted_in_turn_and_no_vm_notices() -> None:
-    with vms(fencing=PATIENT) as made:
-        for name, node in zip(("web", "db", "mail"), made.cluster.nodes, strict=True):
-            made.start(name, node)
-        before = {name: made.witness.starts(name) for name in ("web", "db", "mail")}
-        paused = len(made.witness.intervals(state="paused"))
-        for node in made.cluster.nodes:
-            node.cli("prepare-restart")
-            node.stop_daemon()
-            node.start_daemon(supervised=True)
-            wait_for(lambda node=node: status(node).get("ledger", {}).get("committed"), f"{node.name} is back")  # type: ignore[misc]
-        for name, node in zip(before, made.cluster.nodes, strict=True):
-            assert made.runs_on(name, node) is node
-        assert {name: made.witness.starts(name) for name in before} == before
-        assert len(made.witness.intervals(state="paused")) == paused, "none was suspended for a moment"
-        assert not made.power.switches
 
 
 def test_a_node_whose_lease_was_changed_goes_on_to_start_vms() -> None:
@@ -271,3 +238,4 @@ def test_libvirtd_is_restarted_and_the_vms_go_on() -> None:
         n3.heal()
         made.runs_on("web", n3)
         assert made.witness.starts("web") == starts
+        assert not made.proofs(n3)

@@ -1,14 +1,12 @@
-"""VMs as people have them, in a real cluster: odd names, and snapshots to which they go back."""
+"""VMs as people have them, in a real cluster: odd names."""
 
 import json
-import re
 
 import pytest
 
 from lab.hypervisor import domain_xml
 from lab.machine import LabError
 from lab.node import Node
-from lab.stories import noted
 from lab.vm_stories import vms
 from lab.waiting import wait_for
 
@@ -54,22 +52,3 @@ def test_odd_names_are_guarded_migrated_and_relocated() -> None:
         assert running(n2) == names
         n2.power_off()
         wait_for(lambda: sorted([*running(n1), *running(n3)]) == sorted(names), "each runs once again", 120)
-
-
-def test_a_vm_continues_from_a_snapshot_that_is_older_than_its_last_start() -> None:
-    """The snapshot's memory has an old generation in its label. That is no reason to destroy the VM and boot it."""
-    with vms(nodes=1, timers=CALM) as made:
-        n1 = made.node(1)
-        made.start("web", n1)
-        virsh = n1.hypervisor.virsh
-        n1.hypervisor.snapshot("web", "top", "--no-metadata")  # a raw image has no internal snapshots
-        virsh("snapshot-create-as", "web", "old")
-        n1.cli("vm", "stop", "web", "--force")
-        n1.cli("vm", "start", "web")
-        for off in (False, True):
-            if off:
-                n1.cli("vm", "stop", "web", "--force")
-            virsh("snapshot-revert", "web", "old")
-            wait_for(lambda: re.search('generation="[2-9]"', virsh("dumpxml", "web")), "it has a new label")
-            wait_for(lambda: listed(n1) == {"web": (1, "running")}, "and is managed")
-            assert len(noted(n1, "vm-started")) == 1

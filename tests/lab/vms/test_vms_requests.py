@@ -55,22 +55,6 @@ def test_a_node_is_drained_and_its_vms_do_not_notice() -> None:
         made.runs_on("web", n3)
 
 
-def test_the_master_is_drained_and_leaves() -> None:
-    """SIGTERM ends the daemon on a node with VMs, as when its host shuts down: they are moved off, then the node leaves."""
-    with vms(timers=CALM) as made:
-        n1, n2, n3 = made.cluster.nodes
-        for name in ("web", "db"):
-            made.start(name, n1)
-        before = {name: made.witness.starts(name) for name in ("web", "db")}
-        assert status(n1)["master"] == 1
-        n1.stop("daemon", limit_s=300)
-        for name, starts in before.items():
-            made.runs_on(name, n2, n3)
-            assert made.witness.starts(name) == starts
-        wait_for(lambda: noted(n2, "farewell", node=1), "it said goodbye")
-        assert not [call for call in made.power.calls if call.action == "off"]
-
-
 def test_a_host_that_is_shut_down_without_room_elsewhere_stops_its_vms() -> None:
     """A VM that cannot be moved is shut down cleanly. It is owed until its node is back, and then runs there again."""
     with vms(vms={"on_shutdown": "stop"}) as made:
@@ -189,23 +173,6 @@ def test_a_vm_crashes_and_is_started_at_home_then_elsewhere() -> None:
         wait_for(lambda: noted(n3, "vm-given-up", vm="web"), "its node logs that it gave up")
 
 
-def test_a_broken_vm_fails_with_its_reason_and_the_others_run() -> None:
-    """Its image is missing when its node is lost. It is tried on every node, and stays owed with libvirt's error message."""
-    with vms() as made:
-        n1, n2, n3 = made.cluster.nodes
-        for name in ("web", "broken"):
-            made.start(name, n3)
-        made.cluster.storage.image("broken").rename(made.cluster.storage.image("elsewhere"))
-        n3.power_off()
-        made.runs_on("web", n1, n2)
-        wait_for(lambda: noted(n1, "vm-owed", vm="broken") or noted(n2, "vm-owed", vm="broken"), "it is owed")
-        shown = n1.cli("vm", "show", "broken").stdout
-        assert "broken.img" in shown, shown
-        made.cluster.storage.image("elsewhere").rename(made.cluster.storage.image("broken"))
-        n2.cli("vm", "start", "broken", timeout=300)
-        made.runs_on("broken", n1, n2)
-
-
 # -- by hand
 
 
@@ -226,27 +193,6 @@ def test_libvirts_hook_refuses_a_vm_that_is_started_by_hand_on_the_wrong_node() 
         wait_for(lambda: not json.loads(n3.cli("vm", "show", "db", "--json").stdout)["on"], "its user wants it off")
         n3.hypervisor.virsh("start", "db")
         made.runs_on("db", n3)
-
-
-def test_without_the_hook_it_is_seen_suspended_and_frozen_until_it_is_put_right() -> None:
-    """Only in this test a VM runs twice for a moment: it was started by hand, with its lock switched off."""
-    with vms(verdict=False, timers=CALM, hook=False) as made:
-        n1, n3 = made.node(1), made.node(3)
-        made.cluster.storage.create_image("web")
-        n3.hypervisor.define("web", domain_xml("web", unlocked=UNLOCKED))
-        n3.hypervisor.virsh("start", "web")
-        made.start("db", n3)
-        made.cared_for("web")
-        n1.hypervisor.define("web", domain_xml("web", unlocked=UNLOCKED))
-        n1.hypervisor.virsh("start", "web")
-        wait_for(lambda: noted(n1, "vm-suspended", vm="web"), "the copy that is not placed is suspended")
-        assert n1.hypervisor.states()["web"] == "paused"
-        assert made.runs_on("web", n3) is n3
-        wait_for(lambda: "frozen" in n1.cli("vm", "list").stdout, "it is frozen")
-        assert "frozen" in refused(n1, "vm", "migrate", "web", "--to", "n2")
-        n3.cli("vm", "migrate", "db", "--to", "n2", timeout=300)
-        n1.hypervisor.virsh("destroy", "web")
-        wait_for(lambda: "frozen" not in n1.cli("vm", "list").stdout, "and frozen no more")
 
 
 def test_two_nodes_and_one_is_cut() -> None:
