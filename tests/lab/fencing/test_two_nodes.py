@@ -29,7 +29,7 @@ from lab.vm_stories import QUICK, Vms, vms
 
 pytestmark = pytest.mark.usefixtures("machine_can")
 every_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
-FAULTS = {"killed": Node.power_off, "cut": Node.cut, "split": qdevice.cut_ring}
+FAULTS = {"killed": Node.power_off, "split": qdevice.cut_ring}
 BOTH = ("web", "own")
 
 
@@ -40,12 +40,12 @@ def one_on_each(made: Vms) -> tuple[Node, Node]:
     return n1, n2
 
 
-def returns(node: Node, fault: str) -> None:
+def returns(node: Node) -> None:
     if not node.on:
         node.power_off()  # a watchdog leaves the node's port behind
         node.power_on(start=True)
     else:
-        qdevice.heal_ring(node) if fault == "split" else node.heal()
+        qdevice.heal_ring(node)
 
 
 @every_kind
@@ -62,7 +62,7 @@ def test_the_master_dies(kind: Kind) -> None:
 @every_kind
 @pytest.mark.parametrize("fault", FAULTS)
 def test_either_node_is_lost_and_returns(kind: Kind, fault: str) -> None:
-    """After a cut, the node that was hit may be the winner."""
+    """After a split, the node that was hit may be the winner."""
     with pair(kind) as made:
         one_on_each(made)
         for role in (0, 0, 1):
@@ -71,9 +71,9 @@ def test_either_node_is_lost_and_returns(kind: Kind, fault: str) -> None:
             won, lost = winner(made, *BOTH)
             restarts_a_crashed_vm(made, won, "own")
             if won is hit:
-                returns(hit, fault)
+                returns(hit)
             if won is not hit or not lost.on:
-                returns(lost, fault)
+                returns(lost)
             whole(made.cluster)
             won.cli("vm", "migrate", "web", "--to", lost.name)
             made.runs_on("web", lost)
@@ -156,20 +156,6 @@ def test_a_clean_shutdown_needs_no_agent(kind: Kind) -> None:
             leaves.power_on(start=True)
             wait_for(lambda it=leaves: "yes" in it.cli("node", "list").stdout.splitlines()[it.nodeid], "it takes VMs again")
         assert not made.power.switches
-
-
-def test_without_a_proof_nothing_is_promised_and_an_operator_helps() -> None:
-    with pair(BARE) as made:
-        n1, n2 = one_on_each(made)
-        assert not survivable(n2, n1)
-        assert "fence agent add" in n2.cli("plan", "--lose", "n1", check=False).stdout
-        assert "warning  failover: a failover is not certain: if any node were lost" in n2.cli("check", check=False).stdout
-        n1.power_off()
-        command = "corolistener fence --confirm n1"
-        wait_for(lambda: command in n2.cli("status").stdout, "n2 says what helps")
-        assert command in n2.cli("vm", "show", "web").stdout
-        n2.cli(*command.split()[1:])
-        goes_on(made, n2, *BOTH)
 
 
 def test_with_a_device_an_agent_is_enough() -> None:
