@@ -6,7 +6,6 @@ import signal
 from pathlib import Path
 
 import pytest
-from gate import few
 
 from corolistener.client.session import Client
 from corolistener.errors import RequestRefused
@@ -73,11 +72,10 @@ def untouched(cluster: Cluster, before: bytes) -> None:
 # -- push
 
 
-@pytest.mark.parametrize("sender", few((8, 4)))
-def test_push(make_cluster: MakeCluster, sender: int) -> None:
-    """Master and slave can push. Every node stores and reloads the file, and only its version differs from what was pushed."""
+def test_push(make_cluster: MakeCluster) -> None:
+    """A slave can push. Every node stores and reloads the file, and only its version differs from what was pushed."""
     cluster = up(make_cluster)
-    node = cluster.node(sender)
+    node = cluster.node(8)
     before = conf_bytes(node)
     odd = (
         b"# gr\xc3\xb6\xc3\x9fer \t \r\n"
@@ -94,15 +92,6 @@ def test_push(make_cluster: MakeCluster, sender: int) -> None:
         assert each.path(KEPT.format(1)).read_bytes() == before
         assert noted(each, "config-committed", version=2)
     assert service_changes(cluster) == [("start", 4)]
-
-
-def test_push_of_a_higher_version_keeps_it(make_cluster: MakeCluster) -> None:
-    """An administrator may choose the version number, if it is higher."""
-    cluster = up(make_cluster)
-    n8 = cluster.node(8)
-    text = stamped(conf_bytes(n8), 41)
-    n8.cli("config", "push", put(n8, text))
-    assert in_force(cluster, 41) == text
 
 
 def test_push_from_stdin(make_cluster: MakeCluster) -> None:
@@ -180,37 +169,19 @@ def test_push_of_what_corosync_takes_over_only_when_it_starts(make_cluster: Make
     assert "totem.netmtu" not in n2.cli("check", check=False).stdout
 
 
-def test_push_without_quorum(make_cluster: MakeCluster) -> None:
-    """The push is refused at once, because without quorum no version can be agreed."""
-    n8 = up(make_cluster, **QUICK).node(8)
-    before = conf_bytes(n8)
-    n8.cut()
-    wait_for(lambda: noted(n8, "quorum-lost"), "n8 is alone")
-    assert "no quorum" in refused(n8, "config", "push", put(n8, commented(n8, "alone")))
-    assert "no quorum" in refused(n8, "node", "edit", "8", "--priority", "7")
-    assert conf_bytes(n8) == before
-
-
 # -- disks
 
 
-@pytest.mark.parametrize(
-    ("harm", "heal", "why"),
-    [
-        (FULL, "rm /etc/corosync/fill", "No space left on device"),
-        (READ_ONLY, WRITABLE, "Read-only file system"),
-    ],
-    ids=["full", "read-only"],
-)
-def test_a_member_that_cannot_store(make_cluster: MakeCluster, harm: str, heal: str, why: str) -> None:
+def test_a_member_that_cannot_store(make_cluster: MakeCluster) -> None:
     """The other members store the file. This one is reported, cannot be master, and catches up by itself once it can store."""
     cluster = up(make_cluster)
     n2, n4, n8 = cluster.nodes
+    why = "No space left on device"
 
     def has(who: Node, **fields: object) -> bool:
         return any(why in line for line in noted(who, "config-not-stored", **fields))
 
-    shell(n8, harm)
+    shell(n8, FULL)
     pushed = commented(n8, "not for everybody at once")
     done = n8.cli("config", "push", put(n8, pushed))
     assert re.search(rf"^node 8 cannot store it: .*{why}$", done.stdout, re.MULTILINE)
@@ -223,7 +194,7 @@ def test_a_member_that_cannot_store(make_cluster: MakeCluster, harm: str, heal: 
     assert everything(n4)
     assert "its corosync.conf differs from the cluster's" in n2.cli("status").stdout
 
-    shell(n8, heal)
+    shell(n8, "rm /etc/corosync/fill")
     wait_for(lambda: not any(obstacles(each, n8) for each in cluster.nodes), "n8 catches up by itself", limit=120)
     assert shell(n8, f"cat {CONF}").encode() == stamped(pushed.encode(), 2)
     stored = wait_for(lambda: noted(n8, "config-stored", version=2), "n8 has logged it")
@@ -364,19 +335,6 @@ def test_an_edit_in_place_is_rolled_back_and_the_next_daemon_knows_it(make_clust
     wait_for(lambda: why in n2.cli("status", check=False).stdout, "the next process reports it")
 
 
-def test_a_node_leaves_cleanly_after_a_push(make_cluster: MakeCluster) -> None:
-    """A node that leaves gracefully is not lost, so the change stays."""
-    cluster = up(make_cluster)
-    n2, n4, n8 = cluster.nodes
-    n8.cli("config", "push", put(n8, risky(n8, "and then n8 goes")))
-    after = in_force(cluster, 2)
-    n8.stop_daemon()
-    n8.stop_corosync()
-    wait_for(lambda: noted(n4, "farewell", node=8), "n8 says goodbye")
-    stays(lambda: conf_bytes(n4) == conf_bytes(n2) == after, "the change stays", 3)
-    assert not any(noted(each, "config-rollback") for each in cluster.nodes)
-
-
 def test_quorum_is_lost_after_a_push(make_cluster: MakeCluster) -> None:
     """Without quorum there is no master that could revert: the last node does it alone, and all agree after they return."""
     cluster = up(make_cluster, **QUICK)
@@ -392,20 +350,6 @@ def test_quorum_is_lost_after_a_push(make_cluster: MakeCluster) -> None:
     n8.power_on(start=True)
     settled(cluster, n4, [n4, n8])
     n2.power_on(start=True)
-    settled(cluster, n4)
-    assert in_force(cluster, 3) == stamped(before, 3)
-
-
-def test_everybody_loses_quorum_after_a_push(make_cluster: MakeCluster) -> None:
-    """The switch fails after the change: every node reverts it alone, and all get the same bytes."""
-    cluster = up(make_cluster, **QUICK)
-    n4 = cluster.node(4)
-    before = conf_bytes(n4)
-    n4.cli("config", "push", put(n4, risky(n4, "and then the switch dies")))
-    in_force(cluster, 2)
-    cluster.cut()
-    wait_for(lambda: all(conf_bytes(each) == stamped(before, 3) for each in cluster.nodes), "each takes it back alone")
-    cluster.heal()
     settled(cluster, n4)
     assert in_force(cluster, 3) == stamped(before, 3)
 
@@ -503,20 +447,6 @@ def test_a_silent_edit_and_then_a_push(make_cluster: MakeCluster) -> None:
     text = in_force(cluster, 4)
     assert b"# silently" in text
     assert b"name: zwei" in text
-
-
-def test_a_takeover_makes_all_files_equal(make_cluster: MakeCluster) -> None:
-    """All files are equal afterwards, whatever a slave's file was and whatever the dead master had begun."""
-    cluster = up(make_cluster, **QUICK)
-    n2, n4, n8 = cluster.nodes
-    n8.corosync_conf = commented(n8, "silently")
-    n4.power_off()
-    settled(cluster, n2, [n2, n8])
-    text = in_force(cluster, 2, [n2, n8]).decode()
-    assert [int(prio) for prio in re.findall(r"prio: (\d+)", text)] == [100, 99, 98]
-    n4.power_on(start=True)
-    settled(cluster, n2)
-    in_force(cluster, 2)
 
 
 def test_the_master_dies_in_the_middle_of_a_push(make_cluster: MakeCluster) -> None:

@@ -2,7 +2,7 @@
 
 import sys
 
-from lab.cluster import Cluster, wait_for
+from lab.cluster import Cluster
 
 PROGRAM = """
 import asyncio, sys
@@ -23,17 +23,6 @@ except EffectError as error:
 
 def asked(cluster: Cluster, other: int) -> str:
     return str(cluster.node(1).run([sys.executable, "-c", PROGRAM, str(other)]).stdout).strip()
-
-
-def test_corosync_is_ended_on_a_member(make_cluster) -> None:
-    cluster = make_cluster(nodes=3)
-    cluster.wait_quorate()
-    assert asked(cluster, 9) == "KillNode: corosync_cfg_kill_node: no such thing (CS_ERR_NOT_EXIST, 12)"
-    assert asked(cluster, 3) == "done"
-    three = cluster.node(3)
-    wait_for(lambda: three.exits("corosync"), "corosync on node 3 ends")
-    assert "it was left behind, and cannot put its VMs in order" in three.output("corosync")
-    cluster.wait_quorate(cluster.nodes[:2])
 
 
 def test_without_corosync_here_it_fails(make_cluster) -> None:

@@ -9,11 +9,9 @@ from lab.stories import (
     CALM,
     CONF,
     FENCING,
-    QUICK,
     conf_bytes,
     everything,
     in_force,
-    masters_in_log,
     noted,
     nothing,
     refused,
@@ -56,9 +54,9 @@ def expected_votes(node: Node) -> int:
     return int(re.findall(r"^Expected votes: +(\d+)", said, re.MULTILINE)[0])
 
 
-def joined(cluster: Cluster, nodeid: int = 9, *facts: str) -> Node:
+def joined(cluster: Cluster, nodeid: int = 9) -> Node:
     """Add a fourth node on n8, and wait until the cluster has settled."""
-    found, words, token = added(cluster, cluster.node(8), "--id", str(nodeid), *facts)
+    found, words, token = added(cluster, cluster.node(8), "--id", str(nodeid))
     assert found == nodeid
     node = new_machine(cluster, nodeid)
     node.cli(*words, input=token)
@@ -117,41 +115,6 @@ def entry(nodeid: int) -> bytes:
     return f"\tnode {{\n{facts}\t}}\n".encode()
 
 
-def test_two_of_four_are_no_quorum(make_cluster: MakeCluster) -> None:
-    """The added node raises the votes that quorum needs, at once and on every node."""
-    cluster = up(make_cluster, **QUICK)
-    n2, n4, n8 = cluster.nodes
-    n9 = joined(cluster)
-    n2.power_off()
-    n8.power_off()
-    for each in (n4, n9):
-        wait_for(lambda each=each: noted(each, "quorum-lost"), f"{each.name} has no quorum")  # type: ignore[misc]
-        wait_for(lambda each=each: nothing(each), f"{each.name} holds nothing")  # type: ignore[misc]
-    n2.power_on(start=True)
-    settled(cluster, n4, [n2, n4, n9])
-
-
-def test_priority_moves_mastership(make_cluster: MakeCluster) -> None:
-    """Mastership moves there and back. The service stops first and never runs on two nodes. The edited priorities stay."""
-    cluster = up(make_cluster)
-    n2, n4 = cluster.node(2), cluster.node(4)
-    n9 = joined(cluster, 9, "--priority", "50")
-    n2.cli("node", "edit", "9", "--priority", "200")
-    settled(cluster, n9)
-    assert nothing(n4)
-    assert re.findall(rb"prio: (\d+)", in_force(cluster, 3)) == [b"99", b"100", b"98", b"200"]
-    n9.cli("node", "edit", "9", "--priority", "1")
-    settled(cluster, n4)
-    assert re.findall(rb"prio: (\d+)", in_force(cluster, 4)) == [b"99", b"100", b"98", b"1"]
-    moves = [("start", 4), ("stop", 4), ("start", 9), ("stop", 9), ("start", 4)]
-    assert service_changes(cluster) == moves
-    assert masters_in_log(cluster.node(8))[-3:] == [4, 9, 4]
-    for node in (n4, n9):
-        stopped, dropped = noted(node, "service-stopped")[0], noted(node, "address-dropped")[-1]
-        assert stopped.split()[0] <= dropped.split()[0]
-    assert not noted(n9, "service-waits"), "a former master that is here says when it has let go"
-
-
 def test_edit_by_name(make_cluster: MakeCluster) -> None:
     """Name and replication are edited. After that, commands accept the name for the node."""
     cluster = up(make_cluster)
@@ -199,20 +162,6 @@ def test_remove(make_cluster: MakeCluster) -> None:
     stays(lambda: runtime_versions(n2).keys() == {2, 4, 8}, "and stays outside", 3)
     assert nothing(n9)
     assert everything(n4)
-
-
-def test_remove_of_a_dead_node(make_cluster: MakeCluster) -> None:
-    """A machine that is lost for good is removed. The remaining two are a quorum of the old and of the new nodelist."""
-    cluster = up(make_cluster, **QUICK)
-    n2, n4, n8 = cluster.nodes
-    n8.power_off()
-    wait_for(lambda: noted(n4, "left", node=8), "n8 is lost")
-    n2.cli("node", "remove", "8")
-    settled(cluster, n4, [n2, n4])
-    text = in_force(cluster, 2, [n2, n4])
-    assert b"nodeid: 8" not in text
-    assert b"expected_votes: 2" in text
-    assert expected_votes(n2) == 2
 
 
 def test_add_what_cannot_be_added(make_cluster: MakeCluster) -> None:

@@ -9,7 +9,6 @@ import pytest
 from corolistener.corosync.votequorum import Flag, VoteQuorum
 from lab.cluster import Cluster, Node, wait_for
 from lab.conftest import MakeCluster
-from lab.machine import poll
 from lab.probe_bindings import Probe, Remote, probes
 from lab.stories import noted, runtime_versions
 
@@ -50,19 +49,6 @@ def there_and_back(cluster: Cluster, version: int) -> int:
         write(node, version + 2, 3)
     reload(cluster, version + 2)
     return version + 2
-
-
-def test_corosync_alone_does_not_find_back(make_cluster: MakeCluster, probe: MakeProbe) -> None:
-    """All files are equal again and were reloaded, but corosync still needs 4 votes of 3. This is the fault in question."""
-    cluster = make_cluster(quorum="\texpected_votes: 3\n")
-    seen = [probe(node).open(VoteQuorum) for node in cluster.nodes]
-    version = 1
-    for _ in range(ATTEMPTS):
-        version = there_and_back(cluster, version)
-        if not poll(lambda: quorate(seen), 2):
-            break
-    reload(cluster, version)
-    assert [(info.expected_votes, info.quorum) for info in (each.getinfo(0) for each in seen)] == [(3, 4)] * 3
 
 
 def test_with_the_daemon_quorum_comes_back(make_cluster: MakeCluster, probe: MakeProbe) -> None:

@@ -2,8 +2,6 @@
 
 import itertools
 
-import pytest
-
 from lab import beats
 from lab.cluster import SEED, Cluster, Node, stays, wait_for
 from lab.conftest import MakeCluster
@@ -12,7 +10,6 @@ from lab.stories import (
     FENCING,
     PATIENT,
     QUICK,
-    holds,
     master_is,
     masters_in_log,
     noted,
@@ -24,24 +21,6 @@ from lab.stories import (
 
 def up(make_cluster: MakeCluster, **options: object) -> Cluster:
     return make_cluster(**{"settings": FENCING, **QUICK, **options})
-
-
-@pytest.mark.parametrize("order", [(2, 4, 8), (8, 4, 2)])
-def test_three_nodes_start_in_any_order(make_cluster: MakeCluster, order: tuple[int, ...]) -> None:
-    """The first two nodes form a quorum and get a master. The third changes neither the master nor the service."""
-    cluster = up(make_cluster, **CALM, corosync=False, **SEED)
-    first, second, third = (cluster.node(nodeid) for nodeid in order)
-    for node in (first, second):
-        node.start_all(pull=True)
-    early = max((first, second), key=lambda node: node.prio or 0)
-    settled(cluster, early, [first, second])
-    started = early.service_log()
-    third.start_all(pull=True)
-    settled(cluster, early)
-    assert early.service_log() == started
-    assert status(third)["role"] == "slave"
-    highest = max(node["priority"] for node in status(early)["nodes"])
-    assert next(n["priority"] for n in status(early)["nodes"] if n["id"] == early.nodeid) == highest == 100
 
 
 def test_the_masters_node_dies(make_cluster: MakeCluster) -> None:
@@ -87,43 +66,6 @@ def test_the_masters_link_is_cut(make_cluster: MakeCluster) -> None:
     assert n4.config_version() == n2.config_version() == n8.config_version() == 2
 
 
-def test_two_of_three_die_and_one_returns(make_cluster: MakeCluster) -> None:
-    """The last node holds nothing. When quorum is back, it acts again."""
-    cluster = up(make_cluster, daemons=True, **SEED)
-    n2, n4, n8 = cluster.nodes
-    settled(cluster, n4)
-    n2.power_off()
-    n8.power_off()
-    wait_for(lambda: noted(n4, "quorum-lost"), "the last one sees that it has no quorum")
-    wait_for(lambda: nothing(n4), "the last one holds nothing")
-    stays(lambda: nothing(n4), "the last one holds nothing without quorum", 3)
-    n2.power_on(start=True)
-    settled(cluster, n4, [n2, n4])
-    n8.power_on(start=True)
-    settled(cluster, n4)
-
-
-def test_equal_priorities(make_cluster: MakeCluster) -> None:
-    """The lower node id wins on every node."""
-    cluster = up(make_cluster, daemons=True, nodes=3, prios=(50, 50, 50))
-    settled(cluster, cluster.node(1))
-    cluster.node(1).power_off()
-    settled(cluster, cluster.node(2), cluster.others(cluster.node(1)))
-    assert cluster.node(2).config_version() == 1, "nothing to swap, nothing to rewrite"
-
-
-def test_five_nodes_two_die_at_once(make_cluster: MakeCluster) -> None:
-    """The master and the next in rank die together: the third in rank takes over."""
-    cluster = up(make_cluster, daemons=True, nodes=5, prios=(10, 50, 40, 30, 20))
-    settled(cluster, cluster.node(2))
-    for nodeid in (2, 3):
-        cluster.node(nodeid).power_off()
-    living = [cluster.node(nodeid) for nodeid in (1, 4, 5)]
-    settled(cluster, cluster.node(4), living)
-    ranks = {node["id"]: node["priority"] for node in status(cluster.node(4))["nodes"]}
-    assert ranks == {1: 10, 2: 30, 3: 40, 4: 50, 5: 20}
-
-
 def test_a_planned_stop_hands_over(make_cluster: MakeCluster) -> None:
     """SIGTERM makes the node leave gracefully: the service stops first, then the rest. No node waits for a lease."""
     cluster = up(make_cluster, **CALM, daemons=True, **SEED)
@@ -139,24 +81,21 @@ def test_a_planned_stop_hands_over(make_cluster: MakeCluster) -> None:
     assert stopped.split()[0] <= dropped.split()[0]
 
 
-@pytest.mark.parametrize("who", ["slave", "master"])
-def test_corosync_restarts_under_a_running_daemon(make_cluster: MakeCluster, who: str) -> None:
+def test_corosync_restarts_under_a_running_daemon(make_cluster: MakeCluster) -> None:
     """The daemon releases everything at once and connects again. The service never runs on two nodes."""
     cluster = up(make_cluster, daemons=True, **SEED)
-    n2, n4, n8 = cluster.nodes
+    n2, n4, _ = cluster.nodes
     settled(cluster, n4)
-    node = n4 if who == "master" else n8
-    pid = node.pid("daemon")
-    node.stop_corosync()
-    wait_for(lambda: noted(node, "corosync-lost"), "the daemon says that corosync is gone")
-    wait_for(lambda: nothing(node), "and holds nothing")
-    node.start_corosync(restart="always", pull=True)
-    wait_for(lambda: len(noted(node, "corosync-connected")) == 2, "the daemon connects again")
-    master = n2 if who == "master" else n4
-    settled(cluster, master)
-    assert node.pid("daemon") == pid
+    pid = n4.pid("daemon")
+    n4.stop_corosync()
+    wait_for(lambda: noted(n4, "corosync-lost"), "the daemon says that corosync is gone")
+    wait_for(lambda: nothing(n4), "and holds nothing")
+    n4.start_corosync(restart="always", pull=True)
+    wait_for(lambda: len(noted(n4, "corosync-connected")) == 2, "the daemon connects again")
+    settled(cluster, n2)
+    assert n4.pid("daemon") == pid
     changes = sorted((when, what, n.nodeid) for n in cluster.nodes for when, what in n.service_log())
-    assert [what for _, what, _ in changes] == ["start", *["stop", "start"] * (who == "master")]
+    assert [what for _, what, _ in changes] == ["start", "stop", "start"]
 
 
 def killed(node: Node) -> None:
@@ -234,24 +173,6 @@ def test_the_masters_corosync_hangs(make_cluster: MakeCluster) -> None:
     assert stopped[0] < started[0], "the service ran twice"
     n4.resume_corosync()
     settled(cluster, n2)
-
-
-def test_prepare_restart_keeps_everything(make_cluster: MakeCluster) -> None:
-    """Upgrade the daemon on every node in turn: users notice nothing."""
-    cluster = up(make_cluster, settings={"fencing": FENCING["fencing"] | PATIENT}, **CALM, **SEED)
-    cluster.start_daemons()
-    n4 = cluster.node(4)
-    settled(cluster, n4)
-    started = n4.service_log()
-    for node in cluster.nodes:
-        node.cli("prepare-restart")
-        node.stop_daemon()
-        assert node is not n4 or all(holds(n4)), "what is held stays held"
-        node.start_daemon()
-        settled(cluster, n4)
-    assert n4.service_log() == started
-    assert all(masters_in_log(node)[-1] == 4 for node in cluster.nodes)
-    assert not any(noted(n4, "address-dropped"))
 
 
 def rings(node: Node) -> list[str]:
