@@ -91,7 +91,9 @@ def test_list_without_daemon_and_without_corosync(make_cluster: MakeCluster) -> 
     assert found.keys() == json.loads(n4.cli("-l", "--json").stdout).keys(), "the keys are those of the daemon"
     assert "no daemon" in refused(n8, "status")
 
+    finds(n8, "warning", "daemon", "systemctl start corolistener")
     n8.stop_corosync()
+    finds(n8, "error", "corosync", "does not run")
     said = refused(n8, "-l")
     assert "no daemon at /run/corolistener/client" in said
     assert "corosync does not run here either" in said
@@ -293,20 +295,6 @@ def test_check_finds(seed: Cluster, harm: Callable[[Node], None], level: str, to
             node.path(path).chmod(look.st_mode & 0o777)
             os.utime(node.path(path), ns=(look.st_atime_ns, look.st_mtime_ns))
     assert check(node)[0] == 0
-
-
-def test_check_without_daemon_and_without_corosync(make_cluster: MakeCluster) -> None:
-    """`check` names what does not run and what to do."""
-    cluster = up(make_cluster)
-    n8 = cluster.node(8)
-    n8.stop_daemon()
-    finds(n8, "warning", "daemon", "systemctl start corolistener")
-    n8.stop_corosync()
-    finds(n8, "error", "corosync", "does not run")
-    n8.start_corosync(wait=True)
-    n8.start_daemon()
-    settled(cluster, cluster.node(4))
-    healthy(n8)
 
 
 def test_check_sees_mixed_versions(make_cluster: MakeCluster) -> None:

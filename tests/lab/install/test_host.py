@@ -4,10 +4,9 @@ import re
 import signal
 import subprocess
 import sys
-from collections.abc import Sequence
 
 from lab import host
-from lab.cluster import CHECKOUT, Cluster, Host, wait_for
+from lab.cluster import CHECKOUT, Cluster, wait_for
 from lab.machine import stat
 
 # Makes a host and waits until it is killed.
@@ -25,38 +24,6 @@ CAPABILITIES = {
     "sys_module": 16, "sys_rawio": 17, "sys_time": 25, "mknod": 27, "mac_admin": 33,
     "audit_control": 30, "syslog": 34, "wake_alarm": 35, "audit_read": 37,
 }  # fmt: skip
-
-
-def await_quorate(hosts: Sequence[Host]) -> None:
-    """Wait until each host's corosync reports that these hosts are quorate."""
-
-    def quorate(each: Host) -> bool:
-        said = each.run(["corosync-quorumtool", "-s"], check=False).stdout
-        return bool(re.search(rf"Nodes: +{len(hosts)}\n", said) and re.search(r"Quorate: +Yes", said))
-
-    wait_for(lambda: all(map(quorate, hosts)), f"{len(hosts)} hosts are quorate")
-
-
-def test_three_hosts_form_a_cluster_with_debians_own_corosync(rack: Cluster) -> None:
-    """The disk of a host survives a loss of power, and its corosync starts again at boot."""
-    hosts = rack.add_hosts(3)
-    for each in hosts:
-        each.path("/etc/corosync/corosync.conf").write_text(host.corosync_conf(hosts))
-    for each in hosts:
-        each.run(["systemctl", "restart", "corosync"])
-    await_quorate(hosts)
-
-    *others, last = hosts
-    before = last.boot_id
-    last.power_off()
-    await_quorate(others)
-    last.power_on()
-    await_quorate(hosts)
-    assert last.run(["cat", "/proc/sys/kernel/random/boot_id"]).stdout.strip() not in ("", before)
-
-    # A clean shutdown ends the host, too.
-    last.run(["systemctl", "poweroff"], check=False)
-    wait_for(lambda: not last.on, "the host has shut down")
 
 
 def test_a_host_reaches_neither_the_world_nor_this_machines_kernel(rack: Cluster) -> None:

@@ -181,6 +181,7 @@ def test_three_fresh_hosts_become_a_cluster_that_survives_a_shutdown_and_grows(r
     assert first.show("manager", "ActiveState") == {"ActiveState": "active"}
     wait_for(lambda: "master" in first.run(["corolistener", "events"]).stdout, "the history is kept")
 
+    boot_id = first.boot_id
     first.run(["systemctl", "poweroff"], check=False)
     wait_for(lambda: not first.on, "the master has shut down")
     wait_for(lambda: second.holds(CLOUD_IP) and second.show("manager", "SubState")["SubState"] == "running", "the next master")
@@ -189,6 +190,7 @@ def test_three_fresh_hosts_become_a_cluster_that_survives_a_shutdown_and_grows(r
     first.power_on()
     wait_for(lambda: members(first) == 3, "the host is a member again")
     assert not first.holds(CLOUD_IP)
+    assert first.run(["cat", "/proc/sys/kernel/random/boot_id"]).stdout.strip() not in ("", boot_id)
 
     (fourth,) = rack.add_hosts(1)
     install(fourth, package)
