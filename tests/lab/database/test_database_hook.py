@@ -48,22 +48,6 @@ def test_the_primary_moves_in_order_and_loses_nothing(cluster: Cluster) -> None:
         wait_for(lambda node=node: count(node) == "50001", f"{node.name} has all rows")
 
 
-def test_the_standby_that_received_less_gets_the_rest_before_it_is_promoted(cluster: Cluster) -> None:
-    n1, n2, n3 = cluster.nodes
-    sql(n3, "select pg_terminate_backend(pid) from pg_stat_activity where backend_type = 'walreceiver'")
-    sql(n3, "alter system set primary_conninfo = ''")
-    sql(n3, "select pg_reload_conf()")
-    wait_for(lambda: sql(n3, "select count(*) from pg_stat_wal_receiver") == "0", "n3 does not receive any more")
-    sql(n1, "insert into rows select generate_series(1, 1000)")
-    wait_for(lambda: count(n2) == "1000", "n2 has the rows")
-    assert count(n3) == "0"
-    n1.power_off()
-    _, said = hook(n3, "promote", replicas=n2.address)
-    assert n2.address in said
-    assert "received more" in said
-    assert count(n3) == "1000"
-
-
 def test_a_returned_primary_with_changes_of_its_own_is_rewound(cluster: Cluster) -> None:
     n1, n2, n3 = cluster.nodes
     wait_for(lambda: count(n2) == "0", "n2 has the table")

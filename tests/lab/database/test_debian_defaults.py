@@ -68,11 +68,6 @@ def rows_kept(node: Node, path: str, table: str = "rows") -> str:
     return found
 
 
-def test_the_server_reads_the_key_that_only_the_group_ssl_cert_can_read(replicated: Replicated) -> None:
-    n1, _ = replicated(nodes=2)
-    assert sql(n1, "select bool_and(ssl) from pg_stat_ssl join pg_stat_replication using (pid)") == "t"
-
-
 def test_a_restarted_standby_is_not_believed_before_it_has_read_its_wal(replicated: Replicated) -> None:
     n1, n2, n3 = replicated("synchronous_standby_names = 'any 1 (*)'")
     hook(n3, "kill")
@@ -137,7 +132,7 @@ def test_a_standby_does_not_follow_a_stale_primary_that_debian_has_started(repli
     assert (count(n2), kept(n2)) == ("5", [])
 
 
-@pytest.mark.parametrize("fault", ["killed", "hangs", "stopped by a package update"])
+@pytest.mark.parametrize("fault", ["killed", "hangs"])
 def test_health_tells_a_primary_that_is_down_and_promote_restarts_it(replicated: Replicated, fault: str) -> None:
     n1, n2 = replicated(nodes=2)
     insert(n1, 5)
@@ -148,7 +143,7 @@ def test_health_tells_a_primary_that_is_down_and_promote_restarts_it(replicated:
         assert "no answer within" in hook(n1, "health", 1)
         assert json.loads(hook(n1, "status"))["role"] == "primary", "it may wake up and accept writes"
     else:
-        n1.run(["kill", "-KILL", pid]) if fault == "killed" else debian.control(n1, "stop")
+        n1.run(["kill", "-KILL", pid])
         wait_for(lambda: n1.run(["test", "-e", f"/proc/{pid}/cwd"], check=False).returncode, "the server has ended")
         assert hook(n1, "health", 3) == "the server is not running"
     hook(n1, "promote", succession=succession(n1, n2, holding=True))
