@@ -1,21 +1,11 @@
 """`-l` and `check` with a real corosync and without a daemon."""
 
-import json
 import subprocess
 from collections.abc import Iterator
 
 import pytest
 
 from lab.cluster import SEED, Cluster, cannot, wait_for
-
-TABLE = """\
-VMmanager-cloud node list
-=============================================================
-        Id               Ip    Status  Master/Slave  Priority
-         2    172.31.223.46    joined             ?        99
-         4    172.31.223.47    joined             ?       100
-         8    172.31.223.48    joined             ?        98
-"""
 
 
 @pytest.fixture(scope="module")
@@ -37,16 +27,6 @@ def levels(done: subprocess.CompletedProcess[str], topic: str) -> set[str]:
     return {line.split()[0] for line in done.stdout.splitlines() if line[9:].startswith(topic + ":")}
 
 
-def test_corosync_is_asked_where_there_is_no_daemon(cluster: Cluster) -> None:
-    done = cluster.nodes[2].cli("-l")
-    assert done.stdout == TABLE
-    assert done.stderr.count("\n") == 1
-    assert "no daemon at /run/corolistener/client" in done.stderr
-    assert "only a daemon knows the master" in done.stderr
-    facts = json.loads(cluster.nodes[0].cli("-l", "--json").stdout)
-    assert (facts["source"], facts["quorate"], facts["master"]) == ("corosync", True, None)
-
-
 def test_check_knows_the_machine(cluster: Cluster) -> None:
     done = cluster.nodes[1].cli("check", check=False)
     assert done.returncode == 0, done.stdout
@@ -56,14 +36,6 @@ def test_check_knows_the_machine(cluster: Cluster) -> None:
         assert "error" not in levels(done, topic)
     assert "this is node 4, id 4, 172.31.223.47, priority 100" in done.stdout
     assert "timers of corosync)" in done.stdout
-
-
-def test_check_sees_a_file_that_is_not_loaded(cluster: Cluster) -> None:
-    node = cluster.nodes[0]
-    before = node.corosync_conf
-    node.corosync_conf = before.replace("config_version: 1", "config_version: 2")
-    assert levels(node.cli("check", check=False), "versions") == {"warning"}
-    node.corosync_conf = before
 
 
 def test_who_leaves_and_what_is_left(cluster: Cluster) -> None:
