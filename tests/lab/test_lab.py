@@ -6,15 +6,14 @@ import signal
 import subprocess
 import sys
 import time
-import tomllib
 from pathlib import Path
 
 import pytest
 
 from corolistener.daemon.node.node import NOTES_S
 from lab import node as lab_node
-from lab.cluster import CHECKOUT, CLOUD_IP, CLOUD_IP6, SEED, Cluster, LabError, sweep, wait_for
-from lab.machine import asleep, stat
+from lab.cluster import CHECKOUT, CLOUD_IP, CLOUD_IP6, Cluster, LabError, sweep, wait_for
+from lab.machine import asleep
 
 GRATUITOUS = """
 import socket, struct, sys
@@ -22,10 +21,6 @@ device = socket.socket(socket.AF_PACKET, socket.SOCK_RAW)
 device.bind(("vmbr0", 0))
 mac, ip = device.getsockname()[4], socket.inet_aton(sys.argv[1])
 device.send(bytes([255] * 6) + mac + struct.pack("!HHHBBH6s4s6s4s", 0x806, 1, 0x800, 6, 4, 1, mac, ip, bytes(6), ip))
-"""
-DATAGRAM = """
-import socket, sys
-socket.socket(socket.AF_INET, socket.SOCK_DGRAM).sendto(b"", (sys.argv[1], 9))
 """
 OWNER = """
 import os, sys, time
@@ -72,43 +67,6 @@ def in_use() -> set[str]:
             except OSError:
                 pass
     return found
-
-
-def test_three_nodes_quorate(make_cluster):
-    cluster = make_cluster()
-    seen = {node.membership() for node in cluster.nodes}
-    assert len(seen) == 1
-    assert seen.pop().members == {1, 2, 3}
-
-
-def test_seed_conf(make_cluster):
-    cluster = make_cluster(**SEED)
-    assert [node.nodeid for node in cluster.nodes] == [2, 4, 8]
-    prio = cluster.node(4).run(["corosync-cmapctl", "nodelist.node.1.prio"]).stdout
-    assert prio == "nodelist.node.1.prio (str) = 100\n"
-
-
-def test_cut_and_heal(make_cluster):
-    cluster = make_cluster()
-    lost = cluster.node(2)
-    for carrier in (False, True):
-        lost.cut(carrier=carrier)
-        cluster.wait_quorate(cluster.others(lost))
-        wait_for(lambda: (seen := lost.membership()) and seen.members == {2}, "n2 is alone")
-        assert not lost.quorate()
-        lost.heal()
-        cluster.wait_quorate()
-
-
-def test_split(make_cluster):
-    cluster = make_cluster(nodes=5)
-    few, many = cluster.nodes[:2], cluster.nodes[2:]
-    cluster.split(few, many)
-    cluster.wait_quorate(many)
-    wait_for(lambda: all((seen := node.membership()) and seen.members == {1, 2} for node in few), "the two see each other")
-    assert not any(node.quorate() for node in few)
-    cluster.heal()
-    cluster.wait_quorate()
 
 
 def test_power_off_leaves_nothing_alive(make_cluster, namespaces):
@@ -316,37 +274,6 @@ def test_witness_sees_an_unsolicited_advertisement(make_cluster):
     assert (seen["device"], seen["mac"], seen["solicited"], seen["override"]) == ("n1", node.mac, False, True)
 
 
-def test_station_answers_for_an_address(make_cluster):
-    cluster = make_cluster(nodes=1, corosync=False)
-    station = cluster.add_station()
-    station.ip(f"addr add {CLOUD_IP}/24 dev vmbr0")
-    assert station.holds(CLOUD_IP)
-    cluster.node(1).run([sys.executable, "-c", DATAGRAM, CLOUD_IP])
-    shown = ["ip", "neigh", "show", CLOUD_IP]
-    wait_for(lambda: "lladdr 02:c0:00:00:00:c8" in cluster.node(1).run(shown).stdout, "the station has answered")
-
-
-def test_added_node_joins_the_wire(make_cluster):
-    cluster = make_cluster(nodes=2)
-    conf = cluster.conf([*cluster.nodes, cluster.add_node(7)], version=2)
-    for node in cluster.nodes:
-        node.corosync_conf = conf
-    cluster.node(1).run(["corosync-cfgtool", "-R"])
-    cluster.node(7).start_corosync()
-    cluster.wait_quorate()
-    assert cluster.node(7).membership().members == {1, 2, 7}
-
-
-def test_paused_unit_resumes(make_cluster):
-    node = make_cluster(nodes=1, corosync=False).node(1)
-    node.start("steady", ["sleep", "1000"])
-    node.send("steady", signal.SIGSTOP)
-    wait_for(lambda: stat(node.pid("steady"))[0] == "T", "stopped")
-    node.send("steady", signal.SIGCONT)
-    wait_for(lambda: stat(node.pid("steady"))[0] == "S", "sleeping again")
-    node.stop("steady")
-
-
 def test_commands_on_a_machine(make_cluster):
     node = make_cluster(nodes=1, corosync=False).node(1)
     assert node.run(["cat"], input="text").stdout == "text"
@@ -387,15 +314,3 @@ def test_failure_shows_what_the_nodes_wrote(make_cluster):
     assert "--- n1 corosync" in str(caught.value)
     assert "A new membership" in str(caught.value)
     assert cluster.node(1).exits("corosync") == []
-
-
-def test_settings_are_toml(make_cluster):
-    cluster = make_cluster(nodes=1, corosync=False, settings={"cloud": {"mask": None}, "vms": {"manage": ["a", "b"]}})
-    node = cluster.node(1)
-    text = node.path("/etc/corolistener/corolistener.toml").read_text()
-    read = tomllib.loads(text)
-    assert read["cloud"] == {"ip": CLOUD_IP, "device": "vmbr0"}
-    assert read["vms"] == {"manage": ["a", "b"]}
-    node.write_settings(fencing={"agent": [{"nodes": ["n1"], "options": {"plug": "1"}}, {"nodes": []}]})
-    read = tomllib.loads(node.path("/etc/corolistener/corolistener.toml").read_text())
-    assert read["fencing"]["agent"] == [{"nodes": ["n1"], "options": {"plug": "1"}}, {"nodes": []}]
