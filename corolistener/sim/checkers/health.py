@@ -17,6 +17,7 @@ from corolistener.core.model.config import ProofKind
 from corolistener.core.model.levels import DISK_SINCE
 from corolistener.core.model.rows import Ledger, Version
 from corolistener.ids import NodeId
+from corolistener.sim.checkers.holds import HoldEnds
 from corolistener.sim.corosync import votequorum
 from corolistener.sim.corosync.rings import Ring
 from corolistener.sim.machine.agents import AGENT_MS, Manner
@@ -98,6 +99,7 @@ class Health:
         self.booted = False
         self.agent_failed: dict[NodeId, int] = {}
         self.on_disk: dict[Daemon, int] = {}
+        self.holds = HoldEnds(world)
         self.held_at: dict[NodeId, int] = {}
 
     def works(self, node: NodeId) -> bool:
@@ -150,7 +152,7 @@ class Health:
         elif now >= self.since + MET_MS:
             self.met |= dict.fromkeys(members, frozenset(members.values()))
         for node in ring.nodes if ring is not None else ():
-            if world.clock(node) < world.machines[node].hold.until:
+            if self.holds.lasts(node):
                 self.held_at[node] = now
 
     def _note_outages(self, now: int) -> None:

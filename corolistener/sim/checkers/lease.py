@@ -36,7 +36,18 @@ class LeaseChecker(Rule):
             (since, lease_ms), until = without, self.world.time_of(node, ends)
             if until > since + lease_ms + SLACK_MS:
                 return f"node {node} has a lease until {until} ms, although a quorate view excluded the node at {since} ms"
-        return self._too_short(able)
+        return self._too_short(able) or self._lapsed_early(able)
+
+    def _lapsed_early(self, able: dict[NodeId, State]) -> str | None:
+        """Check that no member stops following a hold that lasts. It would miss a renewal (safety rule 49)."""
+        health = self.records.health
+        for member, s in able.items():
+            for node, hold in s.fencing.holds.items():
+                if not hold.lapsed or not health.works(member) or self.world.machines[node].suspended:
+                    continue
+                if health.holds.lasts(node):
+                    return f"node {member} counts the hold of node {node} as lapsed, although that hold still runs"
+        return None
 
     def _too_short(self, able: dict[NodeId, State]) -> str | None:
         """Check that the members of a working majority have most of their lease left. A lease must outlast a ring change."""

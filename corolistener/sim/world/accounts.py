@@ -81,6 +81,16 @@ def kept(world: Nodes, nodes: Collection[NodeId]) -> bool:
     return every.majority(nodes, every.nodes)
 
 
+def confirm_hold(world: Nodes, nodes: Set[NodeId], held: NodeId) -> bool:
+    """Return whether `nodes` are a majority, or all nodes in sync, by the files on the disk of the node `held`."""
+    machine = world.machines[held]
+    own = _listed(machine.disk.text, world.options.quorum)
+    if own.majority(nodes, own.nodes):
+        return True
+    behind = sync.marked(machine.memory.ledger, sync.OUT, sync.RETURNING)
+    return bool(behind) and own.voting(own.nodes - behind) <= nodes
+
+
 def irreplaceable(world: Nodes, nodes: Collection[NodeId]) -> bool:
     """Return whether the cluster cannot continue without `nodes`, because they have a majority of the votes. The total includes
     every node that is recorded in any ledger."""

@@ -28,13 +28,17 @@ Survey = Callable[[NodeId, Drift], Drift]
 
 
 class Holds:
-    """The keepers of all machines. `feed` feeds a node's watchdog. `survey` compares its VMs with the ledger."""
+    """The keepers of all machines. `feed` feeds a node's watchdog. `survey` compares its VMs with the ledger.
+
+    The `listeners` get each beat that a ring carries: the ring, the sender, and whether it asks to hold.
+    """
 
     def __init__(self, world: Nodes, seed: int | None, feed: Callable[[NodeId], None], survey: Survey) -> None:
         self.world = world
         self.chance = Chance(seed)
         self.feed = feed
         self.survey = survey
+        self.listeners: list[Callable[[Ring, NodeId, bool], None]] = []
         self.keepers = {node: HoldingKeeper(self, machine) for node, machine in world.machines.items()}
 
     def wake(self, node: NodeId) -> None:
@@ -47,6 +51,8 @@ class Holds:
         """Pass a beat to the keepers in a ring. Return False if the ring carries nothing now."""
         if ring.held or ring.lost is not None or not self.world.totem.lives(ring):
             return False
+        for listener in self.listeners:
+            listener(ring, sender, beat.holds)
         for node in ring.nodes:
             if self.keepers[node].ring is ring:
                 self.keepers[node].inbox.append((sender, self._as_read(beat, sender, node)))

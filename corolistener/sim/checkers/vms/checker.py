@@ -183,7 +183,7 @@ class VmChecker(VmRule):
 
     def _held_until(self, node: NodeId) -> int:
         """Return the end of a node's hold, which counts as a lease for the VMs that run."""
-        until = self.world.machines[node].hold.until
+        until = self.records.health.holds.until(node)
         return self._time(node, until) if until else 0
 
     def _stops_in_time(self, each: Interval) -> None:
