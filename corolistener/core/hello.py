@@ -36,7 +36,7 @@ def _hello(s: State, told: Inventory) -> Hello:
         nodes=s.in_force.nodes if s.group.formed_once else s.local_file.cluster.nodes,
         lease_expired=s.standing.lease_expired,
         held_resources=s.standing.held_resources,
-        disallowed=s.me in s.group.peers and s.group.peers[s.me].disallowed,
+        disallowed=s.standing.asks_quarantine or (s.me in s.group.peers and s.group.peers[s.me].disallowed),
         holding=s.role.acting or not s.duties.nothing_held,
         database=s.config.database,
         master=s.elected.master or NodeId(0),

@@ -158,9 +158,8 @@ def _resigns(s: State, rows: Rows) -> bool:
 def _fed_lawfully(s: State, actions: list[Action], now: Instant) -> str | None:
     for action in actions:
         if isinstance(action, FeedWatchdog) and not s.arming.unwatched:
-            leased = (
-                action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.unadmitted)
-            )
+            admitted = not s.instances.unadmitted or s.standing.volunteered
+            leased = action.until is not None and admission.may_run_vms(s, now) and (s.guard.bound or admitted)
             if s.guard.starves(leased):
                 return "the watchdog was fed, although xapi's VMs may be restarted elsewhere"
             hastens = s.isolation.active and 0 < action.timeout_ms < s.watchdog.timeout_ms  # safety rule 46

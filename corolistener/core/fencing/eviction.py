@@ -57,15 +57,28 @@ def end(s: FencingScope, now: Instant) -> None:
         return
     if not s.group.settled or replication.committed(s) < 0:
         return
-    late = [node for node in s.group.present if s.group.peers[node].disallowed and outdated(s, node)]
-    s.fencing.cleanup_awaited_since = {node: s.fencing.cleanup_awaited_since.get(node, now) for node in late}
-    for node, since in s.fencing.cleanup_awaited_since.items():
+    for node, since in _track_cleanups(s, now).items():
         if now >= since + s.config.timing.reconcile_ms and may_be_ended(s, node) and s.lease.ends is not None:
             s.fencing.cleanup_awaited_since[node] = now
             names = ",".join(each.vm.name for each in outdated(s, node))
             s.out.note(NoteCode.KILLED, node=node, vms=names, why="its copies are outdated, and it cannot destroy them")
             s.out.do(KillNode(s.out.ticket(), node, Until(s.group.ring, s.lease.ends)))
             return
+
+
+def _track_cleanups(s: FencingScope, now: Instant) -> dict[NodeId, Instant]:
+    """Return the quarantined members that have outdated instances, each with the time since which this master has waited."""
+    awaited = {node: since for node, since in s.fencing.cleanup_awaited_since.items() if _may_be_outdated(s, node)}
+    late = {node: awaited.get(node, now) for node in s.group.present if s.group.peers[node].disallowed and outdated(s, node)}
+    s.fencing.cleanup_awaited_since = awaited | late
+    return late
+
+
+def _may_be_outdated(s: FencingScope, node: NodeId) -> bool:
+    """Return whether a member's time for the cleanup runs on. A daemon that keeps crashing must not put the eviction off."""
+    if node not in s.group.peers:
+        return node in s.group.pending
+    return not s.group.peers[node].inventory.complete or bool(outdated(s, node))
 
 
 def deadline(s: FencingScope) -> list[Instant]:

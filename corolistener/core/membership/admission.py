@@ -43,4 +43,4 @@ def known(s: MembershipScope, upto: int) -> bool:
 def admitted(s: MembershipScope, upto: int) -> bool:
     """Return True if the committed ledger contains this node's announced boot id and timeouts, and the node
     is not quarantined."""
-    return known(s, upto) and not s.group.peers[s.me].disallowed
+    return known(s, upto) and not s.group.peers[s.me].disallowed and not s.standing.asks_quarantine

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from corolistener.core.membership import stale_replicas
 from corolistener.core.model.config import ConfigId, NodeEntry
 from corolistener.core.model.health import Health
-from corolistener.core.model.levels import ALONE_SINCE, FIRST, STAYING_SINCE
+from corolistener.core.model.levels import ALONE_SINCE, FIRST, QUARANTINE_SINCE, STAYING_SINCE
 from corolistener.core.model.reports import NO_INVENTORY, Inventory
 from corolistener.core.model.rows import Known, Version
 from corolistener.core.model.view import Arrival, Epoch, RingId
@@ -129,7 +129,8 @@ def form(hellos: dict[NodeId, Hello], ring: RingId, committed: Committed | None 
     The newest epoch wins, and a node with an older epoch counts as left behind. There are two exceptions: only the node's
     daemon restarted (the other members list it as `pending`), or the node never left the view (`_staying`). A node that was
     left behind and held master duties or VMs is quarantined (`disallowed`) until the master readmits it. If all nodes would be
-    quarantined, the nodes with the newest epoch are exempt. Missing a recovery quarantines a node, whatever its epoch.
+    quarantined, the nodes with the newest epoch are exempt, unless another node's daemon is restarting.
+    Missing a recovery quarantines a node, whatever its epoch.
     """
     doubtful = stale_replicas.doubted(hellos)
     recovery = _last_recovery(hellos, doubtful)
@@ -190,7 +191,9 @@ def _quarantined(
         for node, hello in hellos.items()
         if hello.disallowed or node in overruled or (node in behind and (hello.held_resources or hello.holding))
     }
-    if shut_out >= set(hellos):
+    restarting = any(other not in hellos for node in current for other in hellos[node].pending)
+    awaits_master = restarting and all(hello.protocol >= QUARANTINE_SINCE for hello in hellos.values())
+    if shut_out >= set(hellos) and not awaits_master:
         shut_out -= set(current)
     return shut_out
 

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 
 from corolistener.core.membership.formation import NOWHERE, Formed, Peer, form
 from corolistener.core.model.config import ConfigId
-from corolistener.core.model.levels import FIRST
+from corolistener.core.model.levels import FIRST, QUARANTINE_SINCE
 from corolistener.core.model.memo import Memo
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Version
@@ -203,10 +203,15 @@ class Group:
             self.peers.pop(node, None)
             self.pending.pop(node, None)
             self.gone[node] = "lost"
-        if self.peers and all(peer.disallowed for peer in self.peers.values()):
-            # All remaining members are quarantined, so no master could readmit them. End their quarantine.
-            self.peers = {node: replace(peer, disallowed=False) for node, peer in self.peers.items()}
+        self._end_hopeless_quarantine()
         return lost
+
+    def _end_hopeless_quarantine(self) -> None:
+        """End the quarantine if it includes all members, and no daemon is restarting that could readmit them."""
+        if self.pending and self.level >= QUARANTINE_SINCE:
+            return
+        if self.peers and all(peer.disallowed for peer in self.peers.values()):
+            self.peers = {node: replace(peer, disallowed=False) for node, peer in self.peers.items()}
 
     def step(self) -> None:
         """Advance the epoch, because the view or its master has changed within the ring."""
@@ -325,6 +330,7 @@ class Group:
         self.open = False
         self.peers = dict(formed.peers)
         self.pending = {node: self.pending.get(node, now) for node in formed.pending if node in self.ring_nodes}
+        self._end_hopeless_quarantine()
         self.seen = dict.fromkeys(self.peers, now)
         self.declared.clear()
         self.rebooting = {node: at for node, at in self.rebooting.items() if node not in self.peers}

@@ -20,6 +20,22 @@ class Standing:
     """How many views this daemon has joined after the cluster had continued without it."""
     aside: bool = False
     """True while this node sends no Hello, because it waits to be fenced (core/vms/self_fencing)."""
+    compared: bool = False
+    """True once this process has compared the instances that it found with a committed ledger."""
+    asks_quarantine: bool = False
+    """True from finding an outdated instance in that comparison until a view is formed from a Hello that says so."""
+    volunteered: bool = False
+    """True if this node has asked for its quarantine while it was admitted, and has kept its lease and its view since.
+
+    No proof about the node can exist then, so the lease still feeds the watchdog. Otherwise a destroy of the former process
+    that hangs would reset the host, because no suspension is confirmed beside it.
+    """
+
+    def note_comparison(self, outdated: bool) -> None:
+        """Record whether this process has inherited the reason for a quarantine."""
+        self.compared = True
+        self.asks_quarantine = outdated
+        self.volunteered = outdated
 
     def step_aside(self, aside: bool) -> None:
         """Record whether this node stays out of the view."""

@@ -177,6 +177,7 @@ def corosync_lost(s: MembershipScope, now: Instant) -> Facts:
 def end_lease(s: MembershipScope, reason: Reason) -> Facts:
     """End this node's right to act. The node can get a new lease only after a new view was formed."""
     s.standing.held_resources = s.standing.held_resources or s.role.acting or not s.duties.nothing_held
+    s.standing.volunteered = False
     yield LeaseExpired()
     if s.lease.ends is None and s.standing.epoch == Epoch():
         return
@@ -270,8 +271,12 @@ def form_if_complete(s: MembershipScope, now: Instant) -> Facts:
     expired, database = s.standing.lease_expired, s.config.database
     if mine is not None and (mine.lease_expired, mine.database) == (expired, database) and _as_announced(s):
         s.out.hello = _settings_changed(s, mine)
+    if mine is not None and mine.disallowed:
+        s.standing.asks_quarantine = False
     s.standing.primary_joined = False
-    s.standing.left_behind += s.me in formed.left_behind
+    if s.me in formed.left_behind:
+        s.standing.left_behind += 1
+        s.standing.volunteered = False
     s.lease.next_at = now  # all members send a heartbeat now, which confirms the first lease at once
     yield ViewFormed(formed)
 

@@ -73,5 +73,7 @@ DRIFT_SINCE = 8
 """The first level that knows which VMs have changed on a held node (core/recovery/drift)."""
 REVERTS_SINCE = 7
 """The first level that takes no origin from a suspended instance without a label (core/vms/rogues)."""
+QUARANTINE_SINCE = 8
+"""The first level at which a quarantine lasts while the daemons of all other members restart (core/membership/formation)."""
 WISHES_SINCE = 8
 """The first level that keeps an operator's wish in the ledger (core/ledger/wishes), and knows `RestartRequest`."""

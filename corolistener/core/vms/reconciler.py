@@ -124,6 +124,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     if not s.config.vms.hypervisor or s.mode in (Mode.LEFT, Mode.BROKEN) or waiting(s, now):
         return
     may_run, upto = admission.may_run_vms(s, now), replication.committed(s)
+    _renew_quarantine(s, upto)
     ready = admission.admitted(s, upto)
     abandonment.watch(s, now)
     _note_lapse(s, may_run, now)
@@ -156,6 +157,34 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     if changed or any(now >= at for at in (*_due(s), *s.volumes.moves.values())):
         sweeps = instances.must_sweep(may_run, instances.unadmitted, here, rows, upto, s.replica.version, s.config)
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
+
+
+def _renew_quarantine(s: VmsScope, upto: int) -> None:
+    """Ask for a quarantine if a new process finds an outdated instance, before it resumes any VM (safety rule 22).
+
+    Otherwise no master would evict this node, and the instance could block its VM forever. A process asks only once, so a
+    quarantine that ends for lack of a master stays ended.
+    """
+    reportable = s.instances.known and not device.hides_instances(s)
+    if not s.standing.compared and reportable and admission.admitted(s, upto):
+        s.standing.note_comparison(_seems_quarantined(s))
+    if s.standing.asks_quarantine:
+        s.instances.unadmitted = True
+        s.out.hello = True  # again in each pass, because a view may form from an earlier Hello
+
+
+def _seems_quarantined(s: VmsScope) -> bool:
+    """Return whether this node has a labelled instance of a VM that is placed elsewhere, and runs no managed VM."""
+    outdated = False
+    for instance in s.instances.vms.values():
+        row = s.replica.ledger.row_of(instance.vm)
+        if row is None:
+            continue
+        if instance.state is VmState.RUNNING:
+            return False
+        if instance.generation and instance.there and s.me not in row.holders:
+            outdated = True
+    return outdated
 
 
 def _note_lapse(s: VmsScope, may_run: bool, now: Instant) -> None:

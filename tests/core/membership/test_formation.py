@@ -181,12 +181,12 @@ def test_a_database_that_one_knows_of_is_everybodys() -> None:
 
 @settings(max_examples=examples(100), deadline=None)
 @given(st.lists(MESSAGES[Hello], min_size=1, max_size=4))
-def test_the_order_of_speaking_does_not_matter_and_somebody_is_always_allowed(said: list[Hello]) -> None:
+def test_the_order_of_speaking_does_not_matter_and_somebody_is_allowed_or_awaited(said: list[Hello]) -> None:
     by_node = {NodeId(n): hello for n, hello in enumerate(said, 1)}
     formed = form(by_node, RING)
     for order in permutations(by_node):
         assert form({node: by_node[node] for node in order}, RING) == formed
-    assert not all(peer.disallowed for peer in formed.peers.values())
+    assert formed.pending or not all(peer.disallowed for peer in formed.peers.values())
     assert not formed.pending & set(by_node)
 
 

@@ -40,7 +40,8 @@ def _leased_until(s: VmsScope, now: Instant) -> Until | None:
 
 
 def _is_leased(s: VmsScope, now: Instant) -> bool:
-    return admission.may_run_vms(s, now) and (s.guard.bound or not s.instances.unadmitted or dangers.all_exempt(s, now))
+    admitted = not s.instances.unadmitted or s.standing.volunteered
+    return admission.may_run_vms(s, now) and (s.guard.bound or admitted or dangers.all_exempt(s, now))
 
 
 def feed(s: VmsScope, now: Instant) -> None:
