@@ -127,7 +127,7 @@ class HoldingKeeper:
         if hold.feeds(now) and self.world.heap.now >= self.feed_at:
             self.feed_at = self.world.heap.now + POLL_MS
             self.holds.feed(machine.id)
-        if (due := hold.next_at()) is not None:
+        if (due := hold.next_at()) is not None and due > now:
             self.turn_at(self.world.time_of(machine.id, due))
 
     def _mixed(self) -> bool:

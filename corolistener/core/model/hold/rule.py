@@ -23,6 +23,8 @@ CERTAIN_BEATS = 2
 """The bar changes after this many beats in a row. A newer daemon looks older for a moment while it exits."""
 UNATTENDED_BEATS = 3
 """The VMs are unattended once the daemon has not renewed its lease for this number of beats."""
+OVERDUE_BEATS = 2
+"""A probe follows a beat that is not back after this number of beats. corosync drops a message if its queue is full."""
 CATCH_UP_MS = 30_000
 """After this time with a lease, the daemon's own reports say what it cannot record, and the drift is dropped."""
 
@@ -46,8 +48,10 @@ class Listening:
     """The beats of one ring, whose sequence number is `ring`; 0 without corosync.
 
     - `heard_upto`: when this node sent its last beat that has come back.
+    - `probe`: the last probe, until it is back. corosync keeps the order, so no earlier beat can arrive after it.
+    - `probe_at`, `probe_ms`: when the next probe is due, and its back-off.
     - `unconfirmed`: for each such beat that asks to hold, the keepers that were heard from then on, with their voters.
-    - `marks`: for each other keeper, `heard_upto` at its last beat. It makes its next beat only when that one is back.
+    - `marks`: for each other keeper, `heard_upto` at its last beat. It asks to hold again only when that one is back.
     - `contrary`: the number of this node's last beats that speak for a change of the bar.
     """
 
@@ -56,10 +60,22 @@ class Listening:
     heard_upto: Instant = NEVER
     in_flight: Beat | None = None
     next_at: Instant = NEVER
+    probe: Beat | None = None
+    probe_at: Instant = NEVER
+    probe_ms: int = 0
     unconfirmed: dict[Instant, dict[NodeId, Voters]] = field(default_factory=dict)
     marks: dict[NodeId, Instant] = field(default_factory=dict)
     sightings: dict[NodeId, Sighting] = field(default_factory=dict)
     contrary: int = 0
+
+    @property
+    def waits(self) -> bool:
+        """True while a beat or a probe of this keeper may still arrive."""
+        return self.in_flight is not None or self.probe is not None
+
+    def probe_after(self, now: Instant, wait_ms: int) -> None:
+        self.probe_ms = wait_ms
+        self.probe_at = Instant(now + wait_ms)
 
 
 class Hold:
@@ -124,10 +140,12 @@ class Hold:
         self._end()
 
     def next_at(self) -> Instant | None:
-        """Return when the next beat is due; None while it waits for a permit, a ring or the beat in flight."""
+        """Return when the next beat or probe is due; None while it waits for a permit or a ring."""
         permit = self._around.permit
-        if permit is None or not permit.beat_ms or not self._beats.ring or self._beats.in_flight is not None:
+        if permit is None or not permit.beat_ms or not self._beats.ring:
             return None
+        if self._beats.waits:
+            return self._beats.probe_at
         return self._beats.next_at
 
     def beat(self, now: Instant) -> Beat | None:
@@ -136,7 +154,10 @@ class Hold:
         due = self.next_at()
         if permit is None or due is None or now < due:
             return None
+        if self._beats.waits:
+            return self._probe(permit, now)
         self._beats.next_at = Instant(now + permit.beat_ms)
+        self._beats.probe_after(now, OVERDUE_BEATS * permit.beat_ms)
         voters = Voters() if self._barred else permit.voters
         self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters, self._drift)
         return self._beats.in_flight
@@ -150,6 +171,10 @@ class Hold:
             self._sight(node, beat, now)
         elif beat == beats.in_flight:
             self._came_back(beat, now)
+        elif beat == beats.probe:
+            beats.probe = None
+            beats.in_flight = None
+            return
         else:
             return
         for keepers in beats.unconfirmed.values():
@@ -163,6 +188,17 @@ class Hold:
     @property
     def _drift(self) -> Drift:
         return self._drifts.get(self.me, NO_DRIFT)
+
+    def _probe(self, permit: Permit, now: Instant) -> Beat:
+        """Return a beat that asks for nothing and confirms nothing.
+
+        The overdue beat may only be late. The other keepers would then date a second request to hold after its arrival
+        (`marks`), and take that for the proof that this node's service had ended by then.
+        """
+        beats = self._beats
+        beats.probe_after(now, min(2 * beats.probe_ms, permit.lease_ms))
+        beats.probe = Beat(beats.ring, now, False, Voters(), self._drift)
+        return beats.probe
 
     def _is_unattended(self, now: Instant) -> bool:
         """That outlasts the hold, because the VMs run on until the reset."""

@@ -44,6 +44,22 @@ def test_a_lapsed_hold_resumes_only_by_a_lease(hold):
     assert hold.report.until == 15_000
 
 
+@pytest.mark.parametrize(("is_lost", "until"), [(True, 9000), (False, 9500)])
+def test_only_probes_follow_an_overdue_beat_until_the_last_is_back(hold, is_lost, until):
+    overdue = hold.beat(4500)
+    probes = [hold.beat(at) for at in (5500, 7500)]
+    assert probes == [Beat(RING, at, False, Voters(), overdue.drift) for at in (5500, 7500)]
+    if not is_lost:
+        hold.heard(1, overdue, 7600)
+        hold.heard(1, probes[0], 7600)
+    assert hold.beat(7600) is None
+    hold.heard(1, probes[1], 7700)
+    hold.heard(2, Beat(RING, 0, True, THREE), 7700)
+    assert hold.report.until == until
+    beat(hold, 7700)
+    assert hold.report.until == 12_700
+
+
 def test_a_beat_of_another_ring_confirms_nothing(hold):
     beat(hold, 6000, ring=4)
     assert hold.report.until == 9000
