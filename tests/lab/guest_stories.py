@@ -7,6 +7,7 @@ import asyncio
 import os
 import signal
 import socket
+import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable
@@ -14,9 +15,12 @@ from functools import partial
 from pathlib import Path
 
 from corolistener.core.protocol.actions import DisarmWatchdog, FeedWatchdog, SwitchWatchdog
+from corolistener.daemon.process.holder import Holder
 from corolistener.effects.fencing import watchdog_bmc
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
 from corolistener.effects.fencing.watchdog_device import DeviceFile, objection
+from corolistener.effects.keeper import hold_files
+from corolistener.effects.keeper.feeder import Feeder
 from corolistener.errors import EffectError
 from corolistener.ids import Ticket
 
@@ -278,6 +282,28 @@ async def busy_bmc() -> None:
         step("armed", partial(DeviceFile().take, None, timeout_ms))
 
 
+async def changed_bmc() -> None:
+    """ipmitool and sysfs change the armed timer. Tell what the BMC has before and after the feeds of daemon or keeper."""
+    device = DeviceFile()
+    taken = device.take(None, 120_000)
+    holder = Holder("/run/changed")
+    holder.keep(taken.descriptor)
+    hold_files.make_folder("/run/changed")
+    keeper = Feeder("/run/changed")
+    keeper.request(lambda: True)
+    off = "ipmitool mc watchdog off"
+    longer = "echo 500 >/sys/module/ipmi_watchdog/parameters/timeout"
+    for change, feed in ((off, device.feed), (longer, device.feed), (off, keeper.serve), (off, keeper.serve)):
+        await asyncio.to_thread(subprocess.check_output, change, shell=True)
+        before = watchdog_bmc.ask()
+        for _ in range(21):
+            feed()
+        tell(changed=before != (True, 120_000), restored=watchdog_bmc.ask() == (True, 120_000))
+    holder.forget()
+    device.stop()
+    device.release()
+
+
 def provide_modprobe() -> None:
     """Only the initramfs has modules and modprobe."""
     write(modprobe := Path("/run/modprobe"), '#!/bin/sh\nexec busybox chroot /proc/1/root /bin/busybox modprobe "$@"\n')
@@ -310,7 +336,9 @@ async def softdog() -> None:
     await asyncio.sleep(LONG_S)
 
 
-STORIES = {each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, busy_bmc, intel)}
+STORIES = {
+    each.__name__: each for each in (softdog, fed, killed, adopted, nowayout, rearmed, idle, ipmi, busy_bmc, changed_bmc, intel)
+}
 
 if __name__ == "__main__":
     asyncio.run(STORIES[sys.argv[1]]())

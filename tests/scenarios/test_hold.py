@@ -6,6 +6,7 @@ from gate import few
 from corolistener.core.fencing import holds
 from corolistener.core.hold import permit
 from corolistener.core.model.hold import rule
+from corolistener.core.protocol.events import Outcome, Result
 from corolistener.errors import InvariantViolation
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.runs.script import Teller
@@ -329,3 +330,23 @@ def test_only_the_wrong_design_runs_a_vm_twice(monkeypatch, story, owner, name, 
     monkeypatch.setattr(owner, name, wrong)
     with pytest.raises(Violated, match="runs"):
         story()
+
+
+@pytest.mark.parametrize(("nodes", "options", "timeout_ms"), [(THREE, "", 0), (PAIR, README, 0), (PAIR, README, 300_000)])
+def test_a_watchdog_that_is_altered_under_running_vms_gives_no_early_proof(nodes, options, timeout_ms):
+    site = Site(nodes, options)
+    dog = site.world.vm_world.nodes[2].watchdog
+
+    def altered(action):
+        del dog.perform
+        facts = ("timeout_ms", str(timeout_ms)), ("asked_ms", str(dog.timeout_ms))
+        dog.disarm()
+        dog.timeout_ms = timeout_ms
+        dog.open(timeout_ms)
+        return Outcome(Result.DONE, facts=facts)
+
+    dog.perform = altered
+    site.play("advance 15s")
+    site.assert_unharmed()
+    site.play("kill n2", "advance 40s")
+    assert not site.runs_on("v2")

@@ -226,8 +226,10 @@ class VmEffects:
             if isinstance(action, SwitchWatchdog) and action.on and self.settings.fencing.watchdog == "required":
                 self._bar(error)
             raise
-        if outcome.facts:
-            self._log.say("watchdog", **dict(outcome.facts))
+        if facts := dict(outcome.facts):
+            self._log.say("watchdog", **facts)
+        if "unused" in facts and self.settings.fencing.watchdog == "required":
+            self._bar(EffectError("feed", facts["unused"]))
         return outcome
 
     def _bar(self, error: EffectError) -> None:

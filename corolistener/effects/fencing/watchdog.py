@@ -2,7 +2,7 @@
 
 - The daemon feeds only for FeedWatchdog and disarms only for DisarmWatchdog or SwitchWatchdog, because the other nodes
   rely on this node being reset when the core stops feeding. If this process ends without disarming (an error, SIGKILL, a
-  restart), the watchdog keeps running.
+  restart), the watchdog keeps running. The exception is a device that resets nothing any more (`Altered`).
 - Opening or closing the device also feeds it. A daemon in a crash loop would thus prevent the reset, although no working daemon
   controls the VMs. So the descriptor stays open in other processes until the watchdog is disarmed (daemon/process/holder), and
   a new daemon takes over the descriptor without feeding the device.
@@ -70,6 +70,14 @@ class Taken:
         return self.timeout_ms // self.rounds
 
 
+class Altered(EffectError):
+    """Something else has changed the armed device for good. It now resets after `timeout_ms`, or never if that is 0."""
+
+    def __init__(self, timeout_ms: int, why: str) -> None:
+        super().__init__("feed", why)
+        self.timeout_ms = timeout_ms
+
+
 class Device(Protocol):
     """A watchdog device. Every call may block, is made from one thread, and raises EffectError with a remedy."""
 
@@ -80,7 +88,7 @@ class Device(Protocol):
         """
 
     def feed(self) -> None:
-        """Restart the timeout."""
+        """Restart the timeout. Raises Altered if the last returned timeout is no longer true."""
 
     def shorten(self, timeout_ms: int) -> int:
         """Set a shorter timeout, which also feeds the device. Return the timeout that was read back."""
@@ -184,10 +192,23 @@ class Watchdog:
 
     def _fed(self, asked_ms: int) -> Facts:
         if not asked_ms or self._taken is None:
-            self._device.feed()
+            try:
+                self._device.feed()
+            except Altered as altered:
+                return self._accept(altered)
             return ()
         self._taken = replace(self._taken, timeout_ms=self._device.retime(asked_ms))
         return ("timeout_ms", str(self._taken.timeout_ms)), ("asked_ms", str(asked_ms))
+
+    def _accept(self, altered: Altered) -> Facts:
+        """Return the true timeout for the core. With 0 its feeds end, so the keeper must not arm the device again."""
+        assert self._taken is not None
+        facts = ("timeout_ms", str(altered.timeout_ms)), ("asked_ms", str(self._taken.timeout_ms))
+        if altered.timeout_ms:
+            self._taken = replace(self._taken, timeout_ms=altered.timeout_ms)
+            return facts
+        self._disarm(self._taken)
+        return *facts, ("unused", altered.why)
 
     def _rest(self) -> bool:
         """Disarm the watchdog if that is possible, and return whether it was disarmed. Otherwise it is fed as before."""

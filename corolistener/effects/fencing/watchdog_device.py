@@ -16,7 +16,8 @@ The kernel's behaviour leads to these rules:
 
 ipmi_watchdog does not use the kernel's watchdog core. It implements the magic close and WDIOC_SETTIMEOUT, but reports no option
 flags and has no attributes in sysfs. Its timer starts with the first feed, and WDIOS_ENABLECARD feeds it. It reports success
-even if the BMC has refused a change, and reads back its own variable. So we ask the BMC after each change.
+even if the BMC has refused a change, and reads back its own variable. So we ask the BMC after each change, and every
+BMC_FEEDS feeds.
 """
 
 import contextlib
@@ -24,17 +25,32 @@ import errno
 import fcntl
 import os
 import stat
-import struct
 import subprocess
 from functools import partial
 
 from corolistener.effects.fencing import watchdog_bmc as bmc
 from corolistener.effects.fencing import watchdog_sysfs as sysfs
-from corolistener.effects.fencing.watchdog import Taken
+from corolistener.effects.fencing.watchdog import Altered, Taken
+from corolistener.effects.fencing.watchdog_ioctls import (
+    BMC_FEEDS,
+    INFO,
+    IPMI,
+    NUMBER,
+    WDIOC_GETPRETIMEOUT,
+    WDIOC_GETSUPPORT,
+    WDIOC_GETTIMEOUT,
+    WDIOC_SETOPTIONS,
+    WDIOC_SETPRETIMEOUT,
+    WDIOC_SETTIMEOUT,
+    WDIOF_ALARMONLY,
+    WDIOF_MAGICCLOSE,
+    WDIOS_DISABLECARD,
+    WDIOS_ENABLECARD,
+    ipmi_is_harmless,
+    rearm,
+)
 from corolistener.errors import EffectError
 
-IPMI = "IPMI"
-"""The identity that ipmi_watchdog reports."""
 TWO_ROUNDS = ("iTCO_wdt", "wdat_wdt")
 """The identities of the watchdogs that may reset the machine only when their timer has run out twice (docs/fencing.md)."""
 AMT = "iamt_wdt"
@@ -42,19 +58,10 @@ AMT = "iamt_wdt"
 IDENTITIES = {"softdog": "Software Watchdog"}
 """The identities of the watchdogs for which sysfs names neither their module, nor an identity that begins like it."""
 USUAL = "/dev/watchdog"
-INFO = struct.Struct("II32s")  # struct watchdog_info: options, firmware version, identity
-NUMBER = struct.Struct("i")
-# Constants from <linux/watchdog.h>. The ioctl numbers are valid on all architectures except alpha, mips, powerpc and sparc.
-WDIOC_GETSUPPORT = 0x80285700
-WDIOC_SETOPTIONS = 0x80045704
-WDIOC_SETTIMEOUT = 0xC0045706
-WDIOC_GETTIMEOUT = 0x80045707
-WDIOC_SETPRETIMEOUT = 0xC0045708
-WDIOC_GETPRETIMEOUT = 0x80045709
-WDIOF_MAGICCLOSE, WDIOF_ALARMONLY = 0x0100, 0x0400
-WDIOS_DISABLECARD, WDIOS_ENABLECARD = 0x0001, 0x0002
 LOAD_S = 3.0
 """The timeout of modprobe. The other nodes wait only restart_ms for a daemon that starts."""
+REFUSALS_MOST = 10
+"""After this number of failed corrections, the node no longer announces the timeout that the BMC refuses."""
 MAGIC, FOOD = b"V", b"\0"
 UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors by which drivers report an unknown ioctl."""
@@ -82,6 +89,9 @@ class DeviceFile:
         """With IPMI, the longest timeout that the BMC may have."""
         self._bmc_differs = False
         """True until the BMC has confirmed what the driver was told."""
+        self._announced_ms = 0
+        self._feeds = 0
+        self._refusals = 0
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
         """Open the device, or take over `kept`. Raises EffectError if the device is missing, busy or unsuitable."""
@@ -107,14 +117,18 @@ class DeviceFile:
             raise self._refusal("take", error) from error
 
     def feed(self) -> None:
-        """Feed the device with one write. Raises EffectError."""
+        """Feed the device with one write. Raises Altered, or another EffectError."""
         try:
             os.write(self._open(), FOOD)
             if self._adopted:  # an older version may have left the pretimeout on; changing it feeds, so `_adopt` must not
                 self._adopted = False
                 self._drop_pretimeout()
+            self._feeds += 1
             if self._bmc_differs:
                 self._correct_bmc()
+            elif self._ipmi and self._feeds % BMC_FEEDS == 0:
+                # Only the next feed corrects it. A correction feeds, and the answer may take longer than `margin_ms`.
+                self._bmc_differs = bmc.ask() != bmc.Timer(True, self._announced_ms)
         except OSError as error:
             raise self._refusal("feed", error) from error
 
@@ -186,7 +200,7 @@ class DeviceFile:
                 self._set(WDIOS_ENABLECARD)
         else:
             self._adopt_bmc(usual_ms)
-        return Taken(identity, self._reset_ms(), True, not _nowayout(kept), kept, rounds=self._rounds)
+        return Taken(identity, self._announce(), True, not _nowayout(kept), kept, rounds=self._rounds)
 
     def _arm(self, timeout_ms: int) -> Taken:
         descriptor = self._open()
@@ -203,7 +217,7 @@ class DeviceFile:
         os.write(descriptor, FOOD)
         if self._ipmi:
             self._arm_bmc()
-        return Taken(identity, self._reset_ms(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds)
+        return Taken(identity, self._announce(), False, not nowayout, descriptor, self._pretimeout_ms(), self._rounds)
 
     def _arm_bmc(self) -> None:
         """See that the BMC is armed with the driver's timeout. Raises EffectError."""
@@ -239,14 +253,35 @@ class DeviceFile:
         if not self._bmc_differs:
             with contextlib.suppress(OSError):  # in case this BMC restarts its countdown only at a feed
                 os.write(self._open(), FOOD)
-        return self._reset_ms()
+        return self._announce()
+
+    def _announce(self) -> int:
+        """Return the timeout for the other nodes, in the whole seconds that a correction can set."""
+        self._announced_ms = -(-self._reset_ms() // 1000) * 1000
+        return self._announced_ms
 
     def _correct_bmc(self) -> None:
         """Arm the BMC with the announced timeout. With a shorter one, the reset would come before an isolation begins."""
-        self._set_timeout(-(-self._reset_ms() // 1000))
-        self._set(WDIOS_ENABLECARD)
-        self._learn(bmc.ask())
+        self._set_timeout(self._announced_ms // 1000)
+        if not ipmi_is_harmless():
+            rearm(self._open())
+        timer = bmc.ask()
+        self._learn(timer)
         self._bmc_differs = self._bmc_differs and bmc.can_be_asked()
+        if timer is not None:
+            self._count_refusal(timer)
+
+    def _count_refusal(self, timer: bmc.Timer) -> None:
+        """Raise Altered if the BMC keeps a timer that makes the announced timeout false."""
+        if timer.resets and timer.timeout_ms <= self._announced_ms:
+            self._refusals = 0
+            return
+        self._refusals += 1
+        if self._refusals < REFUSALS_MOST:
+            return
+        if timer.resets:
+            raise Altered(self._announce(), "the BMC keeps a longer timeout")
+        raise Altered(0, "the BMC's watchdog was switched off, and cannot be armed again: see `ipmitool mc watchdog get`")
 
     def _learn(self, timer: bmc.Timer | None) -> None:
         """Take the BMC's answer. Without an answer, the longer of the old and the new timeout counts."""
@@ -340,7 +375,7 @@ def _harmless(identity: str, options: int) -> str:
     """Return why the expiry of this watchdog does not stop the machine, or ''."""
     if options & WDIOF_ALARMONLY or identity == AMT:
         return f"{identity} only raises an alarm and does not reset the machine (WDIOF_ALARMONLY)"
-    if identity == IPMI and sysfs.text(bmc.PARAMETERS / "action") == "none":
+    if identity == IPMI and ipmi_is_harmless():
         return "ipmi_watchdog does not reset the machine (action=none): load the module with action=reset"
     return ""
 

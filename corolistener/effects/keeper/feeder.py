@@ -8,7 +8,7 @@ import fcntl
 import os
 from collections.abc import Callable
 
-from corolistener.effects.fencing import watchdog_loan
+from corolistener.effects.fencing import watchdog_ioctls, watchdog_loan
 from corolistener.effects.keeper import files, hold_files
 from corolistener.effects.keeper.output import Changes
 
@@ -25,6 +25,7 @@ class Feeder:
         self._idle = _thread.allocate_lock()
         self._idle.acquire()
         self._problem = Changes()
+        self._feeds = 0
 
     def request(self, allowed: Callable[[], bool]) -> None:
         """Ask for a feed. Never blocks. `allowed` is called immediately before the write."""
@@ -40,7 +41,8 @@ class Feeder:
     def serve(self) -> None:
         """Make the last requested feed. Of equal failures in a row, only the first is logged."""
         try:
-            if feed(self._run, self._allowed):
+            if feed(self._run, self._allowed, rearms=self._feeds % watchdog_ioctls.BMC_FEEDS == 0):
+                self._feeds += 1
                 self._problem.clear()
         except OSError as error:
             self._problem.say(f"cannot feed the watchdog: {error.strerror or error}")
@@ -53,8 +55,11 @@ def in_time(deadline: int) -> bool:
     return True
 
 
-def feed(run: str, allowed: Callable[[], bool]) -> bool:
-    """Feed the watchdog if it is armed and `allowed` returns True. Return whether it was fed. Raises OSError."""
+def feed(run: str, allowed: Callable[[], bool], rearms: bool = False) -> bool:
+    """Feed the watchdog if it is armed and `allowed` returns True. Return whether it was fed. Raises OSError.
+
+    With `rearms`, the feed also restores the timer of a BMC. The BMC is not asked first: its answer could outlast the loan.
+    """
     lock = watchdog_loan.open_lock(run)
     try:
         fcntl.lockf(lock, fcntl.LOCK_EX)
@@ -62,9 +67,13 @@ def feed(run: str, allowed: Callable[[], bool]) -> bool:
         if descriptor is None:
             return False
         try:
+            rearms = rearms and watchdog_ioctls.can_rearm(descriptor)
             if not allowed():
                 return False
-            os.write(descriptor, FOOD)
+            if rearms:
+                watchdog_ioctls.rearm(descriptor)
+            else:
+                os.write(descriptor, FOOD)
         finally:
             os.close(descriptor)
     finally:

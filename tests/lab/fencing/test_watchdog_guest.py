@@ -122,6 +122,11 @@ def test_a_bmc_that_refuses_each_change_once_and_one_timeout_always(monkeypatch)
     ], told.console
 
 
+def test_daemon_and_keeper_undo_a_change_of_the_bmc() -> None:
+    told = guest.play("changed_bmc", bmc="action=reset", drivers="ipmi_devintf")
+    assert told.lines == ["changed=True restored=True"] * 4, told.console
+
+
 def test_the_longest_timeout_counts_if_the_bmc_cannot_be_asked() -> None:
     """The guest lacks ipmi_devintf."""
     told = guest.play("busy_bmc", bmc="action=reset")

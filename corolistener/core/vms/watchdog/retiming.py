@@ -3,6 +3,7 @@
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission
 from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.ids import Instant
 
 
@@ -55,7 +56,9 @@ def sooner_ms(s: VmsScope, now: Instant) -> int:
 
 
 def retimed(s: VmsScope, timeout_ms: int, asked_ms: int) -> None:
-    """Record and announce the timeout that the device has accepted."""
+    """Record and announce the timeout that the device has accepted. With 0, it resets nothing any more."""
+    if not timeout_ms:
+        s.watchdog.device = DeviceState.LOST
     s.watchdog.timeout_ms = timeout_ms
     s.watchdog.asked_ms = asked_ms
     s.watchdog.coming_ms = 0
