@@ -82,6 +82,7 @@ fi
 %defattr(-,root,root,-)
 /etc/corolistener
 %config(noreplace) /etc/logrotate.d/corolistener
+%config(noreplace) /etc/needrestart/conf.d/corolistener.conf
 /usr/bin/corolistener
 /usr/lib/corolistener
 /usr/lib/systemd/system/*

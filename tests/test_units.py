@@ -151,3 +151,10 @@ def test_systemd_waits_for_the_last_guest():
     assert int(timeout_s) == stop_s(VmConfig().shutdown_ms // 1000)
     for shutdown_s in (10, 600):
         assert EMPTYING_MS / 1000 + 2 * shutdown_s < stop_s(shutdown_s) < LEAVE_S
+
+
+def test_needrestart_spares_the_units_on_which_running_vms_depend():
+    spared = ["corosync.service", "corosync-qdevice.service", "corolistener-keeper.service"]
+    script = 'do shift; %rc = %{$nrconf{override_rc}}; for $u (@ARGV) { print "$u " if grep { $u =~ $_ && !$rc{$_} } keys %rc }'
+    said = subprocess.check_output(["perl", "-e", script, ROOT / "debian/needrestart.conf", UNIT.name, *spared], text=True)
+    assert said.split() == spared
