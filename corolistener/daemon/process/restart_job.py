@@ -41,7 +41,7 @@ def host_stops(waiting: Mapping[str, str]) -> bool:
 
 def host_reboots(waiting: Mapping[str, str]) -> bool:
     """Return whether the machine starts again after that."""
-    return "start" in (waiting.get("reboot.target"), waiting.get("kexec.target"))
+    return any(waiting.get(f"{each}.target") == "start" for each in ("reboot", "soft-reboot", "kexec"))
 
 
 def followed(took_over: str) -> bool:

@@ -44,7 +44,7 @@ def test_a_stop_of_the_unit_is_no_shutdown_of_the_host(systemctl: Path) -> None:
     assert host_stops(stop_jobs())
 
 
-@pytest.mark.parametrize(("target", "reboots"), [("reboot", True), ("kexec", True), ("poweroff", False), ("halt", False)])
+@pytest.mark.parametrize(("target", "reboots"), [("reboot", True), ("kexec", True), ("soft-reboot", True), ("poweroff", False)])
 def test_a_reboot_is_told_from_a_poweroff(systemctl, target, reboots):
     says(systemctl, f"7 corolistener.service stop running\n8 {target}.target start waiting\n9 shutdown.target start waiting")
     assert host_reboots(stop_jobs()) is reboots
