@@ -28,6 +28,7 @@ class Ability:
     - `obstacle`: why no isolation is possible, or ''.
     - `unsafe`: the servers that have failed their trial. They are not tried again.
     - `sources`: the addresses from which this machine reaches the servers of `shares`.
+    - `tried`: the shares that have passed the trial, but no later step. They need no second throwaway client.
     """
 
     shares: dict[str, Share] = field(default_factory=dict)
@@ -35,6 +36,7 @@ class Ability:
     obstacle: str = "its shares are not verified yet"
     unsafe: frozenset[Server] = frozenset()
     sources: tuple[str, ...] = ()
+    tried: frozenset[Share] = frozenset()
 
     @property
     def unwatched(self) -> tuple[str, ...]:
@@ -47,12 +49,17 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
     """Return the ability now. `storages` has the path of each storage, and `uuids` are the managed VMs."""
     shares = {}
     unsafe = frozenset[Server]()
+    tried = frozenset[Share]()
     why = "it has no shared storage"
     for storage, path in storages.items():
         try:
             share = await detached(partial(share_of, path))
             if share != before.shares.get(storage):
-                await _verify(share, before.unsafe | unsafe)
+                if share not in before.tried:
+                    await _try(share.server, before.unsafe | unsafe)
+                tried |= {share}
+                await _verify(share)
+                tried -= {share}
             shares[storage] = share
         except Unsafe as error:
             unsafe |= {error.server}
@@ -60,7 +67,7 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
         except OSError as error:
             why = error.strerror or str(error)
     if not shares:
-        return Ability(obstacle=why, unsafe=unsafe)
+        return Ability(obstacle=why, unsafe=unsafe, tried=tried)
     addresses = {each.server.address for each in shares.values()}
     heartbeat = None
     obstacle = ""
@@ -71,7 +78,7 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
     except OSError as error:
         obstacle = error.strerror or str(error)
     sources = await detached(partial(_sources, [storages[each] for each in shares]))
-    return Ability(shares, heartbeat, obstacle, unsafe, sources)
+    return Ability(shares, heartbeat, obstacle, unsafe, sources, tried)
 
 
 def _sources(paths: Collection[str]) -> tuple[str, ...]:
@@ -79,11 +86,14 @@ def _sources(paths: Collection[str]) -> tuple[str, ...]:
     return tuple(sorted(value for name, _, value in options if name == "clientaddr"))
 
 
-async def _verify(share: Share, unsafe: Collection[Server]) -> None:
-    if share.server in unsafe:
-        raise Unsafe(share.server)
-    await detached(block.refuse_earlier_rules)  # otherwise each examination would repeat the trial in vain
-    await try_server(share.server, CALL_S)
+async def _try(server: Server, unsafe: Collection[Server]) -> None:
+    if server in unsafe:
+        raise Unsafe(server)
+    await try_server(server, CALL_S)
+
+
+async def _verify(share: Share) -> None:
+    await detached(block.refuse_earlier_rules)
     with contextlib.closing(Client(share.server, CALL_S)) as client:
         if not await client.knows(share.client):
             raise OSError(f"{share.server.address} has no client {share.client!r}: after a rename, reboot this host")

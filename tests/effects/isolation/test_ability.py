@@ -28,8 +28,13 @@ def examined(before=None):
     return asyncio.run(ability.examine(before or ability.Ability(), {"vms": "/srv/vms"}, "", ()))
 
 
-def test_a_server_that_keeps_its_clients_is_asked_once(nas):
-    found = examined()
+def test_a_server_that_keeps_its_clients_is_tried_once_and_asked_until_it_knows_this_machine(nas):
+    boot = nas.clients.pop(KERNEL)
+    found = examined(examined())
+    assert "has no client" in found.obstacle
+    nas.clients[KERNEL] = boot
+    found = examined(found)
+    assert len(set(nas.named) - {KERNEL}) == 1
     assert found.shares["vms"].client == KERNEL
     nas.named.clear()
     assert (examined(found), nas.named) == (found, [])
