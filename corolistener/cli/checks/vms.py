@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-from corolistener.cli.checks import fencing, gaps, host, locks, ownership
+from corolistener.cli.checks import auto_shutdown, fencing, gaps, host, locks, ownership
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import libvirt_defaults, migration_probe
@@ -43,6 +43,7 @@ def checks(found: Found) -> list[Check]:
         Check("vms", _open_files),
         Check("vms", ownership.check, libvirt_defaults.QEMU_CONF),
         Check("vms", _guests, "systemd"),
+        Check("vms", auto_shutdown.check, libvirt_defaults.QEMU_CONF),
         Check("vms", _rivals),
         Check("vms", fencing.watchdog, "the watchdog's driver"),
         Check("vms", gaps.look, "the kernel"),
