@@ -173,7 +173,8 @@ class Node:
             deadline=deadline,
         )
         checkpoint = [self.xapi.recall(self.boot)] if self.config.xapi is not None else []
-        told = await self.vms.open()  # last, because it arms the watchdog
+        has_booted = any(row.node == self.config.me and row.boot != self.boot for row in recalled.rows.known)
+        told = await self.vms.open(has_booted)  # last, because it arms the watchdog
         self._claim()
         if self.locks.cleared:
             self.log.say("locks-cleared", **dict(self.locks.cleared))

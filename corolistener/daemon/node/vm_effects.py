@@ -133,6 +133,7 @@ class VmEffects:
             from corolistener.effects.vm.copies.effect import BelongingsEffect
             from corolistener.effects.vm.guest_addresses import GuestAddresses
             from corolistener.effects.vm.hypervisor import Hypervisor
+            from corolistener.effects.vm.pool_use import PoolUse
             from corolistener.effects.vm.settings import Manage, VmSettings
             from corolistener.effects.vm.trial.rounds import Trials
         except ImportError as error:
@@ -155,7 +156,8 @@ class VmEffects:
         self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)
         hypervisor.on_capacity = self._measured
-        self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._say)
+        use = PoolUse((*vms.shared_storage, self.settings.disk.device or ""), self.definitions.text)
+        self._autostart = Autostart(made, boot_id(), lambda: hypervisor.lines, self._say, use)
         if kind_of(made.uri) is QEMU:
             self._trials = Trials(hypervisor, vms.shared_storage, self.definitions.text, self._tried)
         directory = self._state / "belongings"
@@ -267,10 +269,10 @@ class VmEffects:
             isolation=self.isolating.config(self.watchdog.rounds),
         )
 
-    async def open(self) -> list[Event]:
+    async def open(self, has_booted: bool) -> list[Event]:
         """Open all effects, and return the first events for the core. Raises EffectError.
 
-        If a watchdog is required but missing, the daemon runs, but the node gets no VMs.
+        If a watchdog is required but missing, the daemon runs, but the node gets no VMs. `has_booted`: see `Autostart.run`.
         """
         listed, timeout_ms = await self.definitions.recall(), 0
         try:
@@ -286,7 +288,7 @@ class VmEffects:
             self._bar(error)
         if self.hypervisor is not None and self.belongings is not None and self._autostart is not None:
             await self.hypervisor.open()
-            self.hypervisor.tasks.spawn(self._autostart.run())
+            self.hypervisor.tasks.spawn(self._autostart.run(has_booted))
             self.hypervisor.tasks.spawn(self.belongings.watch())
             self.hypervisor.tasks.spawn(self.hypervisor.recorded.keep(self.settings.paths.run))
             self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
@@ -342,6 +344,8 @@ class VmEffects:
                 self.hypervisor.need(self._needs)
                 self.hypervisor.manage({row.vm.uuid: row for row in rows.values()})
                 self._follow_addresses(rows)
+                if self._autostart is not None:
+                    self._autostart.manage(rows)
                 if self._trials is not None:
                     self._trials.follow([row.vm for row in rows.values()])
 

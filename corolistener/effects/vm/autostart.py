@@ -1,12 +1,14 @@
 """Starts the pools and networks whose autostart has failed. libvirt tries only once in a boot, perhaps before the NAS is up.
 
 The first daemon of a boot lists them in a file. Each leaves that list when it is active, so a user can stop it for good.
+A pool is started only while the cluster uses it: another one may be a file system on a LUN that a second host has mounted.
 """
 
 import asyncio
 import contextlib
+import errno
 import socket
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
@@ -14,14 +16,17 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.effects.vm.connections import Connection, Fault, Lines, code, plainly, words
+from corolistener.effects.vm.pool_use import PoolUse
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storage_watch import MONITOR_PORTS
 from corolistener.effects.vm.storages import Disk, storage_of
 from corolistener.effects.vm.upkeep import Tell
 from corolistener.host import files
 from corolistener.host.threads import detached
+from corolistener.ids import VmName
 
 T = TypeVar("T")
 URGENT_S = 5
@@ -33,6 +38,8 @@ PORTS = {"iscsi": ("3260",), "iscsi-direct": ("3260",), "rbd": MONITOR_PORTS, "g
 """The types of pools that libvirt keeps locked while it waits for their server, with the default ports."""
 CONNECT_S = 3
 UNDEFINED = (libvirt.VIR_ERR_NO_STORAGE_POOL, libvirt.VIR_ERR_NO_NETWORK)
+UNLISTED = "unlisted-"
+"""It precedes the boot id in the file until libvirt has answered, so that the next daemon can make the list."""
 
 
 class Kind(NamedTuple):
@@ -50,7 +57,7 @@ KINDS = (
 
 
 class Attempt(NamedTuple):
-    """`name` is empty if nothing was left to start. `why` is empty unless the start has failed."""
+    """`name` is empty if nothing is worth logging. `why` is empty unless another attempt must follow."""
 
     name: str = ""
     why: str = ""
@@ -59,11 +66,13 @@ class Attempt(NamedTuple):
 class Autostart:
     """`lines` returns None while libvirt does not answer. `told` receives log entries."""
 
-    def __init__(self, settings: VmSettings, boot: str, lines: Callable[[], Lines | None], told: Tell) -> None:
+    def __init__(self, settings: VmSettings, boot: str, lines: Callable[[], Lines | None], told: Tell, use: PoolUse) -> None:
         self._settings = settings
         self._boot = boot
         self._lines = lines
         self._told = told
+        self._use = use
+        self._vms: list[Vm] = []
         self._unreached: list[str] = []
         self._urgent = False
         self._ready = asyncio.Event()
@@ -79,13 +88,19 @@ class Autostart:
         self._urgent = bool(capacity.lacks or self._unreached)
         self._ready.set()
 
-    async def run(self) -> None:
-        """Return when nothing is left to start."""
-        await asyncio.gather(*map(self._start_all, KINDS))
+    def manage(self, rows: Mapping[VmName, Placed]) -> None:
+        self._vms = [row.vm for row in rows.values()]
 
-    async def _start_all(self, kind: Kind) -> None:
+    async def run(self, has_booted: bool) -> None:
+        """Return when nothing is left to start. `has_booted`: the ledger knows this node from an earlier boot.
+
+        Without that, a missing list means a setup or an upgrade on a running host, whose user may have stopped a pool.
+        """
+        await asyncio.gather(*(self._start_all(kind, has_booted) for kind in KINDS))
+
+    async def _start_all(self, kind: Kind, has_booted: bool) -> None:
         file = Path(self._settings.locks, f"autostart-{kind.name}s")
-        pending = await self._list(kind, file)
+        pending = await self._list(kind, file, has_booted)
         await detached(partial(_store, file, self._boot, pending))
 
         async def start(uuid: str) -> None:
@@ -96,9 +111,13 @@ class Autostart:
 
         await asyncio.gather(*map(start, sorted(pending)))
 
-    async def _list(self, kind: Kind, file: Path) -> set[str]:
+    async def _list(self, kind: Kind, file: Path, has_booted: bool) -> set[str]:
         if (stored := await detached(partial(_stored, file, self._boot))) is not None:
             return stored
+        if has_booted:
+            await detached(partial(_store, file, UNLISTED + self._boot, set()))
+        elif await detached(partial(_stored, file, UNLISTED + self._boot)) is None:
+            return set()
         while True:
             with contextlib.suppress(Fault):
                 return await self._call(lambda lines: _failed(lines, kind))
@@ -117,9 +136,12 @@ class Autostart:
     async def _attempt(self, kind: Kind, uuid: str) -> Attempt:
         try:
             async with self._attempts:
-                return await self._call(lambda lines: _try(lines, kind, uuid, self._unreached))
+                return await self._call(lambda lines: _try(lines, kind, uuid, self._unreached, self._is_used))
         except Fault as error:
             return Attempt() if error.code in UNDEFINED else Attempt(why=str(error))
+
+    def _is_used(self, pool: str) -> bool:
+        return self._use.is_used(pool, self._vms)
 
     async def _call(self, work: Callable[[Lines], T]) -> T:
         await self._ready.wait()
@@ -146,7 +168,7 @@ def _stored(file: Path, boot: str) -> set[str] | None:
 
 
 def _store(file: Path, boot: str, uuids: set[str]) -> None:
-    """After a failure, the next daemon lists them anew."""
+    """A failure is ignored, because this daemon has the list in its memory."""
     text = "\n".join([boot, *sorted(uuids)])
     with contextlib.suppress(OSError):
         files.put(file, text.encode(), files.Owner(0o600), file.with_suffix(".new"))
@@ -156,23 +178,37 @@ def _is_due(thing: Any) -> bool:
     return bool(thing.autostart()) and not thing.isActive()
 
 
+def _has_no_driver(error: libvirt.libvirtError) -> bool:
+    """Return whether libvirt lacks the driver, or its daemon (virtstoraged). A late daemon does its own autostart."""
+    if code(error) == libvirt.VIR_ERR_SYSTEM_ERROR:
+        return error.get_int1() in (errno.ENOENT, errno.ECONNREFUSED)
+    return code(error) in (libvirt.VIR_ERR_NO_SUPPORT, libvirt.VIR_ERR_NO_CONNECT)
+
+
 def _failed(lines: Lines, kind: Kind) -> set[str]:
     """Return the UUIDs of those that have autostart, and are not active. Blocks. Raises libvirtError."""
     with lines.fresh() as connection:
         try:
             return {each.UUIDString() for each in kind.every(connection) if _is_due(each)}
         except libvirt.libvirtError as error:
-            if code(error) != libvirt.VIR_ERR_NO_SUPPORT:
+            if not _has_no_driver(error):
                 raise
             return set()
 
 
-def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str]) -> Attempt:
+def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str], is_used: Callable[[str], bool]) -> Attempt:
     """Start one, if that is still due. Blocks. Raises libvirtError if it cannot be found."""
     with lines.fresh() as connection:
-        thing = kind.find(connection, uuid)
+        try:
+            thing = kind.find(connection, uuid)
+        except libvirt.libvirtError as error:
+            if not _has_no_driver(error):
+                raise
+            return Attempt()
         if not _is_due(thing):
             return Attempt()
+        if kind.name == "pool" and not is_used(thing.XMLDesc()):
+            return Attempt(why="the cluster does not use it")
         if storage := _awaited_storage(thing.XMLDesc(), unreached):
             return Attempt(thing.name(), f"this node does not reach {storage}")
         try:

@@ -27,7 +27,7 @@ def attach(cluster):
         rm -f /etc/fstab
         echo /run/export {SHARE} none bind >/etc/fstab
         {SERVER_UP}
-        mkdir {SHARE} {SHARED}/vms {SHARED}/manual {SHARED}/disabled
+        mkdir {SHARE} {SHARED}/vms {SHARED}/manual {SHARED}/unused
         mkdir -p /var/lib/libvirt/dnsmasq
         mount {SHARE}
     """)
@@ -41,11 +41,15 @@ def on_volume():
 def define(made, node):
     virsh = node.hypervisor.virsh
     node.run(["mv", made.cluster.storage.create_image("web"), f"{SHARED}/vms"])
-    for pool in ("vms", "manual", "disabled"):
+    for pool in ("vms", "manual", "unused"):
         virsh(f"pool-define-as {pool} dir --target {SHARE}/{pool}; pool-start {pool}")
-    virsh("pool-autostart vms; pool-autostart disabled")
+    virsh("pool-autostart vms; pool-autostart unused")
     node.path("/tmp/lan.xml").write_text(NETWORK.format(ADDRESS))
     virsh("net-define /tmp/lan.xml; net-autostart lan; net-start lan")
+    node.path("/tmp/disabled.xml").write_text(
+        NETWORK.format(ADDRESS).replace("lan", "disabled").replace("198.51.100", "203.0.113")
+    )
+    virsh("net-define /tmp/disabled.xml; net-autostart disabled")
     node.hypervisor.define("web", on_volume().replace("</devices>", f"{CARD}</devices>"))
 
 
@@ -67,16 +71,19 @@ def test_what_has_failed_at_boot_is_started_once(machine_can):
         node.power_off()
         node.power_on()
         node.ip("address add 198.51.100.2/24 dev vmbr0")
+        node.ip("address add 203.0.113.2/24 dev vmbr0")
         node.start_all(pull=False)
-        wait_for(lambda: len(noted(node, "autostart-waits")) == 3, "two pools and the network wait")
+        wait_for(lambda: len(noted(node, "autostart-waits")) == 3, "a pool and two networks wait")
         restart_daemon(node)
-        virsh("pool-autostart disabled --disable")
+        virsh("net-autostart disabled --disable")
         shell(node)(SERVER_UP)
+        node.ip("address delete 203.0.113.2/24 dev vmbr0")
         node.ip("address delete 198.51.100.2/24 dev vmbr0")
         wait_for(node.hypervisor.running, "the VM runs again", every=1)
         assert virsh("pool-list --name").split() == ["vms"]
 
         virsh("pool-destroy vms; net-destroy lan")
+        node.path("/run/corolistener/autostart-pools").unlink()  # as after an upgrade from 0.4.1
         restart_daemon(node)
         stays(lambda: not virsh("pool-list --name; net-list --name").split(), "what the user has stopped stays so", 8, every=2)
 
