@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 from lab.systemd_guest import AFTER_219
 
+from corolistener.cli.setup import qdevice
 from corolistener.core.model.config import VmConfig
 from corolistener.core.vms.departure import EMPTYING_MS
 from corolistener.host.systemd import LEAVE_S, stop_s
@@ -158,3 +159,15 @@ def test_needrestart_spares_the_units_on_which_running_vms_depend():
     script = 'do shift; %rc = %{$nrconf{override_rc}}; for $u (@ARGV) { print "$u " if grep { $u =~ $_ && !$rc{$_} } keys %rc }'
     said = subprocess.check_output(["perl", "-e", script, ROOT / "debian/needrestart.conf", UNIT.name, *spared], text=True)
     assert said.split() == spared
+
+
+@needs_systemd
+def test_systemctl_accepts_the_changes_of_units_that_are_advised(tmp_path):
+    units = tmp_path / "lib/systemd/system"
+    shutil.copytree(ROOT / "conf", units)
+    for name in ("corosync", "corosync-qdevice", "pacemaker", "manager"):
+        (units / f"{name}.service").write_text("[Install]\nWantedBy=multi-user.target\n")
+    text = "\n".join([*qdevice.START, *qdevice.STOP, *(page.read_text() for page in ROOT.glob("docs/*.md"))])
+    for command in sorted(set(re.findall(r"systemctl ((?:add-wants|enable|disable|mask) [^`#&\n]+)", text))):
+        assert "/" not in command, "a running systemd takes no path here"
+        subprocess.run(["systemctl", f"--root={tmp_path}", *command.replace("--now", "").split()], check=True)

@@ -62,6 +62,12 @@ def install(wanted: Mapping[Path, Path]) -> list[str]:
     return told
 
 
+def has_unit(unit: str) -> bool:
+    """Return whether a unit is installed and not masked. Even `systemctl try-restart` fails for a missing one."""
+    places = (Path(directory, unit) for directory in UNIT_DIRECTORIES)
+    return next((each.is_file() for each in places if each.exists()), False)
+
+
 def disable(unit: str) -> bool:
     """Disable a unit without stopping it. Returns False if it was not enabled."""
     if _run("is-enabled", unit).returncode:

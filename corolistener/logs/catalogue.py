@@ -476,7 +476,7 @@ CATALOGUE: dict[str, Entry] = {
     "hypervisor-away": Entry(
         WARNING,
         "libvirt is unreachable or not responding. The state of the VMs on this node is unknown until it responds.",
-        "Run `systemctl status libvirtd virtqemud`.",
+        "Run `systemctl status libvirtd`, or `systemctl status virtqemud` with modular daemons.",
         fields=("uri", "why"),
     ),
     "hypervisor-connected": Entry(INFO, "The daemon is connected to libvirt.", fields=("uri", "kind", "vms")),

@@ -62,7 +62,8 @@ def run(args: argparse.Namespace) -> int:
         return int(found != wanted)
     vmmanager_link.make()
     if install(settings, directory):
-        units = f"libvirtd {kind_of(settings.vms.uri).daemon}"
+        daemons = ("libvirtd", kind_of(settings.vms.uri).daemon)
+        units = " ".join(each for each in daemons if systemd.has_unit(f"{each}.service")) or "libvirtd"
         print(f"libvirt looks for hooks when it starts: `systemctl try-restart {units}`; VMs keep running")
     return 0
 

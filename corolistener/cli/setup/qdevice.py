@@ -16,8 +16,9 @@ from corolistener.text import render, vm_text
 PROGRAM = "corosync-qdevice"
 CERTIFICATES = Path("/etc/corosync/qdevice/net/nssdb")
 PORT, CONNECT_S = 5403, 5.0
-START = (f"systemctl add-wants corosync {PROGRAM}", f"systemctl restart {PROGRAM}")
-"""With `add-wants`, every start of corosync starts the device's daemon too, not only the start at boot."""
+START = (f"systemctl add-wants corosync.service {PROGRAM}", f"systemctl restart {PROGRAM}")
+"""With `add-wants`, every start of corosync starts the device's daemon too, not only the start at boot. A bare `corosync`
+would mean corosync.target there."""
 STOP = (f"systemctl disable --now {PROGRAM}",)
 
 

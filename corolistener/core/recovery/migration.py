@@ -21,6 +21,7 @@ from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.wish import Goal
 from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.placement.planner import Placement, Plan
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes, restarts
 from corolistener.core.recovery.planning import REPORT_LAG_MS
@@ -155,7 +156,8 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
 def _abandoned(s: RecoveryScope, row: Placed) -> Placed:
     """Return the row that gives the move up. The move cannot end yet, because the target may be resuming its instance."""
     target = presence.called(s, row.to)
-    why = f"{target} must destroy its suspended instance; with 0.4.0 or earlier, run `virsh destroy {row.vm.name}` there"
+    destroy = commands.virsh("destroy", row.vm.name)
+    why = f"{target} must destroy its suspended instance; with 0.4.0 or earlier, run `{destroy}` there"
     s.out.note(NoteCode.VM_NOT_MOVED, vm=row.vm.name, node=row.node, to=row.to, why=why)
     return moves.abandon(row)
 
