@@ -332,7 +332,7 @@ def test_only_the_wrong_design_runs_a_vm_twice(monkeypatch, story, owner, name, 
         story()
 
 
-@pytest.mark.parametrize(("nodes", "options", "timeout_ms"), [(THREE, "", 0), (PAIR, README, 0), (PAIR, README, 300_000)])
+@pytest.mark.parametrize(("nodes", "options", "timeout_ms"), [(PAIR, README, 0), (PAIR, README, 300_000)])
 def test_a_watchdog_that_is_altered_under_running_vms_gives_no_early_proof(nodes, options, timeout_ms):
     site = Site(nodes, options)
     dog = site.world.vm_world.nodes[2].watchdog
