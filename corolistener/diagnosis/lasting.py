@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
-from corolistener.diagnosis import self_checks
+from corolistener.diagnosis import hiding, self_checks, vms
 from corolistener.diagnosis.causes import folded, stands_out
 from corolistener.diagnosis.rule import NOTE
 from corolistener.history.alerts import EVERY, NEVER, STARTING, Due, Explained
@@ -72,11 +72,17 @@ class Key(NamedTuple):
 
 @dataclass(slots=True)
 class Watched:
-    """A problem that this node has seen `since` then. It is `due` once a look at `due_at` or later has shown it."""
+    """A problem that this node has seen `since` then. It is `due` once a look at `due_at` or later has shown it.
+
+    - `absent`: the nodes that were absent whenever it was shown.
+    - `vms`: the VMs that last had it; None if they are unknown.
+    """
 
     since: int
     due_at: int
     due: bool = False
+    absent: frozenset[int] = frozenset()
+    vms: frozenset[str] | None = None
 
 
 def look_ms(delay_ms: int) -> int:
@@ -106,7 +112,7 @@ class Lasting:
             return
         current = self._current(status, now, delay_ms)
         _mature(list(current.values()), now, delay_ms)
-        hidden = {key: each for key, each in self._watched.items() if each.due and _is_hidden(key, status)}
+        hidden = {key: each for key, each in self._watched.items() if each.due and _is_hidden(key, each, status)}
         self._watched = hidden | current
         sendable = {key for key, each in current.items() if each.due and key.code not in ANNOUNCES.values()}
         self.due = {PROBLEM: {str(key): now if key in sendable else NEVER for key in self._watched}}
@@ -146,7 +152,9 @@ class Lasting:
         for problem in (each for each in status["problems"] if each["level"] != NOTE):
             key = Key.of(problem)
             independent = key.code in OF_MANY_CAUSES and problem.get("cause") is None
-            watched = self._watched.get(key) or Watched(now, now + delay_ms)
+            watched = self._watched.get(key) or Watched(now, now + delay_ms, absent=frozenset(_absent(status)))
+            watched.absent &= _absent(status)
+            watched.vms = vms.named(status, key.code)
             if key.code in planned:
                 watched.due_at = min(now + delay_ms, watched.since + STARTING * delay_ms)
             if watched.due or independent or key.code not in covered:
@@ -195,11 +203,17 @@ def _planned(status: Diagnosed) -> set[str]:
     return OF_UPGRADE | OF_ABSENCE if maintenance or _absent(status) else OF_UPGRADE
 
 
-def _is_hidden(key: Key, status: Diagnosed) -> bool:
+def _is_hidden(key: Key, watched: Watched, status: Diagnosed) -> bool:
     """Return whether the diagnosis may lack this problem although it lasts."""
     unchecked = {each["id"] for each in status["nodes"]}.difference(status["health"]["checked"])
     if key.code in self_checks.KINDS:
         return key.node in unchecked
+    if hiding.is_replaced(key.code, key.node, status):
+        return True
+    if key.code in hiding.OF_VMS and hiding.may_be_down(watched.vms, status):
+        return True
+    if key.code in hiding.OF_MEMBERS and _absent(status) - watched.absent:
+        return True
     if key.code in OF_ABSENCE and not key.node:
         return bool(status["panic"]) or sum(each["member"] for each in status["nodes"]) < min(2, len(status["nodes"]))
     return key.node in _absent(status)

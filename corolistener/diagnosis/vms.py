@@ -58,6 +58,14 @@ def _groups(answers: Answers, code: str) -> list[Notable]:
     return [each for kind, each in groups.items() if _code(kind, each["vms"]) == code]
 
 
+def named(answers: Answers, code: str) -> frozenset[str] | None:
+    """Return the VMs that have this problem; None if the answers do not name them all."""
+    groups = _groups(answers, code)
+    if not groups or any(each["count"] > len(each["vms"]) for each in groups):
+        return None
+    return frozenset(vm["name"] for each in groups for vm in each["vms"])
+
+
 def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fault:
     """Describe a group by the VMs that it names. `otherwise`: the reason of a VM that has none of its own."""
     vms, count = group["vms"], group["count"]

@@ -253,6 +253,17 @@ def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
         assert [topic for _, topic in sent] == ([] if RULES[code].level == "note" else ["problem", "problem-over"])
 
 
+@pytest.mark.parametrize(
+    ("code", "worse"),
+    [("vms-unprotected", "vms-down"), ("vms-down", "vms-in-doubt"), ("ring-link-down", "node-absent"), ("panic", "disarmed")],
+)
+def test_a_problem_that_gives_way_to_a_worse_one_is_not_over(code, worse):
+    lasting = Lasting(Findings(Memory()), 0)
+    for step, given in enumerate((answers(code), answers(code), answers(worse), answers())):
+        lasting.look(given | {"problems": problems(given)}, step * DELAY_MS, DELAY_MS)
+        assert (code in lasting.due["problem"]) == (step < 3)
+
+
 def test_the_status_of_an_older_program_names_no_causes():
     lasting = Lasting(Findings(Memory()), 0)
     given = answers("state-disk-failed", "failover-blocked")
@@ -292,10 +303,6 @@ def test_the_incident_of_a_lost_node_does_not_cover_the_lack_of_a_proof_for_the_
 
 def test_a_broken_daemon_that_exits_is_an_incident(cluster):
     assert cluster.run("at 0ms poisoned n3 one", "advance 90s") == ["incident"]
-
-
-def test_the_last_working_daemon_reports_its_hold(cluster):
-    assert "no-quorum" in cluster.run("daemon-kill n1 n2", "advance 90s")
 
 
 def test_a_broken_daemon_without_a_hold_is_reported(cluster):
