@@ -19,7 +19,7 @@ class Event(TypedDict):
 class Failure(TypedDict):
     """One failure in an incident."""
 
-    kind: Annotated[str, "What failed: nodes, power (all nodes), duty, handover, uplink, ring-link or storage."]
+    kind: Annotated[str, "What failed: nodes, power (no daemon was left), duty, handover, uplink, ring-link or storage."]
     nodes: Annotated[list[int], "Ids of the nodes concerned. A handover has the former and the next master."]
     what: Annotated[str, "The duty (address, database or service), the device, or the link's number. Otherwise empty."]
     why: Annotated[str, "The reason that the node reported, or an empty string."]

@@ -25,6 +25,8 @@ LINKS = (Failing.UPLINK, Failing.RING_LINK, Failing.STORAGE)
 """The failures that are an incident of their own. The path to a storage counts as a link."""
 BRIEF_MS = 2000
 """A link that is down for a shorter time is no incident. The links of a node that dies or boots do not change all at once."""
+BOOTING_MS = 10_000
+"""A node that is in the ring without a daemon for a longer time is not taken to have just booted."""
 
 
 class Write(Protocol):
@@ -37,7 +39,7 @@ class Write(Protocol):
 class Loss:
     """The loss of one or more nodes at the same time, or the expiry of this node's lease.
 
-    `heard` is the time of the last message from the node that went silent first. `power` is True if all nodes went down.
+    `heard` is the time of the last message from the node that went silent first. `power` is True if no daemon saw the loss.
     """
 
     id: str
@@ -83,6 +85,9 @@ class Tracker:
         self._serial = self._newest_ring = 0
         self._serving: NodeId | None = None
         self._news: list[Loss | Reported | Serving] = []
+        self._blackout: Loss | None = None
+        """The loss of power before this boot, until it is known which nodes it has hit."""
+        self._former_boots = dict(memory.boots)
         self._links: list[Reported] = []
         """The failed links that are not recorded yet, because they may come back within BRIEF_MS."""
         self._handled: set[Failure] = set()
@@ -121,17 +126,19 @@ class Tracker:
             self._follow_links(new)
             if new.left_behind != old.left_behind:
                 self._missed()
+        self._settle_blackout(new, now)
         self._served(new, now)
         memory.left = self._core.mode is Mode.LEFT
         if new.leased or memory.epoch != astuple(new.epoch):
             memory.epoch, memory.members, memory.master = astuple(new.epoch), new.members, new.master
+            memory.boots = tuple((node, self._core.boot_of(node)) for node in new.members)
 
     def _missed(self) -> None:
         for incident in filter(None, (self.memory.outage, self.memory.network)):
             incident.missed = True
 
     def _joined(self, new: Situation, now: int) -> None:
-        """Handle this daemon's first primary view. If the machine went down and no node has continued, all went down."""
+        """Handle this daemon's first primary view. If the machine went down and no node has continued, all may have."""
         memory = self.memory
         down_at, memory.down_at = memory.down_at, None
         if new.left_behind or self._newest_ring > memory.epoch[0]:
@@ -139,7 +146,21 @@ class Tracker:
         elif down_at is not None:
             vms = {str(name): (node, "") for node in memory.members for name in self._core.vms_lost_with(node)}
             name = str(Epoch(*memory.epoch))
-            self._news.append(Loss(name, now, down_at, set(memory.members), False, memory.master, vms, power=True))
+            self._blackout = Loss(name, now, down_at, set(memory.members), False, memory.master, vms, power=True)
+
+    def _settle_blackout(self, new: Situation, now: int) -> None:
+        """Collect the loss of power, without the nodes that had lost only their daemons. It must precede a later failure."""
+        loss = self._blackout
+        if loss is None:
+            return
+        is_last = all(isinstance(each, Serving) for each in self._news)
+        if is_last and loss.nodes & new.unattended and now < loss.at + BOOTING_MS:
+            return
+        loss.nodes -= new.unattended - {self._core.me}
+        loss.nodes -= {node for node in new.members if self._core.boot_of(node) == self._former_boots.get(node)}
+        loss.vms = {name: (node, boot) for name, (node, boot) in loss.vms.items() if node in loss.nodes}
+        self._news.insert(0, loss)
+        self._blackout = None
 
     def _reported(self, old: Situation, new: Situation, now: int) -> None:
         """Collect the failures that are new. A daemon that joins cannot count earlier reports, so each epoch counts anew."""
@@ -171,7 +192,10 @@ class Tracker:
         self._serving = serving
 
     def due(self, now: int) -> bool:
-        """Return True if a link has been down for long enough to be recorded."""
+        """Return True if a failure has waited for long enough to be recorded."""
+        return self._is_link_due(now) or (self._blackout is not None and now >= self._blackout.at + BOOTING_MS)
+
+    def _is_link_due(self, now: int) -> bool:
         return bool(self._links) and now >= self._links[0].at + BRIEF_MS
 
     def flush(self) -> None:
@@ -184,8 +208,8 @@ class Tracker:
                 self.memory.outage = self._write_failure(self.memory.outage, each)
             else:
                 self._write("incident-manager", each.at, ring, node=each.node, serves=each.serves)
-        harmful = self._harmful() if self.due(self._now()) else ()
-        while self.due(self._now()):
+        harmful = self._harmful() if self._is_link_due(self._now()) else ()
+        while self._is_link_due(self._now()):
             if (link := self._links.pop(0)).failure in harmful:
                 self.memory.network = self._write_failure(self.memory.network, link)
 
@@ -224,7 +248,7 @@ class Tracker:
     def end(self, vms: Collection[object]) -> None:
         """End the incidents that are over. `vms` contains the names of all managed VMs."""
         seen, memory = self._seen, self.memory
-        if not seen.leased or self._news:
+        if not seen.leased or self._news or self._blackout is not None:
             return
         if (outage := memory.outage) is not None:
             for name in sorted(name for name in outage.vms if name not in vms):

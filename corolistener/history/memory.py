@@ -29,7 +29,7 @@ class Open(msgspec.Struct):
 class Memory(msgspec.Struct):
     """The tracker's state.
 
-    - `epoch`, `members`, `master`: this node's last primary view.
+    - `epoch`, `members`, `master`: this node's last primary view. `boots`: the boot ids of these members.
     - `left`: True if the node has left the cluster gracefully.
     - `outage`: the open incident that concerns the manager or VMs. `network`: the open incident of links.
     - `down_at`: the last sign of life of the previous boot, in ms since this boot; None if the machine has not gone down.
@@ -42,6 +42,7 @@ class Memory(msgspec.Struct):
     outage: Open | None = None
     network: Open | None = None
     down_at: int | None = None
+    boots: tuple[tuple[NodeId, str], ...] = ()
 
 
 class Findings:

@@ -33,13 +33,20 @@ def failed(failure: answers.Failure, names: dict[int, str]) -> str:
     )
 
 
+def powerless(nodes: set[int], names: dict[int, str]) -> str:
+    """Name the nodes that went down while no daemon was left to see it."""
+    if len(nodes) > 1 and nodes >= names.keys():
+        return "all nodes"
+    return vm_text.enumerated([vm_text.called(names, node) for node in sorted(nodes)])
+
+
 def what(frame: answers.Incident, names: dict[int, str]) -> str:
-    power = any(each["kind"] == POWER for each in frame["failures"])
+    power = {node for each in frame["failures"] if each["kind"] == POWER for node in each["nodes"]}
     nodes = sorted({node for each in frame["failures"] if each["kind"] == NODES for node in each["nodes"]})
     lost = [vm_text.called(names, node) for node in nodes] + ([] if frame["quorum_kept"] or power else ["the quorum"])
     losses = {
         NODES: f"loss of {vm_text.enumerated(lost)}" if nodes else "loss of a lease",
-        POWER: "power loss or crash of all nodes",
+        POWER: f"power loss or crash of {powerless(power, names)}",
     }
     texts = list(dict.fromkeys(losses.get(each["kind"]) or failed(each, names) for each in frame["failures"]))
     return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))

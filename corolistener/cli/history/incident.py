@@ -7,6 +7,8 @@ import heapq
 import json
 import re
 from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from itertools import chain
 
 from corolistener.answers import history as answers
 from corolistener.cli.common import session
@@ -38,6 +40,8 @@ SPARE_MS = 5000
 
 The margin is needed because nodes detect a failure at different times.
 """
+RECENT = timedelta(days=1)
+EARLIER_MOST = 3
 STANDING = {
     "lease-gained": "is in a quorum again",
     "poisoned": "gives its VMs up: the heartbeat disk shows that the cluster goes on without it",
@@ -90,8 +94,22 @@ def run(args: argparse.Namespace) -> int:
         frame = _report(stores, found, at)
         _shorten(frame, args.entries)
         lines = incident_text.lines(frame, stores.names)
+        if args.action == "last":
+            lines = chain(lines, _earlier(found, stores.names))
     print(json.dumps(frame) if args.json else "\n".join(map(one_line, lines)))
     return 0
+
+
+def _earlier(found: list[Incident], names: dict[int, str]) -> Iterator[str]:
+    """Point to the longest incidents shortly before the newest, which may be a mere hiccup after a failover."""
+    since = found[-1].marks[0].began - RECENT
+    recent = [at for at, each in enumerate(found[:-1]) if each.marks[-1].began >= since]
+    recent.sort(key=lambda at: (bool(found[at].lost), found[at].ms is None, found[at].ms))
+    if recent:
+        yield ""
+        yield "in the day before it (see `corolistener incident show ID`):"
+    for at in sorted(recent[-EARLIER_MOST:]):
+        yield f"  {incident_text.headline(_heading(found, at), names)}"
 
 
 def described(stores: Stores, ids: Sequence[str], most: int) -> tuple[list[str], list[list[str]]]:
@@ -267,7 +285,7 @@ def _nodes(nodes: list[int], names: dict[int, str]) -> str:
 def _noticed(mark: Mark, names: dict[int, str]) -> Iterator[str]:
     who = vm_text.called(names, mark.by)
     if mark.kind == POWER:
-        yield f"{who} is back, and finds that all nodes were down"
+        yield f"{who} is back, and finds that {incident_text.powerless(set(mark.nodes), names)} went down"
     elif mark.kind != NODES:
         yield incident_text.failed(_failure(mark), names) + (f": {mark.why}" if mark.why else "")
     elif mark.nodes:

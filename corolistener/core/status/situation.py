@@ -44,6 +44,7 @@ class Situation:
 
     - `epoch`: this node's last primary view. `left_behind`: how often the cluster has continued without this daemon.
     - `newest_ring`: the sequence number of the last earlier ring that a member's ledger shows; 0 once the ledger is open.
+    - `unattended`: the nodes of the ring that are no members.
     - `complete`: True if the view is formed, and no member's daemon is restarting.
     - `duties`: the duties that a master must fulfil for the manager to serve.
     - `serves`: True if the master fulfils them; None if the master's release does not report that.
@@ -57,6 +58,7 @@ class Situation:
     newest_ring: int = 0
     leased: bool = False
     members: tuple[NodeId, ...] = ()
+    unattended: frozenset[NodeId] = frozenset()
     complete: bool = False
     master: NodeId | None = None
     duties: tuple[str, ...] = ()
@@ -77,6 +79,7 @@ def situation_of(s: StatusScope, now: Instant) -> Situation:
         newest_ring=max((peer.ledger.ring for peer in peers.values() if peer.ledger.ring < s.group.ring.seq), default=0),
         leased=leased,
         members=tuple(peers),
+        unattended=frozenset(s.group.ring_nodes).difference(peers),
         complete=s.group.settled and not s.group.pending,
         master=s.elected.master,
         duties=duties,

@@ -226,6 +226,7 @@ def test_a_lost_link_lasts_until_it_is_back_and_prolongs_no_outage(typed: Type, 
     )
     link, service = (told(typed, "show", each["id"]) for each in told(typed, "list")["incidents"])
     assert (sorted(failures(link)), link["manager"], link["vms"]) == (failed, [], [])
+    assert link["text"].splitlines()[0] in typed("incident", "last").out
     assert service["ms"] < 3000 < 29_000 < link["ms"] < 31_000
 
 
@@ -244,6 +245,15 @@ def test_a_loss_of_all_power_is_an_incident(typed: Type, store: Path) -> None:
     assert costs(report) == [("web", 1, 1, "running")]
     assert all(100_000 < each["up_ms"] <= report["ms"] < 130_000 for each in (*report["vms"], *report["manager"]))
     assert "power loss or crash of all nodes" in report["text"]
+
+
+def test_the_reset_of_one_host_beside_dead_daemons_is_no_loss_of_all_power(typed: Type, store: Path) -> None:
+    Chronicled(store, *SMALL).play(
+        "daemon-kill n1 n2 n3", "kill n3", "advance 20s", "power n3", "daemon-start n2", "advance 30s"
+    )
+    report = told(typed, "last")
+    assert "power loss or crash of node 3 at" in report["text"]
+    assert report["vms"] == []
 
 
 def test_a_loss_of_all_power_extends_the_open_incident(typed: Type, store: Path) -> None:
