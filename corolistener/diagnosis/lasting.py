@@ -102,9 +102,13 @@ class Lasting:
         self.due: Due = {}
         """Empty while the problems are unknown. The topic `no-quorum` then has them."""
         self.explained: Explained = {}
+        self.problems: list[Problem] = []
+        self.looked_at = now
 
     def look(self, status: Diagnosed, now: int, delay_ms: int) -> None:
         """Renew `due` and `explained`."""
+        self.problems = status["problems"]
+        self.looked_at = now
         self._all_seen |= _absent(status) <= set(hold_text.held(status))
         if not self._knows(status, now, delay_ms):
             self._watched = {key: each for key, each in self._watched.items() if each.due}

@@ -18,6 +18,7 @@ from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.protocol.log_codes import LeaseLost, NodeLost
 from corolistener.core.questions import Questions
 from corolistener.core.status.situation import Failing, Failure, Situation
+from corolistener.history.incidents import NODES, POWER
 from corolistener.history.memory import Memory, Open
 from corolistener.ids import Instant, NodeId
 
@@ -221,6 +222,7 @@ class Tracker:
         leased, ring = loss.leased and self._core.situation(Instant(self._now())).leased, self._core.ring
         incident = self.memory.outage = _extended(self.memory.outage, loss.id, loss.heard)
         incident.vms |= loss.vms
+        incident.add(POWER if loss.power else NODES, sorted(loss.nodes))
         facts = {"lost": ",".join(map(str, sorted(loss.nodes))), "former": loss.master or "", "silent_ms": loss.at - loss.heard}
         more = {"ms": loss.at - incident.began, "duties": ",".join(self._seen.duties), "power": loss.power}
         self._write("incident-loss", loss.at, ring, incident=loss.id, first=incident.first, leased=leased, **facts, **more)
@@ -229,6 +231,7 @@ class Tracker:
 
     def _write_failure(self, known: Open | None, reported: Reported) -> Open:
         incident, it = _extended(known, reported.id, reported.at), reported.failure
+        incident.add(it.kind.value, [node for node in (it.node, it.other) if node], it.what)
         facts = {"kind": it.kind.value, "node": it.node, "what": it.what, "other": it.other or "", "why": it.why}
         more = {"ms": reported.at - incident.began, "duties": ",".join(self._seen.duties)}
         self._write(

@@ -7,7 +7,18 @@ from collections import deque
 
 import msgspec
 
+from corolistener.answers.history import Failure
 from corolistener.ids import NodeId
+
+FAILURES_MOST = 20
+
+
+class Failed(msgspec.Struct):
+    """The stored part of a `Failure`."""
+
+    kind: str
+    nodes: list[int]
+    what: str
 
 
 class Open(msgspec.Struct):
@@ -17,6 +28,7 @@ class Open(msgspec.Struct):
     - `began`: the time of the first failure, in ms since boot.
     - `vms`: the affected VMs that are not running again yet, each with its node and that node's boot id.
     - `missed`: True if the cluster has continued without this node, so that it may have ended the incident.
+    - `failures`: its first failures, for a notification that cannot read the stores.
     """
 
     first: str
@@ -24,6 +36,12 @@ class Open(msgspec.Struct):
     began: int
     vms: dict[str, tuple[NodeId, str]] = {}
     missed: bool = False
+    failures: list[Failed] = []
+
+    def add(self, kind: str, nodes: list[int], what: str = "") -> None:
+        failure = Failed(kind, nodes, what)
+        if failure not in self.failures and len(self.failures) < FAILURES_MOST:
+            self.failures.append(failure)
 
 
 class Memory(msgspec.Struct):
@@ -61,6 +79,7 @@ class Findings:
         self._memory = memory
         self._excused = {each.last for each in (memory.outage, memory.network) if each is not None and memory.left}
         self.ended: deque[str] = deque(maxlen=100)
+        self._past: deque[Open] = deque(maxlen=100)
         self.stuck: tuple[str, ...] = ()
         self.wanted = False
         self.lost: set[NodeId] = set()
@@ -81,6 +100,13 @@ class Findings:
         """Note the end of an incident."""
         if self._ours(incident):
             self.ended.append(incident.first)
+            self._past.append(incident)
+
+    def failures(self, name: str) -> list[Failure]:
+        """Return the failures of the incident with this id; [] if it has ended before this process began."""
+        known = filter(None, (self._memory.outage, self._memory.network, *self._past))
+        found = next((each.failures for each in known if name in (each.first, each.last)), [])
+        return [{"kind": each.kind, "nodes": each.nodes, "what": each.what, "why": ""} for each in found]
 
     def _ours(self, incident: Open) -> bool:
         return not incident.missed and incident.last not in self._excused

@@ -41,14 +41,19 @@ def powerless(nodes: set[int], names: dict[int, str]) -> str:
 
 
 def what(frame: answers.Incident, names: dict[int, str]) -> str:
-    power = {node for each in frame["failures"] if each["kind"] == POWER for node in each["nodes"]}
-    nodes = sorted({node for each in frame["failures"] if each["kind"] == NODES for node in each["nodes"]})
-    lost = [vm_text.called(names, node) for node in nodes] + ([] if frame["quorum_kept"] or power else ["the quorum"])
+    return summed_up(frame["failures"], names, frame["quorum_kept"])
+
+
+def summed_up(failures: list[answers.Failure], names: dict[int, str], quorum_kept: bool = True) -> str:
+    """Return the failures of an incident in one phrase."""
+    power = {node for each in failures if each["kind"] == POWER for node in each["nodes"]}
+    nodes = sorted({node for each in failures if each["kind"] == NODES for node in each["nodes"]})
+    lost = [vm_text.called(names, node) for node in nodes] + ([] if quorum_kept or power else ["the quorum"])
     losses = {
         NODES: f"loss of {vm_text.enumerated(lost)}" if nodes else "loss of a lease",
         POWER: f"power loss or crash of {powerless(power, names)}",
     }
-    texts = list(dict.fromkeys(losses.get(each["kind"]) or failed(each, names) for each in frame["failures"]))
+    texts = list(dict.fromkeys(losses.get(each["kind"]) or failed(each, names) for each in failures))
     return ", ".join(texts[:NAMED_MOST] + [f"{len(texts) - NAMED_MOST} more"] * (len(texts) > NAMED_MOST))
 
 

@@ -53,12 +53,18 @@ class Tested(msgspec.Struct, frozen=True, tag="Tested"):
 
 
 class Job(msgspec.Struct, frozen=True):
-    """One attempt to deliver a notification. `id` is the same for each attempt with the same subjects, on any node."""
+    """One attempt to deliver a notification. `id` is the same for each attempt with the same subjects, on any node.
+
+    The last three fields are the text for the case that the daemon or the stores do not answer (diagnosis/digest).
+    """
 
     channel: str
     topic: str
     subjects: tuple[str, ...]
     id: str
+    headline: str = ""
+    lines: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
 
 
 class Outcome(msgspec.Struct, frozen=True):

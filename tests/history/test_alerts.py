@@ -10,7 +10,9 @@ from daemon.chronicled import Chronicled
 from diagnosis.examples import DUTY, answers
 from sequences.reader import diagnosis_of
 
+from corolistener.cli.notify import texts
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.diagnosis.digest import briefed
 from corolistener.diagnosis.lasting import Key, Lasting, look_ms
 from corolistener.diagnosis.problems import problems
 from corolistener.diagnosis.rule import RULES
@@ -57,6 +59,12 @@ class Notified(Chronicled):
         self.teller.play(list(commands))
         return sorted(job.topic for _, _, job in self.sent)
 
+    def unaided(self):
+        """Return the last message, as it is written if neither the daemon nor a store answers."""
+        _, node, job = self.sent[-1]
+        scribe, member = next(each for each in self.members.items() if each[1].me == node)
+        return texts.message(briefed(job, member.lasting, scribe.findings, {}, member.daemon.now()), "/nonexistent")
+
     def _tick(self):
         for scribe in self.scribes:
             me = scribe.daemon.config.me
@@ -98,6 +106,7 @@ def restarts(*nodes):
 
 def test_a_failover_is_one_message_whoever_restarts_or_returns(cluster):
     assert cluster.run("kill n1", "advance 40s") == ["incident"]
+    assert "loss of node 1; over" in cluster.unaided().subject
     assert cluster.run("power n1", "advance 20s", *restarts(1, 2, 3), "advance 90s") == ["incident"]
 
 
@@ -206,6 +215,8 @@ def test_a_lasting_problem_and_its_end_are_sent_once_whoever_restarts(cluster):
 def test_two_read_only_slaves_are_one_message(cluster):
     assert cluster.run("fault read-only n2", "fault read-only n3", "advance 200s") == ["problem"]
     assert {"state-disk-failed 2 n2", "state-disk-failed 3 n3"} <= set(cluster.sent[0][2].subjects)
+    assert "n2 cannot write" in cluster.unaided().subject
+    assert "free up space" in cluster.unaided().body
 
 
 @pytest.mark.parametrize(("fault", "code"), [("hypervisor-stopped", "node-takes-no-vms"), ("disk-cut", "heartbeat-disk-lost")])

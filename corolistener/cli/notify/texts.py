@@ -1,4 +1,4 @@
-"""Writes the text of a notification. If the daemon or the stores do not answer, a short text is sent instead of none."""
+"""Writes the text of a notification. If the daemon or the stores do not answer, the text in the job is sent."""
 
 import contextlib
 import socket
@@ -7,13 +7,12 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from corolistener.answers.diagnosis import Problem
 from corolistener.cli.common import session
 from corolistener.cli.history import incident
 from corolistener.cli.history.stores import Stores
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
-from corolistener.diagnosis.causes import folded
+from corolistener.diagnosis.digest import listed, named, subject_of
 from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import diagnosed
 from corolistener.errors import CorolistenerError
@@ -53,18 +52,25 @@ def message(job: Job, config: str | None) -> Message:
     try:
         subject, *lines = started(lambda: list(details(config, job.subjects))).result(DETAILS_S)
     except Exception as error:  # noqa: BLE001 - no error in the details may cost the notification
-        why = str(error) if isinstance(error, CorolistenerError) else type(error).__name__
-        subject, lines = brief, [brief, "", f"The details are not available: {why}"]
+        subject = job.headline
+        lines = [brief, *job.lines, "", f"Further details are not available: {_why(error)}"]
+    current: Sequence[str] = job.problems
     with contextlib.suppress(Exception):
         current = problems.result(max(0.0, end - time.monotonic()))
-        if current and job.topic in ALARMS:
-            lines = [*current, "", *lines]
-        elif current:
-            lines = [*lines, "", *current]
+    if current and job.topic in ALARMS:
+        lines = [*current, "", *lines]
+    elif current:
+        lines = [*lines, "", *current]
     cluster = _cluster(config)
     body = cut("\n".join(map(one_line, lines)), BODY_MOST)
     footer = f"\n\nSent by {node}. `corolistener {command}` shows the current state.\n"
     return Message(job.id, job.topic, cluster, node, one_line(f"[{cluster}] {subject or brief}")[:SUBJECT_MOST], body + footer)
+
+
+def _why(error: Exception) -> str:
+    if isinstance(error, TimeoutError):
+        return f"they took longer than {DETAILS_S:.0f} s; this host may be overloaded"
+    return str(error) if isinstance(error, CorolistenerError) else type(error).__name__
 
 
 def cut(text: str, most: int) -> str:
@@ -137,53 +143,18 @@ def _lasting(config: str | None, keys: Sequence[str]) -> Iterator[str]:
         status = diagnosed(daemon.request)
     yield subject_of(status["problems"], keys)
     yield "These problems are new, and last:"
-    yield from _named(keys, vm_text.names_of(status["nodes"]))
-
-
-def subject_of(found: list[Problem], keys: Sequence[str]) -> str:
-    """Return the first of the problems with these keys, or ''. A cause and its consequences count as one."""
-    firsts = []
-    for group in folded(found):
-        new = [each for each in (group.cause, *group.consequences) if str(Key.of(each)) in keys]
-        firsts += new[:1]
-    if not firsts:
-        return ""
-    more = f" (and {len(firsts) - 1} more)" if len(firsts) > 1 else ""
-    return f"{firsts[0]['level']}{more}: {firsts[0]['text']}"
+    yield from named(keys, vm_text.names_of(status["nodes"]))
 
 
 def _mended(config: str | None, keys: Sequence[str]) -> Iterator[str]:
     yield ""
     yield "These problems are over:"
-    yield from _named(keys, session.node_names(config))
-
-
-def _named(keys: Sequence[str], names: dict[int, str]) -> Iterator[str]:
-    for key in sorted(map(Key.parsed, keys)):
-        name = vm_text.called(names, key.node)
-        if not key.node:
-            yield f"- {key.code}"
-        elif key.subject == name:
-            yield f"- {key.code}: {name}"
-        else:
-            yield f"- {key.code}: {key.subject} on {name}"
+    yield from named(keys, session.node_names(config))
 
 
 def _problems(config: str | None) -> list[str]:
     with session.reader(config) as daemon:
         return listed(diagnosed(daemon.request)["problems"])
-
-
-def listed(found: list[Problem]) -> list[str]:
-    """Return the lines about the current problems, which every notification has."""
-    if not found:
-        return []
-    lines = ["The problems now:"]
-    for group in folded(found):
-        first, *rest = group.lines()
-        lines.append(f"{group.level}: {first}")
-        lines += (f"    {line}" for line in rest)
-    return lines
 
 
 def _vms(config: str | None, waiting: Sequence[str]) -> Iterator[str]:

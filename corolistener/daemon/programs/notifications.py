@@ -16,6 +16,7 @@ from corolistener.daemon.control.verbs import verb
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.ring.side_group import SideGroup
+from corolistener.diagnosis.digest import briefed
 from corolistener.diagnosis.lasting import Lasting, look_ms
 from corolistener.effects.store.last_words import WordsFile, load
 from corolistener.history import outbox
@@ -66,7 +67,9 @@ class Notifications:
                 tasks.create_task(self._diagnose(lasting))
                 tasks.create_task(self._group.run())
                 while True:
-                    tasks.create_task(self._deliver(await self._jobs.get()))
+                    job = await self._jobs.get()
+                    names = {int(each.id): each.name or f"node {each.id}" for each in node.core.files().nodes}
+                    tasks.create_task(self._deliver(briefed(job, lasting, self._findings, names, now())))
         finally:
             file.close(0.1)
             self._programs.close()
