@@ -3,10 +3,12 @@
 import argparse
 import contextlib
 import gc
+import os
 from pathlib import Path
 
 from corolistener.cli.common.parser import Parser
 from corolistener.cli.restart_priority import likely_run_directory
+from corolistener.errors import ConfigError, CorolistenerError
 
 
 def arguments(parser: Parser) -> None:
@@ -15,6 +17,22 @@ def arguments(parser: Parser) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Run the daemon and return its exit status. Raises ConfigError."""
+    try:
+        return _run(args)
+    except Exception as error:  # a bad update can raise anything
+        with contextlib.suppress(OSError):
+            _note(error, likely_run_directory(args.config))
+        raise
+
+
+def _note(error: Exception, directory: str) -> None:
+    """Leave the error for the commands that find no daemon (client/link). The next daemon that works removes it."""
+    why = str(error) if isinstance(error, CorolistenerError) else f"{type(error).__name__}: {error}"
+    with open(os.open(f"{directory}/failure", os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW, 0o600), "wb") as file:
+        file.write(" ".join(why.split()).encode(errors="replace"))
+
+
+def _run(args: argparse.Namespace) -> int:
     with contextlib.suppress(OSError):
         # Set the process name that ps, top and the kernel log show instead of "python3".
         Path("/proc/self/comm").write_text("corolistener", "ascii")
@@ -39,7 +57,6 @@ def _refuse_old_corosync() -> None:
     import subprocess
 
     from corolistener.effects.config import corosync_check
-    from corolistener.errors import ConfigError
 
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         if (version := corosync_check.version()) is not None and (why := corosync_check.too_old(version)):

@@ -227,11 +227,23 @@ class Link:
             os.close(kept)
 
 
+def _remedy(run: str) -> str:
+    """Return the advice for a host without a daemon. cli/run leaves the last daemon's error, which only root can read."""
+    journal = "see `journalctl -u corolistener`"
+    try:
+        with open(f"{run}/failure", encoding="utf-8", errors="replace") as file:
+            return f"it has failed: {file.read(500)}; {journal}"
+    except PermissionError:
+        return f"it has failed; {journal}"
+    except OSError:
+        return "start it with `systemctl start corolistener`"
+
+
 def _explain(path: str, error: OSError) -> str:
     if isinstance(error, PermissionError):
         return f"{path}: permission denied; run as root, or as a member of [control] group for read-only access"
     if isinstance(error, FileNotFoundError | ConnectionRefusedError):
-        return f"no daemon at {path}; start it with `systemctl start corolistener`"
+        return f"no daemon at {path}; {_remedy(os.path.dirname(path))}"
     if isinstance(error, BlockingIOError):
         return f"{path}: the daemon is not accepting connections"
     return f"{path}: {error.strerror or error}"

@@ -159,6 +159,7 @@ async def _live(
     # getting the lease.
     if wrong is None:
         await asyncio.to_thread(_keep_settings, settings, path, log)
+    _forget_failure(settings)
     notifier.ready()
     connecting.add_done_callback(lambda task: node.left.set())
     asyncio.get_running_loop().set_exception_handler(partial(_unexpected, node))
@@ -175,8 +176,15 @@ async def _live(
     if not shell.kept and node.core.holds_nothing:
         node.claim.drop()
     node.claim.close()
+    _forget_failure(settings)  # of a second daemon that was started by hand
     log.say("stopped", kept=shell.kept)
     return 0
+
+
+def _forget_failure(settings: Settings) -> None:
+    """Remove the error that cli/run has left."""
+    with contextlib.suppress(OSError):
+        os.unlink(f"{settings.paths.run}/failure")
 
 
 def _serve(operators: Operators, sessions: Sessions, history: History) -> Callable[[], dict[str, Coroutine[Any, Any, None]]]:

@@ -34,7 +34,7 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in failures:
         text = health_text.storage(each, names.by_id)
         if each["reached_by"]:
-            yield Fault(text, "repair that node's path to it", each["node"], each["storage"])
+            yield Fault(text, f"{health_text.RECONNECTS} repair that node's path to it", each["node"], each["storage"])
         else:
             most = max(other["count"] for other in failures if other["storage"] == each["storage"])
             kind = "everywhere" if each["count"] == most else ""
@@ -66,7 +66,9 @@ def _heartbeat_disk_lost(answers: Answers, names: Names) -> Iterator[Fault]:
     for node in answers["nodes"]:
         if "disk_error" in node:
             text = f"{names(node['id'])} cannot use the heartbeat disk: {node['disk_error']}"
-            yield Fault(text, "repair its path to the disk, and see `corolistener disk status`", node["id"])
+            yield Fault(
+                text, f"{health_text.RECONNECTS} repair its path to the disk, and see `corolistener disk status`", node["id"]
+            )
 
 
 @rule("duty-failed", ERROR)

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Debt
 from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
-from corolistener.text import hold_text, node_text, render, vm_text, why_text
+from corolistener.text import health_text, hold_text, node_text, render, vm_text, why_text
 
 
 def _unproven(answers: Answers) -> list[Debt]:
@@ -103,7 +103,9 @@ def _node_disallowed(answers: Answers, names: Names) -> Iterator[Fault]:
 def _node_takes_no_vms(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["vms"]["nodes"] if "vms" in answers else ():
         if each["why"] in ("hypervisor-silent", "disk-lost"):
-            remedy = "repair its path to the disk" if each["why"] == "disk-lost" else "see `systemctl status libvirtd` there"
+            remedy = "see `systemctl status libvirtd` there"
+            if each["why"] == "disk-lost":
+                remedy = f"{health_text.RECONNECTS} repair its path to the disk"
             text = f"{names(each['id'])} takes no VMs: {render.word(render.CLOSED, each['why'])}"
             yield Fault(text, remedy, each["id"], kind=each["why"])
 

@@ -6,6 +6,8 @@ from corolistener.answers.status import Arbiter, Duty, FailedDevice, FailedStora
 from corolistener.history.overview import ClusterFacts
 from corolistener.text import render, vm_text
 
+RECONNECTS = "if the storage has just come back, wait a minute; otherwise"
+"""Each host retries at its own pace, so they regain a storage seconds apart."""
 CONDITION = {
     "ok": "works",
     "waiting": "waits until it is known to have stopped on the former master",

@@ -47,8 +47,10 @@ def proceed(s: FencingScope, now: Instant) -> None:
         return
     if leads(s, now):
         _go_on(s, now)
-    elif s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided and (why := barred(s)):
-        s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
+    elif s.elected.master == s.me and s.mode is Mode.RUNNING and not s.arbiter.undecided:
+        why = barred(s)
+        if why and sync.missing(s):  # a node that joins is a member before its vote counts
+            s.tell("ledger-waits", NoteCode.LEDGER_WAITS, why=why)
 
 
 def _met_at(s: FencingScope) -> Instant:

@@ -41,6 +41,8 @@ def _wait(s: FencingScope, found: Waits) -> str:
 
 
 def _need(s: FencingScope, found: NeedsOperator) -> str:
+    if not found.nodes and found.why not in (Need.COROSYNC, Need.REMOVED, Need.STATE_DISK):
+        return "no node is missing, but too few votes count; if that lasts, run `corolistener check`"
     names = presence.listed(s, found.nodes)
     word = presence.argument(s, *found.nodes[:1])
     absent = [entry.id for entry in s.in_force.nodes if entry.id not in s.group.present]

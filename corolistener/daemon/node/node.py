@@ -241,6 +241,7 @@ class Node:
             invocation=os.environ.get("INVOCATION_ID", ""),
             kills=self.service.kills() if settings.service.killable else (),
             status=self.service.status_call(),
+            serves=not self.config.serving.absent,
         )
         try:
             self.claim.write(held)

@@ -3,6 +3,7 @@
 from enum import Enum, auto
 
 from corolistener.core.model.hold.records import HoldReport, Permit
+from corolistener.effects.fencing.holder_program import listens
 from corolistener.effects.keeper import files, hold_files
 from corolistener.effects.keeper.output import say
 
@@ -30,10 +31,19 @@ class Notices:
         self._state = state
         if permit is None or state is State.ATTENDED:
             say("a daemon is in charge of the VMs again")
+        elif state is State.HELD and self._has_daemon():
+            say("the VMs on this host are held without a lease: `corolistener status` names the failed daemon, do not reboot")
         elif state is State.HELD:
             say("the daemon has no lease, and the VMs on this host are held: repair the daemon, do not reboot")
         else:
             say(f"the hold has ended, and no daemon works: {self._consequence(permit, now)}")
+
+    def _has_daemon(self) -> bool:
+        """A daemon that runs may hang, or may lack its lease because the daemon of another host has failed."""
+        try:
+            return listens(f"{self._run}/admin")
+        except OSError:
+            return False
 
     def _state_of(self, permit: Permit | None, report: HoldReport, now: int) -> State:
         if permit is None or not permit.granted or now < permit.leased_until:

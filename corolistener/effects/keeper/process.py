@@ -65,7 +65,8 @@ class Watch:
             return LOOK_MS
         if (left_ms := max(self.deadline, self.retry_at) - now) > 0:
             return min(left_ms, LOOK_MS)
-        say(f"the daemon's deadline passed {now - self.deadline} ms ago: ending the service")
+        what = "giving up the master's role" if b'"serves":false' in self.held else "ending the service"
+        say(f"the daemon's deadline passed {now - self.deadline} ms ago: {what}")
         self.attempted, self.child = self.deadline, os.fork()
         if not self.child:
             ending.child(self.run, self.held, self.deadline)

@@ -59,10 +59,12 @@ class Held:
     """The call of the service's `status`, for a hook that does not know `kill`."""
     permits: bool = True
     """The keeper knows a daemon of a release without holds by the absence of this key."""
+    serves: bool = True
+    """False if the cluster has neither a service nor a database. Only log lines depend on it."""
 
 
 _NAMES = "boot node run locks hook unit corosync_conf orderly_ms address prefix device invocation database facts format"
-_CODEC = Codec(Held, msgspec.json, {Held: f"{_NAMES} kills status permits", Call: "command environment input"})
+_CODEC = Codec(Held, msgspec.json, {Held: f"{_NAMES} kills status permits serves", Call: "command environment input"})
 decode = _CODEC.decode
 
 

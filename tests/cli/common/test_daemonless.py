@@ -1,5 +1,6 @@
 """`status` on a host whose daemon does not answer."""
 
+import socket
 import subprocess
 import sys
 
@@ -16,6 +17,7 @@ NOW = 100_000
 @pytest.fixture
 def run(root, monkeypatch):
     monkeypatch.setattr(files, "now", lambda: NOW)
+    monkeypatch.setattr(daemonless.watchdog_sysfs, "WATCHDOGS", root)
     (root / "key").touch()
     (root / "run").mkdir()
     return f"{root}/run"
@@ -46,7 +48,9 @@ def test_without_a_hold_the_reset_counts_from_the_last_feed(typed, run, timeout_
     hold(run, NOW)
     hold_files.write_feeding(run, hold_files.Feeding(1, timeout_ms, 1, run))
     files.write(run, hold_files.FED, NOW - unfed_ms)
-    last = typed("status").err.splitlines()[-1]
+    with socket.create_server(f"{run}/watchdog-holder", family=socket.AF_UNIX):
+        last = typed("status").err.splitlines()[-1]
+    assert "should have reset" not in typed("status").err
     assert "are not held" in last
     assert told in last
 
@@ -58,6 +62,12 @@ def test_a_broken_import_does_not_hide_the_hold(root, run, broken):
     words = [sys.executable, "-c", code, "status", "--config", f"{root}/corolistener.toml"]
     done = subprocess.run(words, capture_output=True, text=True, check=False)
     assert (done.returncode, "the VMs on this host are held" in done.stderr) == (1, True)
+
+
+def test_the_error_of_a_failed_start_replaces_the_advice_to_start(typed, root, run):
+    code = "import sys; sys.modules['corolistener.daemon'] = None; import corolistener.__main__"
+    subprocess.run([sys.executable, "-c", code, "run", "--config", f"{root}/corolistener.toml"], check=False)
+    assert "it has failed: ModuleNotFoundError: No module named 'corolistener.daemon" in typed("status").err
 
 
 def test_the_copied_directory_is_the_default():

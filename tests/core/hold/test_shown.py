@@ -8,6 +8,8 @@ import pytest
 
 from corolistener.cli import status
 from corolistener.cli.notify import texts
+from corolistener.core.fencing import side_text
+from corolistener.core.membership.verdict import Need, NeedsOperator
 from corolistener.core.model.levels import HOLD_SINCE, PROTOCOL
 from corolistener.core.status.forecast import forecast_of
 from corolistener.core.status.vms import Selection
@@ -72,6 +74,12 @@ def test_the_error_ends_with_the_hold(end):
 def test_the_plan_knows_which_loss_ends_a_hold(nodes, ends):
     state = cluster(nodes, "daemon-kill n2", "advance 60s").w.daemons[1].pump.core.state
     assert ({"why": "hold-ends", "nodes": [2]} in forecast_of(state, frozenset({1}), False)["gaps"]) == ends
+
+
+def test_a_verdict_about_no_node_has_no_gap_for_a_name():
+    state = cluster(PAIR).w.daemons[1].pump.core.state
+    for need in Need:
+        assert not re.search("^ | $| [ ;,]", side_text.sentence(state, NeedsOperator(need)))
 
 
 def test_the_mail_of_the_last_daemon_does_not_call_the_vms_stopped(monkeypatch):

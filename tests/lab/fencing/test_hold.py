@@ -121,6 +121,7 @@ def test_a_daemon_wakes_after_a_long_stall_and_pauses_nothing(nodes: int) -> Non
         n1.pause_daemon()
         wait_for(lambda: nothing(n1) and everything(n2), "service and cloud IP have moved")
         unharmed(made, 2 * BEYOND_S)
+        assert not said(n2, HELD)
         n1.resume_daemon()
         whole(made)
         wait_for(lambda: said(n1, "a daemon is in charge"), "the keeper says so")
