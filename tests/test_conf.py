@@ -201,7 +201,6 @@ def test_the_tuned_example_has_the_timers_that_the_lab_measures_with() -> None:
     assert found == TUNED
 
 
-@pytest.mark.lab
 @pytest.mark.parametrize("example", EXAMPLES)
 def test_corosync_itself_accepts_an_example(tmp_path: Path, example: str) -> None:
     if reason := cannot():

@@ -44,12 +44,16 @@ class Runner:
     @pytest.hookimpl(trylast=True)
     def pytest_collection_modifyitems(self, session, items):
         tests = {item.nodeid for item in items}
+        if not tests:
+            raise pytest.UsageError("the arguments select no test of this part")
         with record.changing(self.option.soak) as results:
             for test in tests:
                 results.setdefault(test, Result())
             if self.option.soak_whole and not session.testsfailed:
                 for gone in results.keys() - tests:
-                    del results[gone]
+                    may_be_renamed = "::" in gone and results[gone].outcome == Outcome.FAILED
+                    if not may_be_renamed:
+                        del results[gone]
         items[:] = [item for item in items if results[item.nodeid].outcome != Outcome.PASSED]
 
     @pytest.hookimpl(tryfirst=True)

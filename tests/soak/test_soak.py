@@ -42,20 +42,25 @@ def test_a_failure_voids_nothing_else_and_stays_until_it_passes(repository):
 
 def test_a_test_that_lacks_its_time_or_its_tool_has_not_passed(repository):
     assert soak(repository, 3, SETUP="1") == ""
+    assert soak(repository, 1, "-k", "typo") == ""
     soak(repository, 0, "--soak-until=1")
     assert outcomes(repository) == ["due"] * 3
     soak(repository, 3, b="pytest.skip('no browser')")
     assert outcomes(repository) == ["passed", "skipped", "passed"]
 
 
-def test_a_file_that_cannot_be_imported_is_not_forgotten_but_a_deleted_one_is(repository):
+def test_neither_a_broken_import_nor_a_new_name_hides_a_failure(repository):
     repository.write("tests/unit/test_b.py", "import no_such_module\n")
     repository.commit()
     soak(repository, 1)
     assert "FAILED" in outcomes(repository)
     repository.git("rm", "tests/unit/test_b.py")
     repository.commit()
-    assert soak(repository) == "ac"
+    assert soak(repository, 1, c="1 / 0") == "ac"
+    repository.git("mv", "tests/unit/test_c.py", "tests/unit/test_d.py")
+    repository.commit()
+    soak(repository, 1)
+    assert outcomes(repository) == ["passed", "FAILED", "passed"]
 
 
 def test_a_checkout_that_differs_from_its_commit_gets_no_result(repository):

@@ -38,14 +38,14 @@ def founded():
         rack.found()
         prepare(rack)
         yield rack
-        rack.witness.assert_no_step_back()
 
 
 @pytest.fixture
 def real(founded):
     founded.repair()
     founded.await_short_watchdogs()
-    return founded
+    yield founded
+    founded.witness.assert_no_step_back()
 
 
 def output(node, by, flags=""):

@@ -12,12 +12,17 @@ HOOKS = "/etc/libvirt/hooks/qemu.d"
 
 
 @pytest.fixture(scope="module")
-def real(package):
+def founded(package):
     with Recipe(package) as rack:
         rack.plain_failures = everyday.failures(rack.nodes[1].sh, "plain", "/var/lib/libvirt/images")
         rack.found()
         yield rack
-        rack.witness.assert_no_step_back()
+
+
+@pytest.fixture
+def real(founded):
+    yield founded
+    founded.witness.assert_no_step_back()
 
 
 def pair(rack):
