@@ -135,7 +135,7 @@ class Group:
             self.seen[sender] = now
 
     def restart_clocks(self, now: Instant) -> None:
-        """Restart the timeouts of all members, because this process was paused and could not receive their messages."""
+        """Restart the timeouts of all members, because this process could not receive their messages."""
         self.seen = dict.fromkeys(self.seen, now)
         self.round_since = now
 

@@ -29,6 +29,7 @@ def notice_stall(s: MembershipScope, now: Instant) -> None:
     if lease.stalled:
         if lease.in_flight is None and lease.returned:
             lease.stalled = False
+            s.group.restart_clocks(now)  # the heartbeats of the other members may be queued behind this node's
             s.out.note(NoteCode.RING_MOVES, ring=s.group.ring)
     elif lease.in_flight is not None and (at := lease.stalls_at(s.config.timing.stalled_ms)) is not None and now >= at:
         lease.stalled = True

@@ -371,9 +371,12 @@ def confirms(s: MembershipScope) -> bool:
 
 
 def declare_absent(s: MembershipScope, now: Instant) -> None:
-    """Declare silent nodes absent. Among the members that still respond, only the member with the lowest id does this."""
+    """Declare silent nodes absent. Among the members that still respond, only the member with the lowest id does this.
+
+    A stalled ring silences healthy members too, and would deliver the declaration when they are heard again.
+    """
     timing, group = s.config.timing, s.group
-    lease_ms = timing.lease_ms if s.lease.valid(now) else None
+    lease_ms = timing.lease_ms if s.lease.valid(now) and not s.lease.stalled else None
     silent = group.silent(now, timing.hello_ms, lease_ms, timing.restart_ms)
     if not silent:
         return
