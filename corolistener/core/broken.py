@@ -12,6 +12,7 @@ because they may start this node's VMs elsewhere.
 
 from dataclasses import dataclass, field, replace
 
+from corolistener.answers.status import Status
 from corolistener.core.model.quorum import Quorum
 from corolistener.core.model.reports import VmState
 from corolistener.core.protocol.actions import (
@@ -47,6 +48,7 @@ from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms.watchdog import needs
 from corolistener.core.vms.watchdog.needs import Feed, HostFacts, Idle, Starve, WatchdogNeed
+from corolistener.core.vms.watchdog.status import STATES
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
 Release = DropAddress | ReleaseLock | KillService
@@ -86,6 +88,7 @@ class Broken:
     - `guards_vms`: False if no other node relies on the watchdog to end this node's VMs.
     - `closed`, `xapi_fences`: as in `HostFacts`.
     - `isolated`: the VMs are isolated. A broken node can neither check nor end that, so it needs its reset.
+    - `starving`: since when this mode has not fed the watchdog.
     """
 
     out: Out
@@ -103,6 +106,7 @@ class Broken:
     closed: bool = False
     xapi_fences: bool = False
     isolated: bool = False
+    starving: Instant | None = None
     feeding: Ticket | None = None
     feed_at: Instant = Instant(0)
     others: tuple[NodeId, ...] = ()
@@ -160,11 +164,29 @@ class Broken:
             elif worthless and name in self.placed and name not in self.unlocked:
                 each.ticket, each.stopping = self.out.ticket(), True
                 self.out.do(StopVm(each.ticket, name, Reason.WORTHLESS, each.uuid))
-        if self.feeding is None and now >= self.feed_at and isinstance(self._need(now), Feed):
-            self.feeding, self.feed_at = self.out.ticket(), Instant(now + self.heartbeat_ms)
-            self.out.do(FeedWatchdog(self.feeding, None))
+        self._feed(now)
         self.deadline = self._deadline(now)
         return self.out.take()
+
+    def _feed(self, now: Instant) -> None:
+        need = self._need(now)
+        if not isinstance(need, Starve):
+            self.starving = None
+        elif self.starving is None:
+            self.starving = now
+        if self.feeding is None and now >= self.feed_at and isinstance(need, Feed):
+            self.feeding = self.out.ticket()
+            self.feed_at = Instant(now + self.heartbeat_ms)
+            self.out.do(FeedWatchdog(self.feeding, None))
+
+    def describe(self, status: Status, grace_ms: int, now: Instant) -> None:
+        """Correct what `status` says about a running watchdog, because the state of the rooms stands still."""
+        need = self._need(now)
+        status["watchdog"]["state"] = STATES[type(need)]
+        status["watchdog"]["why"] = need.value
+        status.pop("reset_ms", None)
+        if self.starving is not None and now >= self.starving + grace_ms:
+            status["reset_ms"] = max(0, self.starving + self.watchdog_ms - now)
 
     def _need(self, now: Instant) -> WatchdogNeed:
         """Ask the watchdog's table. A broken node has no lease and no hold, and follows neither orders nor the ledger."""

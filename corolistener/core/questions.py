@@ -139,6 +139,8 @@ class Questions:
     def status(self, now: Instant) -> Status:
         """Return the status of this node for operators."""
         status = status_of(self.state, now)
+        if self.broken is not None and not self.state.watchdog.stopped:
+            self.broken.describe(status, self.state.config.timing.grace_ms, now)
         if self.state.config.xapi is not None:
             xapi_room.describe(self.state, status)
         return status

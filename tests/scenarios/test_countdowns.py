@@ -35,6 +35,15 @@ def runs(teller):
     return bool(teller.w.vm_world.executions.now.get("a"))
 
 
+@pytest.mark.parametrize("failing_kills", [1, 1000])
+def test_a_broken_node_announces_its_reset_only_while_its_service_survives(failing_kills):
+    teller = cluster("hold=off", f"fault kills-fail n1 {failing_kills}; fault poisoned n1 all; advance 5s")
+    status = teller.w.daemons[1].pump.core.status(teller.w.clock(1))
+    teller.play(["advance 7s"])
+    was_reset = not teller.w.machines[1].powered
+    assert was_reset == ("reset_ms" in status) == (status["watchdog"]["state"] == "starve") == (failing_kills > 1)
+
+
 @pytest.mark.parametrize("manner", ["hangs", pytest.param("fails", marks=pytest.mark.long)])
 def test_the_watchdog_is_the_limit_whatever_the_agent_does(manner):
     teller = cluster("agents watchdog=20s", f"agent n3 {manner}; kill n3; advance 10s")

@@ -13,7 +13,7 @@ class BrokenChecker(VmRule):
     """Checks broken daemons, that is, daemons whose core has raised an exception.
 
     - `calm`: for each node, the start of the current period in which the broken daemon is responsive and no VM runs on the
-      node.
+      node. A service that survives its kills ends the period, because only a reset stops it (safety rule 4).
     """
 
     def __init__(self, records: Records) -> None:
@@ -31,8 +31,12 @@ class BrokenChecker(VmRule):
             daemon = world.daemons.get(node)
             broken = daemon is not None and daemon.poisoned and daemon.responsive and daemon.pump.broken is not None
             reached = at.hypervisor.listener is not None and not at.hypervisor.frozen and not at.hypervisor.jobs
-            if broken and reached and not vm_world.executions.on(node):
+            if broken and reached and not self._service_survives(node) and not vm_world.executions.on(node):
                 self.calm.setdefault(node, world.heap.now)
             else:
                 self.calm.pop(node, None)
         return None
+
+    def _service_survives(self, node: NodeId) -> bool:
+        machine = self.world.machines[node]
+        return machine.failing_kills > 0 and (machine.service or machine.primary)
