@@ -204,7 +204,9 @@ def _vms(s: State, now: Instant) -> Deadlines:
     activation.proceed(s, reconciler.waiting(s, now), now)
     poison.answer(s, now)
     feeding.feed(s, now)
-    if not device.hides_instances(s):
+    if device.hides_instances(s):
+        device.switch(s)  # an instance may have become managed in this step, and no other pass need follow
+    else:
         inventory.say(s, now)
     isolating = stages.deadline(s), *nfs_locks.deadline(s)
     return *looks, *reconciler.deadline(s), *activation.deadline(s), *poison.deadline(s), *isolating
