@@ -59,7 +59,7 @@ def _met_at(s: FencingScope) -> Instant:
 
 
 def _go_on(s: FencingScope, now: Instant) -> None:
-    found = {node: _proof(s, node, now) for node in sync.missing(s)}
+    found = {node: proof_about(s, node, now) for node in sync.missing(s)}
     unproven = tuple(node for node, proof in found.items() if proof is None)
     for node in unproven:
         if node in s.fencing.gone and start_grace.over(s, node, now):
@@ -83,7 +83,7 @@ def _is_outvoted(s: FencingScope, node: NodeId, now: Instant) -> bool:
     return held and s.group.level >= HOLD_SINCE and now >= schedule.given_up_at(s, node, now)
 
 
-def _proof(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
+def proof_about(s: FencingScope, node: NodeId, now: Instant) -> Proven | None:
     """Return the proof about a missing node, or None. No timeout counts while the node may still believe that it is current."""
     recorded = s.replica.ledger.proven(node)
     if recorded is None:

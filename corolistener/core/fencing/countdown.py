@@ -6,7 +6,7 @@ proof sooner. None means that this node knows no limit. An agent gives none, bec
 
 from corolistener.core.fencing import alone, holds, schedule, side, start_grace
 from corolistener.core.fencing.scope import FencingScope
-from corolistener.core.ledger import replication
+from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import verdict
 from corolistener.core.membership.verdict import Wait, Waits
 from corolistener.ids import Instant, NodeId
@@ -23,7 +23,15 @@ def wait_ends_by(s: FencingScope, waits: Waits, now: Instant) -> Instant | None:
 
 
 def proven_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | None:
-    """Return by when the master has a proof about a lost node."""
+    """Return by when the master has a proof about a lost node. A half records the proofs about all missing nodes at once."""
+    nodes = {node}
+    if replication.stranded(s):
+        nodes.update(each for each in sync.missing(s) if alone.proof_about(s, each, now) is None)
+    limits = [_timed_out_by(s, each, now) for each in nodes]
+    return None if None in limits else max(filter(None, limits))
+
+
+def _timed_out_by(s: FencingScope, node: NodeId, now: Instant) -> Instant | None:
     if not _is_counted(s, node, now) or holds.may_go_on(s, node) or not _records_proofs(s, now):
         return None
     proof_at = schedule.proof_at(s, node, now, half=start_grace.is_half(s))
