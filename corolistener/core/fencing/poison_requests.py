@@ -7,6 +7,7 @@ late it lands.
 from corolistener.core.disk import beats
 from corolistener.core.fencing import alone, proofs, schedule, start_grace
 from corolistener.core.fencing.scope import FencingScope
+from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
 from corolistener.core.model.config import ProofKind
 from corolistener.core.model.disk import Mail
@@ -40,7 +41,7 @@ def proceed(s: FencingScope, now: Instant) -> None:
 def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
     """Return the lost nodes that need a new request. A node that may only be restarting corosync gets the time for that."""
     fencing = s.fencing
-    if s.replica.ledger.panic is not None:
+    if s.replica.ledger.panic is not None or _unconfirmed(s):
         return []
     lost = {*proofs.waited_for(s), *fencing.requested} & fencing.gone.keys()
     new = [node for node in sorted(lost - fencing.tokens.keys()) if not presence.here(s, node)]
@@ -49,6 +50,11 @@ def _to_ask(s: FencingScope, now: Instant) -> list[NodeId]:
         if now >= schedule.spared_until(s, node):
             start_grace.log_wait(s, node, now)
     return [node for node in able if now >= schedule.poison_at(s, node, now) and not schedule.needless(s, node)]
+
+
+def _unconfirmed(s: FencingScope) -> bool:
+    """Return whether the members have yet to show that they can commit. One may hang, and a request cannot be taken back."""
+    return replication.committed(s) < 0 and not replication.stranded(s) and s.config.xapi is None
 
 
 def new_token(s: FencingScope) -> str:
