@@ -4,6 +4,8 @@ So it works on a twin of the run, which plays the faults again up to a random mo
 one or two nodes lose their power, if a member says that this is tolerated. Each VM must run on its planned node, and the
 service must run again. Faults that a daemon can know of stay, such as a read-only disk. The others end, because no plan can
 foresee them. A story asks for this check with `lose-as-planned SEED`.
+
+The VMs may run on any node if the proofs about two nodes come apart, or an earlier loss has none yet (docs/capacity.md).
 """
 
 from collections.abc import Iterator
@@ -12,6 +14,7 @@ from random import Random
 
 from corolistener.core.machine import Core
 from corolistener.core.placement import losses
+from corolistener.core.protocol.actions import Record
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.machine.instances import image_of
@@ -97,17 +100,37 @@ def _promised(core: Core, lost: frozenset[NodeId]) -> Promised | None:
 
 def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
     served = _is_served(world)
+    told_before = len(world.told)
+    if _has_earlier_loss(world):
+        promised = Promised.fromkeys(promised)
     for node in sorted(lost):
         world.struck.append((world.heap.now, f"power-off n{node}"))
         world.power_off(node)
     for _ in range(KEPT_MS // LOOK_MS):
         world.pass_time(LOOK_MS)
+        if len(lost) > 1 and _proven_apart(world, told_before):
+            promised = Promised.fromkeys(promised)
         running = world.vm_world.executions.now if world.vm_world is not None else {}
         promised = {name: to for name, to in promised.items() if not any(to in (None, at) for at in running.get(name, ()))}
         if not promised and (_is_served(world) or not served):
             return
     broken = (f"{name} runs on {sorted(running.get(name, ()))}, not on {to or 'any node'}" for name, to in promised.items())
     raise Violated(f"a promise is broken: {next(broken, 'the service is down')}; nodes {sorted(lost)} are lost")
+
+
+def _has_earlier_loss(world: World) -> bool:
+    """Return whether VMs still wait for the proof about a node without power."""
+    if world.vm_world is None:
+        return False
+    ledger = world.vm_world.newest()
+    hosts = {row.node for row in ledger.placements.values() if row.on}
+    return any(not world.machines[node].powered and ledger.proven(node) is None for node in hosts)
+
+
+def _proven_apart(world: World, told_before: int) -> bool:
+    """Return whether more than one version of the ledger has brought proofs since this position in `World.told`."""
+    records = (what for _, _, what in world.told[told_before:] if isinstance(what, Record))
+    return len({each.version for each in records if each.rows.proven and each.version.index}) > 1
 
 
 def _is_served(world: World) -> bool:

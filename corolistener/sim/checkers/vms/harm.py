@@ -6,6 +6,7 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
   sim/checkers/progress then demands that this side runs the VM, if it fits.
 - Such a side has begun to take over: by a fence agent, a poison request, a stored proof or a placement. It may have failed
   since, or the node may have returned.
+- The VM moves to such a side for its failed storage, and the node's test has not yet found that the storage is back.
 - A master runs an agent, and cannot know yet that a daemon of its quorum has failed. It must cancel the agent when it can.
 - An operator or the VM's user caused it: `fence`; a stop or a second instance of the VM; a migration whose target has failed,
   or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
@@ -194,7 +195,16 @@ class HarmChecker(VmRule):
     def _memory_may_go(self, node: NodeId, instance: Instance) -> bool:
         if instance in self.forfeit or not self._has_memory(node, instance) or self._own_cause(node, instance):
             return True
-        return self._taken_over(node, instance) or self._timer_ended(node, instance)
+        return self._taken_over(node, instance) or self._timer_ended(node, instance) or self._seems_stranded(node, instance)
+
+    def _seems_stranded(self, node: NodeId, instance: Instance) -> bool:
+        """Return whether the VM leaves a storage whose return no daemon can know of. `StorageChecker` judges the move."""
+        nodes = self.vm_world.nodes
+        path = nodes[node].path
+        row = self.vm_world.newest().row_of(instance.vm)
+        if path.state or not path.noticed or row is None or STORAGE not in row.vm.storages:
+            return False
+        return row.to in self.sides.heirs(node) and not nodes[row.to].path.state
 
     def _has_memory(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the VM has run in this instance, and has run in no other since."""

@@ -27,6 +27,8 @@ class Sides:
     - `unplugged`: for each node, the last time at which its public link was dead.
     - `deserted`: the nodes that have lost their quorum only because other daemons were asked to leave.
     - `paused_at`: for each node, the last time at which its daemon was paused.
+    - `hung_at`: the same for its corosync, which then reports no loss of the quorum.
+    - `paused_since`, `woke_at`: the pause of each daemon that may not have read the events of that time yet.
     - `trusted`: for each node, until when the daemons of its ring may believe that its daemon runs.
     """
 
@@ -41,12 +43,16 @@ class Sides:
         self.unplugged: dict[NodeId, int] = {}
         self.deserted: set[NodeId] = set()
         self.paused_at: dict[NodeId, int] = {}
+        self.woke_at: dict[NodeId, int] = {}
+        self.hung_at: dict[NodeId, int] = {}
+        self.paused_since: dict[NodeId, int] = {}
         self.trusted: dict[NodeId, int] = {}
 
     def look(self) -> None:
         """Update all records."""
         world, now = self.world, self.world.heap.now
         self._note_links(now)
+        self._forget_pauses(now)
         self._note_daemons(now)
         found = self._find()
         if found != self.now:
@@ -65,14 +71,26 @@ class Sides:
             proven_at = now - world.options.timing.lease_ms + SLACK_MS
             self.unplugged = {node: at for node, at in self.unplugged.items() if at > proven_at}
 
+    def _forget_pauses(self, now: int) -> None:
+        for node in list(self.paused_since):
+            daemon = self.world.daemons.get(node)
+            if daemon is not None and daemon.paused:
+                self.woke_at.pop(node, None)
+            elif now > self.woke_at.setdefault(node, now) + SLACK_MS:
+                del self.paused_since[node]
+                del self.woke_at[node]
+
     def _note_daemons(self, now: int) -> None:
         """Only a lease's end reveals a paused daemon. An intact ring reports a dead daemon at once."""
         world = self.world
         for node, corosync in world.totem.nodes.items():
+            if corosync.frozen:
+                self.hung_at[node] = now
             if self._runs(node):
                 self.trusted[node] = now + world.options.timing.lease_ms + SLACK_MS
             elif node in world.daemons and world.daemons[node].paused:
                 self.paused_at[node] = now
+                self.paused_since.setdefault(node, now)
             elif world.totem.lives(corosync.ring):
                 self.trusted[node] = min(self.trusted.get(node, 0), now + SLACK_MS)
 
@@ -82,7 +100,8 @@ class Sides:
         if not self._runs(master) or self.includes(master) or now < self.awaited.get(lost, 0):
             return False
         ring = self.world.totem.nodes[master].ring
-        group = [node for node in ring.nodes if node != lost and now <= self.trusted.get(node, 0)]
+        informed_at = self.paused_since.get(master, now)
+        group = [node for node in ring.nodes if node != lost and informed_at <= self.trusted.get(node, 0)]
         return not all(map(self._runs, group)) and self._quorate(group)
 
     def _find(self) -> list[Side]:
@@ -114,7 +133,8 @@ class Sides:
         world, now, timing = self.world, self.world.heap.now, self.world.options.timing
         members = {node for side in found for node in side}
         awake_at = min((self.paused_at.get(node, 0) for node in members), default=0)  # a paused daemon sees no outage
-        if found and not self.now and now > max(self.quorate_at, awake_at) + timing.lease_ms + LOSS_MS[2] + MET_MS:
+        hung_at = max((self.hung_at.get(node, 0) for node in members), default=0)  # one member's memory is enough
+        if found and not self.now and now > max(self.quorate_at, awake_at, hung_at) + timing.lease_ms + LOSS_MS[2] + MET_MS:
             self.awaited = dict.fromkeys(world.machines, now + timing.start_grace_ms - SLACK_MS)
         self.awaited = {node: until for node, until in self.awaited.items() if node not in members}
         for side in self.now:
