@@ -6,14 +6,15 @@ from sim.runs import aimed, losses
 from sim.runs.shrink import shrink
 
 from corolistener.sim.runs.seeds import FAULTS_MS, NODES_LEAST, Plan, draw, play
+from corolistener.sim.runs.seeds_defaults import FIRST_SEED
 
 REPEATS = 200
 """With `copies`, one of this many skipped passes is repeated, and the run's twin is played too."""
 
 
-def further(count: int) -> range:
-    """Return the seeds of the long tests. They are high, because low seeds draw fewer kinds of faults."""
-    return range(2_000_000_000, 2_000_000_000 + count)
+def usual(count: int) -> range:
+    """Return seeds that draw all kinds of faults. Three of four have the default settings."""
+    return range(FIRST_SEED, FIRST_SEED + count)
 
 
 def passes(seed: int, vms: int = 0, nodes: tuple[int, int] = (NODES_LEAST, 5), copies: bool = False) -> None:

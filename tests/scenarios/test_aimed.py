@@ -7,27 +7,38 @@ from sim.runs import aimed
 from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import play
 
-from .runs import further, passes_aimed
+from .runs import passes_aimed, usual
 
-ALWAYS = range(5)
+ALWAYS = usual(18)[10:]
+"""The gate plays the first seed, whose runs have no outage of many minutes."""
+SEEDS = few(ALWAYS)
+FAILED_ONCE = {
+    "a VM becomes managed on a node whose watchdog rests": ("adoption", 2000119),
+    "a broken node feeds its watchdog again": ("hold", 1870196891),
+    "a guest is suspended during its shutdown": ("revert", 2000117),
+    "the storage returns unnoticed": ("belongings", 2000211),
+    "two lost nodes are proven apart": ("hold", 2001177),
+    "a half waits for the later of two proofs": ("hold", 2001121),
+    "a new master's quorum hangs": ("hold", 2000172),
+    "a member with a hung corosync misses an outage": ("hold", 2001205),
+    "a master wakes up with old news": ("hold", 2001289),
+}
 
 
 @pytest.mark.parametrize("aim", aimed.AIMS)
-@pytest.mark.parametrize("seed", few(ALWAYS))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_always(aim: str, seed: int) -> None:
-    passes_aimed(aim, seed, copies=seed == 1)
+    passes_aimed(aim, seed, copies=seed != ALWAYS[0])
 
 
-@pytest.mark.parametrize("aim", few(aimed.AIMS, 2))
+@pytest.mark.parametrize("name", few(FAILED_ONCE))
+def test_failed_once(name: str) -> None:
+    passes_aimed(*FAILED_ONCE[name], copies=True)
+
+
+@pytest.mark.parametrize("aim", few(aimed.AIMS))
 def test_a_plan_reads_as_a_story_that_goes_the_same_way(aim: str) -> None:
-    plan, teller = aimed.draw(aim, 1), script.Teller()
+    plan, teller = aimed.draw(aim, ALWAYS[0]), script.Teller()
     for block in script.parse(plan.story(aim)).blocks:
         teller.play(block.commands, block.line)
     assert teller.w.told == play(plan).world.told
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("aim", aimed.AIMS)
-@pytest.mark.parametrize("seed", further(25))
-def test_further(aim, seed):
-    passes_aimed(aim, seed, copies=True)

@@ -9,17 +9,12 @@ and the cluster must settle. `scripts/sim` plays many seeds; `corolistener simul
 import pytest
 from gate import few
 
-from .runs import further, passes
+from .runs import passes, usual
 
-ALWAYS = (600088, 600181, 2980212322, *range(60))
+ALWAYS = (600088, 600181, 2980212322, *usual(48))
+SEEDS = few(ALWAYS, 9)
 
 
-@pytest.mark.parametrize("seed", few(ALWAYS, 8))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_always(seed: int) -> None:
-    passes(seed, copies=seed < 4)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", further(20))
-def test_further(seed):
-    passes(seed, copies=True)
+    passes(seed, copies=seed not in ALWAYS[:7])

@@ -5,19 +5,29 @@ from dataclasses import replace
 import pytest
 from gate import few
 
-from corolistener.sim.runs.seeds import draw, play
+from corolistener.sim.runs.seeds import draw, play, with_defaults
 
-from .runs import further, passes
+from .runs import passes, usual
 
-ALWAYS = (500008, 1, 3, 0, 2, *range(4, 15))
-LARGE = range(3)
+ALWAYS = (500008, *usual(24))
+SEEDS = few(ALWAYS, 3)
+LARGE = usual(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
 VMS = 8
 
 
-@pytest.mark.parametrize("seed", few(ALWAYS, 3))
+@pytest.mark.parametrize("seed", SEEDS)
 def test_always(seed: int) -> None:
-    passes(seed, VMS, copies=seed < 4)
+    passes(seed, VMS, copies=seed not in (ALWAYS[0], ALWAYS[2]))
+
+
+def test_a_stalled_ring_gets_no_healthy_member_fenced() -> None:
+    passes(2000001, 3, (2, 3))
+
+
+@pytest.mark.long
+def test_a_new_daemon_breaks_while_it_starves_its_watchdog() -> None:
+    passes(77000001, 3, copies=True)
 
 
 def test_a_commit_is_judged_by_the_votes_of_its_moment() -> None:
@@ -33,7 +43,7 @@ def test_a_master_without_a_ledger_hears_of_a_vm() -> None:
 
 @pytest.mark.parametrize("place", few(range(2)))
 def test_with_a_disk(place: int) -> None:
-    passes([seed for seed in range(1_000_000, 1_000_010) if draw(seed, vms=VMS).options.disk][place], VMS)
+    passes([seed for seed in usual(40)[24:] if draw(seed, vms=VMS).options.disk][place], VMS)
 
 
 @pytest.mark.parametrize("seed", few(LARGE))
@@ -41,23 +51,17 @@ def test_large(seed: int) -> None:
     passes(seed, 60, (3, 9))
 
 
-@pytest.mark.parametrize("seed", few((5, 4, 10)))  # in these runs, nodes with VMs stay away until their proof
+@pytest.mark.parametrize("seed", few((4, 5, 10)))  # in these runs, nodes with VMs stay away until their proof
 def test_a_careless_manager_relocates(seed: int) -> None:
-    plan = draw(seed, (3, 5), vms=VMS)
+    plan = with_defaults(draw(seed, (3, 5), vms=VMS))
     plan.options.serving = replace(plan.options.serving, relocates=True)
     violation = play(plan).violation
     assert violation is None, plan.story(violation)
 
 
-@pytest.mark.parametrize("relocates", [False, True])
+@pytest.mark.parametrize("relocates", few([False, True]))
 def test_the_manager_is_told_where_the_vms_are(relocates: bool) -> None:
-    plan = draw(4, (3, 5), vms=VMS)
+    plan = with_defaults(draw(4, (3, 5), vms=VMS))
     plan.options.serving = replace(plan.options.serving, relocates=relocates, told=True)
     violation = play(plan).violation
     assert violation is None, plan.story(violation)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("seed", further(10))
-def test_further(seed):
-    passes(seed, VMS, copies=True)

@@ -37,6 +37,7 @@ from corolistener.sim.faults.user import extra_faults
 from corolistener.sim.machine.vm_jobs import LINK
 from corolistener.sim.runs import cluster
 from corolistener.sim.runs.episodes import episodes
+from corolistener.sim.runs.seeds_defaults import default_options, default_words, has_defaults
 from corolistener.sim.runs.seeds_disk import draw_disk
 from corolistener.sim.runs.seeds_vms import draw_vms, hold_words
 from corolistener.sim.runs.seeds_votes import draw_votes, may_stay_off
@@ -196,10 +197,19 @@ def draw(seed: int, nodes: tuple[int, int] = (NODES_LEAST, 5), faults_ms: int = 
     plan = Plan(
         seed, options, priorities, replication, quorum_first, tuple(boots), weights, tuple(entries), ends, words, absent
     )
-    return replace(
-        _with_replica(_with_disk(_with_list_changes(plan, names, now_first), names, now_first), names),
-        outage=Random(f"outage {seed}").choice(OUTAGES),
-    )
+    plan = _with_replica(_with_disk(_with_list_changes(plan, names, now_first), names, now_first), names)
+    return with_settings_of_seed(replace(plan, outage=Random(f"outage {seed}").choice(OUTAGES)))
+
+
+def with_settings_of_seed(plan: Plan) -> Plan:
+    """Return the run with the default settings if its seed has them, and otherwise as it is."""
+    return with_defaults(plan) if has_defaults(plan.seed) else plan
+
+
+def with_defaults(plan: Plan) -> Plan:
+    """Return the same cluster and faults with the default settings."""
+    words = default_words(plan.vms)
+    return replace(plan, options=default_options(plan.options, words), vms=words)
 
 
 def _options(dice: Random, count: int) -> Options:

@@ -15,7 +15,7 @@ from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults.disk import DISK_FAULTS
 from corolistener.sim.faults.duties import DUTY_FAULTS
 from corolistener.sim.faults.registry import ALL_FAULTS, Entry
-from corolistener.sim.runs.seeds import Plan
+from corolistener.sim.runs.seeds import Plan, with_settings_of_seed
 from corolistener.sim.runs.seeds_vms import hold_words
 from corolistener.sim.world.options import Options, read_options
 from corolistener.sim.world.storage import NOTICE_MS
@@ -482,7 +482,7 @@ def draw(name: str, seed: int) -> Plan:
         ends = aimed_site.end_of(entries) + min(FAULTS_MS)
     else:
         ends = BEGIN_MS + dice.choice(FAULTS_MS) + LONGER_MS.get(name, 0)
-    return Plan(
+    plan = Plan(
         seed=seed,
         options=options,
         priorities=tuple(60 - 10 * node for node in nodes),
@@ -494,3 +494,4 @@ def draw(name: str, seed: int) -> Plan:
         ends=ends,
         vms=words,
     )
+    return with_settings_of_seed(plan)
