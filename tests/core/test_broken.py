@@ -68,8 +68,8 @@ def seen(state: VmState) -> InstanceChanged:
 
 def test_it_feeds_when_everything_is_suspended_and_not_before() -> None:
     kept = broken()
-    (begun,) = kept.proceed(Instant(0))
-    assert isinstance(begun, SuspendVm)
+    begun, *others = kept.proceed(Instant(0))
+    assert kinds([begun, *others]) == [SuspendVm]
     assert kept.step(TimePassed(), Instant(500)) == []
     (fed,) = kept.step(Finished(begun.ticket, DONE), Instant(600))
     assert isinstance(fed, FeedWatchdog)

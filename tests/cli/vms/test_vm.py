@@ -21,6 +21,7 @@ from cli.setup.test_config import CONF
 from corolistener.cli.checks import vms
 from corolistener.cli.checks.findings import Found
 from corolistener.client import connect, connect_admin
+from corolistener.daemon.node.start_guard import Guarded
 from corolistener.diagnosis.problems import diagnosed
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
@@ -543,6 +544,10 @@ def test_hooks_ask_whether_a_start_here_is_lawful(scene: Scene, root: Path) -> N
             "may": False,
             "why": "db belongs on n3; `corolistener vm migrate --to NODE db` moves it",
         }
+        assert not daemon.request("may-start", {"vm": "renamed", "uuid": "uuid-of-db"})["may"]
+        scene.operators.guarded = Guarded(root, bytes, scene.node.log)
+        scene.operators.guarded._users = {"/db.img": ("db",)}
+        assert not daemon.request("may-start", {"vm": "rescue", "disks": ["/db.img"]})["may"]
         for verb in ("vm-stop", "fence", "maintenance"):
             with pytest.raises(RequestRefused) as refused:
                 daemon.request(verb, {"vm": "web", "node": 3})

@@ -2,6 +2,7 @@
 
 from corolistener.core.machine import Core
 from corolistener.core.vms.instance import Operation
+from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.ids import Instant, NodeId, VmName
 from corolistener.sim.runs.script import Teller
 
@@ -68,6 +69,13 @@ def test_one_that_is_stopped_first_begins_nowhere_until_it_has_stopped() -> None
     teller.w.pass_time(200)
     assert "on its way" in refusal(teller, 1)
     assert "on its way" in refusal(teller, 2)
+
+
+def test_nothing_starts_before_the_watchdog_is_armed() -> None:
+    teller = Teller()
+    teller.play(["nodes 3", "vms", "boot", "settle", "vm create a on n1", "settle"])
+    core(teller, 1).state.watchdog.device = DeviceState.ARMING
+    assert refusal(teller, 1) == "the watchdog of this node is not armed yet"
 
 
 def test_frozen() -> None:

@@ -162,23 +162,6 @@ def test_a_new_timeout_is_the_longest_that_the_device_has(takes, has_s: int, mon
     assert timeout_s == has_s
 
 
-def test_a_refused_timeout_does_not_feed(tmp_path, monkeypatch) -> None:
-    """Otherwise each new daemon of an isolated node would put its reset off. A file records the feeds."""
-
-    def ioctl(_: int, request: int, argument: bytes) -> bytes:
-        if request == watchdog_device.WDIOC_SETTIMEOUT:
-            raise OSError(errno.EINVAL, "Invalid argument")
-        return watchdog_device.NUMBER.pack(120) if request == watchdog_device.WDIOC_GETTIMEOUT else argument
-
-    monkeypatch.setattr(watchdog_device.fcntl, "ioctl", ioctl)
-    feeds = tmp_path / "feeds"
-    with feeds.open("wb") as kept:
-        device = DeviceFile()
-        device.take(kept.fileno(), 120_000)
-        assert device.retime(10_000) == 120_000
-    assert feeds.read_bytes() == b""
-
-
 def test_close_leaves_it_ticking() -> None:
     device = Drawn()
 

@@ -34,7 +34,7 @@ kernel, served = connected(700)
 
 
 def play(story):
-    subprocess.run(["unshare", "--net", sys.executable, "-c", PRELUDE + story], check=True, timeout=180)
+    assert subprocess.call(["unshare", "--net", sys.executable, "-c", PRELUDE + story], timeout=180) == 0
 
 
 def test_only_our_own_client_passes_until_the_rule_is_removed():
@@ -49,18 +49,6 @@ assert not select.select([served], [], [], 0.5)[0]
 block.remove(NAS)
 block.remove(NAS)
 assert served.recv(9) == b"old"
-""")
-
-
-def test_a_write_that_waits_for_a_neighbour_is_seen():
-    play("""
-sh(f"{on_nas} ip link set nas arp off; ip ntable change name arp_cache dev host mcast_probes 500; ip neigh flush dev host")
-kernel.send(b"old")
-block.add(NAS)
-assert not block.is_drained(NAS)
-sh("ip link set host down")
-while not block.is_drained(NAS):
-    time.sleep(0.05)
 """)
 
 

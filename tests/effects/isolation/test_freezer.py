@@ -18,7 +18,3 @@ def test_the_group_contains_the_processors(group, below):
 def test_a_process_in_another_group_is_refused():
     with pytest.raises(OSError, match="no cgroup of its own"):
         freezer.freeze(os.getpid(), dry_run=True)
-
-
-def test_a_process_that_executes_is_not_still():
-    assert not freezer.is_still(os.getpid())

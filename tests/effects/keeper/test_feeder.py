@@ -67,3 +67,13 @@ def test_late_feeds_are_dropped_and_the_first_of_a_series_is_logged(run: str, de
         feeding.serve()
     assert os.read(device, 9) == b"\0"
     assert capfd.readouterr().err.splitlines() == [f"keeper: cannot feed the watchdog: {feeder.TOO_LATE}"] * 2
+
+
+def test_an_allowed_feed_restores_the_timer_of_a_bmc(run: str, device: int, monkeypatch) -> None:
+    monkeypatch.setattr(feeder.watchdog_ioctls, "can_rearm", lambda descriptor: True)
+    monkeypatch.setattr(feeder.watchdog_ioctls, "rearm", lambda descriptor: os.write(descriptor, b"R"))
+    feeding = feeder.Feeder(run)
+    for allowed in (lambda: False, lambda: True):
+        feeding.request(allowed)
+        feeding.serve()
+    assert os.read(device, 9).count(b"R") == 1

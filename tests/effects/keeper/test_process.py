@@ -11,16 +11,19 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from daemon.test_let_go import claimed, held, lock, started
 
 from corolistener.core.model.hold.records import Permit, Voters
+from corolistener.core.protocol.actions import StartService, TakeDatabase
 from corolistener.core.protocol.events import Event, KeeperActed, KeeperSeen
 from corolistener.effects.keeper import files, hold_files, link, process
 from corolistener.effects.service import processes
 from corolistener.effects.service.held import NAME, Call, Claim
+from corolistener.errors import EffectError
 from corolistener.ids import Instant
 
 HOUR_MS = 3_600_000
@@ -124,6 +127,7 @@ def test_the_deadline_holds_after_the_run_directory_is_gone(here, keeper) -> Non
         (here / name).unlink()
     watching.look()
     assert (watching.deadline, b'"kills"' in watching.held) == (deadline, True)
+    assert watching.serving()
 
 
 def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, events) -> None:
@@ -136,14 +140,16 @@ def test_after_a_downgrade_the_keeper_leaves_the_service_alone(here, keeper, eve
     assert processes.belonging(str(here))
 
 
-def exiting(code: int) -> Call:
+def exiting(code: int | None) -> Call:
+    if code is None:
+        return Call(("/nowhere",), {}, "")
     return Call(("/bin/sh", "-c", f"exit {code}"), {}, "")
 
 
 @pytest.mark.parametrize(
     ("kills", "status", "serving"),
-    [((0, 0), 0, False), ((2,), 3, False), ((2,), 0, True), ((0, 1), 3, True), ((), 3, True)],
-    ids=["killed", "older hook", "service survives", "database survives", "not killable"],
+    [((0, 0), 0, False), ((2,), 3, False), ((2,), 0, True), ((0, 1), 3, True), ((0, None), 3, True), ((), 3, True)],
+    ids=["killed", "older hook", "service survives", "database survives", "hook is gone", "not killable"],
 )
 def test_after_a_bad_update_the_deadline_is_kept_and_the_hooks_decide(here, kills, status: int, serving: bool) -> None:
     """The installation lacks `let-go`, and all that the hold needs."""
@@ -153,12 +159,15 @@ def test_after_a_bad_update_the_deadline_is_kept_and_the_hooks_decide(here, kill
     claimed(here, held(here, kills=tuple(map(exiting, kills)), status=exiting(status)))
     started(here)
     files.write(str(here), files.DEADLINE, files.now())
+    files.write(str(here), files.KILLED, 1)  # at an earlier deadline
     assert process.Watch(str(here)).serving()
     words = [str(top) if word == process.TOP else word for word in process.command(str(here))]
     with open(files.lock(str(here), files.SPAWNED), "rb") as locked:
         running = subprocess.Popen(words, stdin=locked, stderr=subprocess.PIPE)
     try:
         until(lambda: (files.read(str(here), files.REPORT) or 0) < 0)
+        first_failed_by = files.now()
+        until(lambda: (files.read(str(here), files.REPORT) or 0) < -first_failed_by)
     finally:
         running.kill()
     assert b"cannot hold the VMs" in running.communicate(timeout=120)[1]
@@ -174,6 +183,9 @@ def test_a_permit_that_cannot_be_written_is_reported_and_written_later(here, kee
     (here / hold_files.FOLDER).unlink()
     watch(keeper, lambda: "permit" not in keeper.problem)
     assert hold_files.read_permit(str(here)) == permit
+    too_many = Voters(without=(frozenset(range(hold_files.SLOT_BYTES)),))
+    keeper.set_permit(replace(permit, voters=too_many))
+    assert hold_files.read_permit(str(here)) is None, "the former voters must not stay in force"
 
 
 def test_a_service_that_cannot_be_killed_is_stopped(here, keeper, events) -> None:
@@ -199,6 +211,9 @@ def test_a_deadline_that_cannot_be_written_is_reported_and_written_later(here, k
     (here / files.DEADLINE).mkdir()
     keeper.set(deadline := Instant(files.now() + HOUR_MS))
     assert events[-1] == KeeperSeen(f"keeper: cannot write {here}/deadline: Is a directory")
+    for kind in (StartService, TakeDatabase):
+        with pytest.raises(EffectError, match="cannot write"):
+            asyncio.run(keeper.guarding(lambda _: asyncio.sleep(0))(object.__new__(kind)))
     (here / files.DEADLINE).rmdir()
     watch(keeper, lambda: not keeper.problem)
     assert files.read(str(here), files.DEADLINE) == deadline

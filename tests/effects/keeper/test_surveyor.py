@@ -29,6 +29,9 @@ def test_a_late_comparison_is_unknown(tmp_path: Path, monkeypatch: pytest.Monkey
     hanging = surveyor.Surveyor(str(tmp_path))
     hanging.request(NO_DRIFT, ())
     assert hanging.found() == UNKNOWN_DRIFT
+    tags = frozenset({7})
+    hanging.request(Drift(tags, tags), ())
+    assert hanging.found() == Drift(tags, tags, unknown=True), "only the last drift knows the disks of an ended instance"
 
 
 def test_the_largest_drifts_fit_into_a_report_as_unknown(tmp_path: Path) -> None:

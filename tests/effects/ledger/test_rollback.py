@@ -18,10 +18,10 @@ def at(index: int) -> Version:
     return Version(8, 0, index, "run")
 
 
-def write(state: Path, index: int, whole: bool = True) -> None:
+def write(state: Path, index: int, whole: bool = True, heard=()) -> None:
     file = LedgerFile(state)
     file.recall()
-    file.write(Record(Ticket(1), at(index), Rows(known=(Known(NodeId(1), f"boot-{index}", 5130, 2000),)), whole, HEARD))
+    file.write(Record(Ticket(1), at(index), Rows(known=(Known(NodeId(1), f"boot-{index}", 5130, 2000),)), whole, heard))
     file.close()
 
 
@@ -42,7 +42,7 @@ def state(tmp_path: Path) -> Path:
 
 def test_a_file_in_its_place_is_a_witness(state: Path) -> None:
     assert doubt(state) == ""
-    write(state, 2, whole=False)
+    write(state, 2, whole=False, heard=HEARD)
     assert doubt(state) == ""
     file = LedgerFile(state)
     assert file.recall().heard == HEARD

@@ -57,6 +57,18 @@ def test_a_torn_file_is_not_copied_and_is_replaced_before_a_start(files, state, 
     assert state.read_bytes() == blob(b"key")
 
 
+def test_the_copy_is_never_newer_than_the_disk(files, state, monkeypatch):
+    on_disk = {}
+
+    def sync_before_the_guests_next_write(path):
+        if path == state:
+            on_disk[state.name] = state.read_bytes()
+            state.write_bytes(blob(b"new"))
+
+    monkeypatch.setattr(local_files.files, "sync", sync_before_the_guests_next_write)
+    assert archive.unpacked(files.store.read(VM.uuid, save(files))) == {"tpm": on_disk}
+
+
 def test_newer_state_stays_on_the_node_that_made_the_copy(files, state):
     older = save(files)
     state.write_bytes(blob(b"new"))

@@ -94,6 +94,23 @@ def test_an_error_is_an_answer(shared, tmp_path):
     play(story, shared, tmp_path)
 
 
+@pytest.mark.parametrize("end", ["os.kill(os.getpid(), 9)", "os._exit(1)"], ids=["killed", "failed"])
+def test_the_death_of_the_worker_is_no_answer(shared, tmp_path, monkeypatch, end):
+    worker = tmp_path / "worker.py"
+    worker.write_text(f"import os; open(__file__, 'w').write('import os; os.unlink(__file__)'); {end}")
+    monkeypatch.setattr(late_writes.storage_probe, "__file__", str(worker))
+    monkeypatch.setattr(late_writes, "AGAIN_S", 0)
+
+    async def story(start, told):
+        writes = start()
+        writes.observe(RUNS)
+        writes.observe(SHUT_DOWN)
+        await eventually(lambda: SHUT_DOWN in told, lambda: told)
+
+    play(story, shared, tmp_path)
+    assert not worker.exists(), "a second worker has run"
+
+
 def test_after_a_boot_no_instance_lingers(shared, tmp_path):
     async def story(start, told):
         shared.set(disk.Manner.HANGS, Node())

@@ -62,6 +62,8 @@ def test_only_probes_follow_an_overdue_beat_until_the_last_is_back(hold, is_lost
 
 def test_a_beat_of_another_ring_confirms_nothing(hold):
     beat(hold, 6000, ring=4)
+    hold.new_ring(RING + 4, 6000)
+    hold.heard(2, Beat(RING + 4, 0, True, THREE), 6000)
     assert hold.report.until == 9000
 
 
@@ -103,6 +105,13 @@ def test_the_bar_outlasts_keepers_and_leases_until_all_nodes_are_heard(hold):
     for at in (91_500, 92_000, 92_500):
         beat(hold, at)
     assert hold.feeds(92_500)
+
+
+def test_a_barred_keeper_confirms_no_other_node(hold):
+    hold.look(Surroundings(PERMIT, mixed=True))
+    beat(hold, 4500)
+    beat(hold, 5000)
+    assert confirming({1: hold.beat(5500).voters, 2: THREE}) == set()
 
 
 def test_a_service_that_overruns_ends_the_feeds_at_once(hold):
