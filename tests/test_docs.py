@@ -15,7 +15,7 @@ from corolistener.cli.common.parser import Parser
 from corolistener.settings.schema import problems
 
 PAGES = manual.pages()
-BY_NAME = {page.name: page for page in (*PAGES, TOP / "tests/scenarios/sabotages.md")}
+BY_NAME = {page.name: page for page in PAGES}
 ROOTS = (TOP, TOP / "corolistener")
 FOLDERS = sorted({path.parent.name for path in TOP.glob("corolistener/*/__init__.py")} - {"corosync"})
 PATH = re.compile(rf"""(?<![\w/.$"}}-])(?:{"|".join(FOLDERS)}|conf|docs|scripts|tests|vmmgr_hooks)/[\w./-]*\w""")

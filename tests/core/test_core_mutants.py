@@ -1,4 +1,4 @@
-"""Tests for mutants of the core (`scripts/mutate`) that no other unit test or story detects."""
+"""Tests for mutants of the core that no other unit test or story detects."""
 
 from dataclasses import replace
 

@@ -3,14 +3,10 @@
 import pytest
 from gate import few
 
-from corolistener.core.fencing import holds
 from corolistener.core.hold import permit
-from corolistener.core.model.hold import rule
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.errors import InvariantViolation
-from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.runs.script import Teller
-from corolistener.sim.world.holds import HoldingKeeper
 
 from .test_sequences import PAIR, THREE
 
@@ -199,6 +195,14 @@ def test_a_keeper_is_restarted_while_no_daemon_runs():
     site.assert_unharmed()
 
 
+@pytest.mark.parametrize("node", ["n3", "n1"])
+def test_a_keeper_is_restarted_while_a_master_watches_the_hold(node):
+    site = Site()
+    site.play("daemon-kill n3", "advance 10s")
+    site.play(f"fault keeper-missing {node}", "advance 3s", f"fault-ends keeper-missing {node}", "advance 25s")
+    site.assert_unharmed()
+
+
 def test_keepers_that_hang_harm_no_working_daemon():
     site = Site(PAIR, README)
     site.play("hang n1 hold", "hang n2 hold", "advance 30s")
@@ -299,37 +303,17 @@ def test_bare_two_node_has_no_hold():
     assert site.failover_ms(2) < 15_000
 
 
-def a_vote_is_handed_back():
+def test_a_vote_is_handed_back():
     """n3 alone is in sync, and is cut off. corosync is still quorate on n1 and n2."""
     site = Site()
     site.play("daemon-kill n1", "advance 10s", "daemon-stop n2", "advance 20s", "cut n3")
     site.failover_ms(1)
 
 
-def an_older_daemon_becomes_master():
+def test_an_older_daemon_becomes_master():
     site = Site()
     site.play("daemon-kill n3", "advance 10s", "install 6 n1")
     site.failover_ms(3)
-
-
-def a_node_is_held():
-    Site().play("daemon-kill n3", "advance 30s")
-
-
-@pytest.mark.parametrize(
-    ("story", "owner", "name", "wrong"),
-    [
-        (a_vote_is_handed_back, rule, "confirming", lambda keepers: set(keepers) if len(keepers) > 1 else set()),
-        (an_older_daemon_becomes_master, HoldingKeeper, "_mixed", lambda self: False),
-        (a_node_is_held, holds, "_may_hold", lambda s, node: False),
-    ],
-    ids=["hold while corosync is quorate", "hold beside an older master", "do not wait"],
-)
-def test_only_the_wrong_design_runs_a_vm_twice(monkeypatch, story, owner, name, wrong):
-    story()
-    monkeypatch.setattr(owner, name, wrong)
-    with pytest.raises(Violated, match="runs"):
-        story()
 
 
 @pytest.mark.parametrize(("nodes", "options", "timeout_ms"), [(PAIR, README, 0), (PAIR, README, 300_000)])

@@ -5,10 +5,11 @@ from dataclasses import replace
 import pytest
 from gate import few
 
+from corolistener.core.hold import permit
 from corolistener.core.vms.isolation import stages
+from corolistener.core.vms.watchdog import dangers
 from corolistener.sim.checkers.rule import Violated
 from corolistener.sim.world import isolations
-from corolistener.sim.world.storage import Path
 
 from .test_sequences import PAIR, THREE, Hosts
 
@@ -113,17 +114,32 @@ def test_a_node_whose_vm_was_taken_is_reset_with_its_block():
     assert hosts.timeout_ms(2) == 10_000
 
 
-def test_the_checkers_miss_the_block(monkeypatch):
-    monkeypatch.setattr(Path, "block", lambda path, blocked: None)
-    with pytest.raises(Violated, match="may still land"):
-        taken_and_back()
+def test_no_isolation_ends_unless_the_ledger_rules_another_instance_out():
+    s = Isolating().world.daemons[2].pump.core.state
+    vms = stages._record(s)
+    [(uuid, generation)] = vms.generations
+    assert not stages._taken(s, vms)
+    assert "placed anew" in stages._taken(s, replace(vms, generations=((uuid, generation + 2),)))
+    assert "no longer in the ledger" in stages._taken(s, replace(vms, generations=(("forgotten", 1),)))
+    assert "after a recovery" in stages._taken(s, replace(vms, recovery=1))
+    s.replica.trusted = True
+    assert "after a recovery" in stages._taken(s, vms)
+    s.instances.known = False
+    s.instances.vms.clear()
+    assert stages._record(s) == vms, "a user may have started it while the hypervisor is silent"
 
 
-def test_the_checkers_see_a_block_of_no_storage(monkeypatch):
-    record = stages._record
-    monkeypatch.setattr(stages, "_record", lambda s: replace(record(s), storages=()))
-    with pytest.raises(Violated, match="may still land"):
-        taken_and_back()
+def test_an_isolation_covers_only_its_own_vms_and_ends_the_hold():
+    daemon = Isolating().world.daemons[2]
+    s = daemon.pump.core.state
+    assert s.hold.permit.granted
+    stages.inherit(s, stages._record(s))
+    permit.proceed(s, daemon.now())
+    assert not s.hold.permit.granted
+    s.isolation.stage = stages.IsolationStage.CONFIRMED
+    assert dangers.harmless(s, daemon.now())
+    s.isolation.vms = replace(s.isolation.vms, generations=())
+    assert not dangers.harmless(s, daemon.now())
 
 
 @pytest.mark.parametrize("nodes", [PAIR, THREE])

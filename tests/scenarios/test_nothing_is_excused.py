@@ -2,13 +2,12 @@
 
 import re
 from collections.abc import Callable
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from corolistener.core.broken import Broken
-from corolistener.core.mastership import mastership, possible_holders
+from corolistener.core.mastership import possible_holders
 from corolistener.core.mastership.duties import Duty
 from corolistener.core.recovery import relocation
 from corolistener.core.vms import operations
@@ -16,8 +15,6 @@ from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.runs import script
 from corolistener.sim.runs.seeds import draw, play
-
-from . import sabotages
 
 Tell = Callable[[str], object]
 
@@ -79,14 +76,3 @@ def test_random_runs_demand_a_takeover(
     monkeypatch.setattr(where, name, instead)
     plans = (draw(seed, (3, 3), 1000, 4) for seed in range(30))
     assert any(re.search(finding, play(plan).violation or "") for plan in plans if plan.outage)
-
-
-def test_a_changed_story_is_no_detection(tmp_path: Path) -> None:
-    story = tmp_path / "story.txt"
-    story.write_text("# The output is wrong, and no rule is violated.\n\nnodes 3\nboot\nsettle\n----\n(nothing)\n")
-    assert sabotages.told_by_story("no proof is needed", story) is None
-
-
-def test_a_core_that_fails_is_no_detection(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sabotages.SABOTAGES, "fails", [(mastership, "act", lambda s, now: 1 / 0)])
-    assert sabotages.told("fails", "story takeover/master-dies") is None
