@@ -23,8 +23,8 @@ CERTAIN_BEATS = 2
 """The bar changes after this many beats in a row. A newer daemon looks older for a moment while it exits."""
 UNATTENDED_BEATS = 3
 """The VMs are unattended once the daemon has not renewed its lease for this number of beats."""
-OVERDUE_BEATS = 2
-"""A probe follows a beat that is not back after this number of beats. corosync drops a message if its queue is full."""
+TRIPS = 3
+"""A hold lasts only if this many beats come back within a lease. A slower beat may be lost, so a probe follows it."""
 CATCH_UP_MS = 30_000
 """After this time with a lease, the daemon's own reports say what it cannot record, and the drift is dropped."""
 
@@ -72,10 +72,6 @@ class Listening:
     def waits(self) -> bool:
         """True while a beat or a probe of this keeper may still arrive."""
         return self.in_flight is not None or self.probe is not None
-
-    def probe_after(self, now: Instant, wait_ms: int) -> None:
-        self.probe_ms = wait_ms
-        self.probe_at = Instant(now + wait_ms)
 
 
 class Hold:
@@ -157,7 +153,8 @@ class Hold:
         if self._beats.waits:
             return self._probe(permit, now)
         self._beats.next_at = Instant(now + permit.beat_ms)
-        self._beats.probe_after(now, OVERDUE_BEATS * permit.beat_ms)
+        self._beats.probe_at = Instant(now + permit.lease_ms // TRIPS)
+        self._beats.probe_ms = 2 * permit.beat_ms
         voters = Voters() if self._barred else permit.voters
         self._beats.in_flight = Beat(self._beats.ring, now, self._may_renew(now), voters, self._drift)
         return self._beats.in_flight
@@ -196,7 +193,8 @@ class Hold:
         (`marks`), and take that for the proof that this node's service had ended by then.
         """
         beats = self._beats
-        beats.probe_after(now, min(2 * beats.probe_ms, permit.lease_ms))
+        beats.probe_ms = min(2 * beats.probe_ms, permit.lease_ms)
+        beats.probe_at = Instant(now + beats.probe_ms)
         beats.probe = Beat(beats.ring, now, False, Voters(), self._drift)
         return beats.probe
 

@@ -47,17 +47,18 @@ def test_a_lapsed_hold_resumes_only_by_a_lease(hold):
 @pytest.mark.parametrize(("is_lost", "until"), [(True, 9000), (False, 9500)])
 def test_only_probes_follow_an_overdue_beat_until_the_last_is_back(hold, is_lost, until):
     overdue = hold.beat(4500)
-    probes = [hold.beat(at) for at in (5500, 7500)]
-    assert probes == [Beat(RING, at, False, Voters(), overdue.drift) for at in (5500, 7500)]
+    assert hold.beat(6100) is None, "a probe would end a hold that a slow ring can keep"
+    probes = [hold.beat(at) for at in (6200, 8200)]
+    assert probes == [Beat(RING, at, False, Voters(), overdue.drift) for at in (6200, 8200)]
     if not is_lost:
-        hold.heard(1, overdue, 7600)
-        hold.heard(1, probes[0], 7600)
-    assert hold.beat(7600) is None
-    hold.heard(1, probes[1], 7700)
-    hold.heard(2, Beat(RING, 0, True, THREE), 7700)
+        hold.heard(1, overdue, 8600)
+        hold.heard(1, probes[0], 8600)
+    assert hold.beat(8600) is None
+    hold.heard(1, probes[1], 8700)
+    hold.heard(2, Beat(RING, 0, True, THREE), 8700)
     assert hold.report.until == until
-    beat(hold, 7700)
-    assert hold.report.until == 12_700
+    beat(hold, 8700)
+    assert hold.report.until == 13_700
 
 
 def test_a_beat_of_another_ring_confirms_nothing(hold):
