@@ -37,6 +37,9 @@ class Standing:
         self.asks_quarantine = outdated
         self.volunteered = outdated
 
+    def note_admission(self) -> None:
+        self.volunteered = False
+
     def step_aside(self, aside: bool) -> None:
         """Record whether this node stays out of the view."""
         self.aside = aside

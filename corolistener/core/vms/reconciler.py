@@ -132,6 +132,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         instances.unadmitted = True
     elif ready:
         instances.unadmitted, s.instances.taken_in = False, True
+        s.standing.note_admission()
     ready = ready and not device.holds_back(s)
     here = (
         s.group.epoch,
@@ -162,12 +163,12 @@ def reconcile(s: VmsScope, now: Instant) -> None:
 def _renew_quarantine(s: VmsScope, upto: int) -> None:
     """Ask for a quarantine if a new process finds an outdated instance, before it resumes any VM (safety rule 22).
 
-    Otherwise no master would evict this node, and the instance could block its VM forever. A process asks only once, so a
-    quarantine that ends for lack of a master stays ended.
+    Otherwise no master would evict this node, and the instance could block its VM forever. A process asks only once, because a
+    quarantine may end for lack of a master. The master does not ask: its restart must not move the service.
     """
     reportable = s.instances.known and not device.hides_instances(s)
     if not s.standing.compared and reportable and admission.admitted(s, upto):
-        s.standing.note_comparison(_seems_quarantined(s))
+        s.standing.note_comparison(s.elected.master != s.me and _seems_quarantined(s))
     if s.standing.asks_quarantine:
         s.instances.unadmitted = True
         s.out.hello = True  # again in each pass, because a view may form from an earlier Hello
