@@ -208,7 +208,7 @@ def _try(lines: Lines, kind: Kind, uuid: str, unreached: list[str], is_used: Cal
         if not _is_due(thing):
             return Attempt()
         if kind.name == "pool" and not is_used(thing.XMLDesc()):
-            return Attempt(why="the cluster does not use it")
+            return Attempt(thing.name(), "the cluster does not use it; `virsh pool-start` starts it")
         if storage := _awaited_storage(thing.XMLDesc(), unreached):
             return Attempt(thing.name(), f"this node does not reach {storage}")
         try:

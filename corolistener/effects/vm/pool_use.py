@@ -9,8 +9,8 @@ from corolistener.effects.vm.storages import POOL, Disk, storage_of
 from corolistener.errors import EffectError
 from corolistener.ids import VmName
 
-ATTACHING = ("iscsi", "scsi")
-"""The types of pools that only attach LUNs. Any block device may depend on them, through multipath or LVM."""
+ATTACHING = ("netfs", "iscsi", "scsi")
+"""The types of pools that only attach storage. A VM may need it without naming it: for a backing image, or below LVM."""
 
 
 class PoolUse:
@@ -22,12 +22,14 @@ class PoolUse:
         self._places: dict[str, set[str]] = {}
 
     def is_used(self, xml: str, vms: Iterable[Vm]) -> bool:
-        """Return whether the settings or one of these VMs name this pool, or a path in it. Blocks."""
+        """Return whether the settings or one of these VMs may depend on this pool. Blocks."""
         pool = ElementTree.fromstring(xml)
+        if pool.get("type") in ATTACHING:
+            return True
         places = self._of_vms(vms).union(self._declared)
         if POOL + pool.findtext("name", "") in places:
             return True
-        target = "/dev" if pool.get("type") in ATTACHING else pool.findtext("target/path", "")
+        target = pool.findtext("target/path", "")
         if not target:
             return False
         kind = "block" if target.startswith("/dev") else "file"

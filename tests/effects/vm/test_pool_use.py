@@ -6,7 +6,13 @@ from corolistener.core.model.vm import Vm
 from corolistener.effects.vm.pool_use import PoolUse
 
 DEFINITION = b"<domain><source file='/srv/iso/a.iso'/><source dev='/dev/mapper/vg0-web'/></domain>"
-USED = [("netfs", "/srv/vms"), ("netfs", "/srv/iso"), ("logical", "/dev/vg0"), ("iscsi", "/dev/disk/by-path")]
+USED = [
+    ("fs", "/srv/vms"),
+    ("dir", "/srv/iso"),
+    ("netfs", "/srv/templates"),
+    ("logical", "/dev/vg0"),
+    ("iscsi", "/dev/disk/by-path"),
+]
 
 
 @pytest.mark.parametrize(("kind", "path"), [*USED, ("fs", "/srv/vms/lun"), ("logical", "/dev/vg1")])

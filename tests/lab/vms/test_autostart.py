@@ -73,7 +73,7 @@ def test_what_has_failed_at_boot_is_started_once(machine_can):
         node.ip("address add 198.51.100.2/24 dev vmbr0")
         node.ip("address add 203.0.113.2/24 dev vmbr0")
         node.start_all(pull=False)
-        wait_for(lambda: len(noted(node, "autostart-waits")) == 3, "a pool and two networks wait")
+        wait_for(lambda: len(noted(node, "autostart-waits")) == 4, "two pools and two networks wait")
         restart_daemon(node)
         virsh("net-autostart disabled --disable")
         shell(node)(SERVER_UP)
