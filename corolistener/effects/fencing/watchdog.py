@@ -132,6 +132,8 @@ class Watchdog:
         self._feeding: Future[Facts] | None = None
         self._taken: Taken | None = None
         self._resting: Taken | None = None
+        self._untold: Facts = ()
+        """What `Altered` has said, until the core gets it. A slow feed is cancelled, and its result is dropped."""
         self.found: Facts = ()
         self.rounds = 1
 
@@ -176,14 +178,19 @@ class Watchdog:
                 return Outcome(Result.DONE, facts=(("stopped", "yes"),))
 
     async def _feed(self, timeout_ms: int) -> Facts:
+        if self._feeding is not None and not self._feeding.done():
+            raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
+        if untold := self._untold:
+            self._untold = ()
+            return untold
         if self._resting is not None:
             return ()
         if self._taken is None:
             raise EffectError("FeedWatchdog", "no watchdog is armed")
-        if self._feeding is not None and not self._feeding.done():
-            raise EffectError("FeedWatchdog", "the device has not answered the previous feed")
         self._feeding = self._thread.submit(self._fed, timeout_ms)
-        return await asyncio.wrap_future(self._feeding)
+        facts = await asyncio.wrap_future(self._feeding)
+        self._untold = ()
+        return facts
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._thread, work)
@@ -195,7 +202,8 @@ class Watchdog:
             try:
                 self._device.feed()
             except Altered as altered:
-                return self._accept(altered)
+                self._untold = self._accept(altered)
+                return self._untold
             return ()
         self._taken = replace(self._taken, timeout_ms=self._device.retime(asked_ms))
         return ("timeout_ms", str(self._taken.timeout_ms)), ("asked_ms", str(asked_ms))

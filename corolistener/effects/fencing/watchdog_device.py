@@ -128,7 +128,7 @@ class DeviceFile:
                 self._correct_bmc()
             elif self._ipmi and self._feeds % BMC_FEEDS == 0:
                 # Only the next feed corrects it. A correction feeds, and the answer may take longer than `margin_ms`.
-                self._bmc_differs = bmc.ask() != bmc.Timer(True, self._announced_ms)
+                self._bmc_differs = self._may_be_changed()
         except OSError as error:
             raise self._refusal("feed", error) from error
 
@@ -259,6 +259,13 @@ class DeviceFile:
         """Return the timeout for the other nodes, in the whole seconds that a correction can set."""
         self._announced_ms = -(-self._reset_ms() // 1000) * 1000
         return self._announced_ms
+
+    def _may_be_changed(self) -> bool:
+        """A BMC that is too slow to answer is asked again later: the calls of a correction would feed it late."""
+        timer = bmc.ask()
+        if timer is None:
+            return not bmc.can_be_asked()
+        return timer != bmc.Timer(True, self._announced_ms)
 
     def _correct_bmc(self) -> None:
         """Arm the BMC with the announced timeout. With a shorter one, the reset would come before an isolation begins."""

@@ -5,6 +5,7 @@ import os
 
 import pytest
 
+from corolistener.core.protocol.actions import SwitchWatchdog
 from corolistener.effects.fencing import watchdog_bmc, watchdog_loan
 from corolistener.effects.fencing import watchdog_ioctls as calls
 from corolistener.effects.fencing.watchdog import Mode, Watchdog
@@ -64,6 +65,23 @@ def test_the_daemon_restores_the_timer_or_tells_the_true_one(ipmi, change, told)
     asyncio.run(story())
     assert seen == told
     assert told or ipmi.timer == ARMED
+
+
+def test_the_verdict_of_a_cancelled_feed_comes_with_the_next(ipmi):
+    async def story():
+        loop = asyncio.get_running_loop()
+        dog = Watchdog(Mode.REQUIRED, DeviceFile(os.devnull), 10_000, forget=lambda: loop.call_soon_threadsafe(feed.cancel))
+        await dog.open()
+        ipmi.timer = OFF
+        ipmi.obeys = False
+        for _ in range(30):
+            feed = asyncio.create_task(dog.perform(FEED))
+            await asyncio.wait([feed])
+        assert feed.cancelled()
+        await dog.perform(SwitchWatchdog(0, on=True))  # it waits for the thread
+        assert ("timeout_ms", "0") in (await dog.perform(FEED)).facts
+
+    asyncio.run(story())
 
 
 def test_the_keeper_restores_the_timer_while_it_may_feed(ipmi, tmp_path, monkeypatch):
