@@ -108,21 +108,21 @@ async def _everything(held: Held, orderly: bool = True) -> bool:
 async def _service(held: Held, orderly: bool) -> bool:
     service = Service(Programs(held.hook, held.unit), held.corosync_conf, held.run, held.database, held.facts)
     try:
-        if orderly and await _stopped(service, held.orderly_ms):
+        if orderly and await _stopped(service, held):
             return True
-        return _ended("service", await service.perform(KillService(NO_TICKET, Reason.LEAVING)))
+        return _ended("service", await service.perform(KillService(NO_TICKET, Reason.LEAVING)), held.serves)
     finally:
         await service.close()
 
 
-async def _stopped(service: Service, within_ms: int) -> bool:
+async def _stopped(service: Service, held: Held) -> bool:
     try:
-        async with asyncio.timeout(within_ms / 1000):
+        async with asyncio.timeout(held.orderly_ms / 1000):
             outcome = await service.perform(StopService(NO_TICKET, Reason.LEAVING))
     except (TimeoutError, EffectError) as error:
         outcome = Outcome(Result.FAILED, str(error) or "did not finish in time")
     if outcome.result is Result.DONE:
-        return _ended("service", outcome)
+        return _ended("service", outcome, held.serves)
     _say(f"the service is killed: {outcome.why}", logging.WARNING)
     return False
 
@@ -130,7 +130,11 @@ async def _stopped(service: Service, within_ms: int) -> bool:
 async def _locks(held: Held) -> bool:
     locks = LockFiles(held.locks, held.node, held.boot)
     try:
-        return all([_ended(lock.value, await locks.perform(ReleaseLock(NO_TICKET, lock, Reason.LEAVING))) for lock in Lock])
+        released = True
+        for lock in Lock:
+            outcome = await locks.perform(ReleaseLock(NO_TICKET, lock, Reason.LEAVING))
+            released &= _ended(lock.value, outcome, held.serves)
+        return released
     finally:
         await locks.close()
 
@@ -147,12 +151,12 @@ async def _address(held: Held) -> bool:
         await addresses.close()
 
 
-def _ended(what: str, outcome: Outcome) -> bool:
+def _ended(what: str, outcome: Outcome, in_use: bool = True) -> bool:
     done = outcome.result is Result.DONE
-    if done:
-        _say(f"{what}: let go")
-    else:
+    if not done:
         _say(f"{what}: not released: {outcome.why}", logging.ERROR)
+    elif in_use:
+        _say(f"{what}: let go")
     return done
 
 

@@ -87,10 +87,12 @@ def test_everything_goes_without_any_settings(here: Path, stop: str) -> None:
     assert pid not in processes.belonging(str(here))
 
 
-def test_a_stop_in_order_is_believed(here: Path) -> None:
-    claimed(here, held(here, f"kill -9 $(cat {here}/pid)"))
+@pytest.mark.parametrize("serves", [True, False])
+def test_a_stop_in_order_is_believed(here: Path, capsys: pytest.CaptureFixture[str], serves: bool) -> None:
+    claimed(here, held(here, f"kill -9 $(cat {here}/pid)", serves=serves))
     pid = started(here)
     assert let_go.let_go(str(here))
+    assert ("service: let go" in capsys.readouterr().err) == serves
     end = time.monotonic() + 60
     while pid in processes.belonging(str(here)):  # a killed process needs a moment to exit on a busy machine
         assert time.monotonic() < end
