@@ -229,14 +229,15 @@ class Link:
 
 def _remedy(run: str) -> str:
     """Return the advice for a host without a daemon. cli/run leaves the last daemon's error, which only root can read."""
-    journal = "see `journalctl -u corolistener`"
+    start = "start it with `systemctl start corolistener`"
+    repair = f"see `journalctl -u corolistener`; after the repair, {start}"
     try:
         with open(f"{run}/failure", encoding="utf-8", errors="replace") as file:
-            return f"it has failed: {file.read(500)}; {journal}"
+            return f"its last start failed: {file.read(500)}; {repair}"
     except PermissionError:
-        return f"it has failed; {journal}"
+        return f"its last start failed; {repair}"
     except OSError:
-        return "start it with `systemctl start corolistener`"
+        return start
 
 
 def _explain(path: str, error: OSError) -> str:

@@ -83,7 +83,9 @@ class Questions:
 
     @property
     def retimes(self) -> bool:
-        """Whether the watchdog is about to get another timeout."""
+        """Whether the watchdog is about to get another timeout. An idle node arms it for that, and then stops it again."""
+        if self.state.watchdog.switching is not None:
+            return True
         return self.state.lease.ends is not None and retiming.retimes(self.state)
 
     @property

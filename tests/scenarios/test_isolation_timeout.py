@@ -61,10 +61,26 @@ def test_the_timeout_stays_short_until_the_service_has_stopped():
     assert hosts.off() == {master}
 
 
-def update_badly(hosts, node):
-    """The daemon prepares its restart, and no other follows."""
+def prepare_restart(hosts, node):
     vms = hosts.world.daemons[node].config.vms
     hosts.world.configure(node, vms=replace(vms, isolation=replace(vms.isolation, restarting=True)))
+
+
+def test_an_empty_host_has_stopped_its_watchdog_again_before_its_daemon_restarts():
+    hosts = Isolating(THREE)
+    hosts.play("order n1 move v3 n2", "advance 20s")
+    pump = hosts.world.daemons[3].pump
+    seen = []
+    with pump.journal.followed(lambda step: seen.append((pump.core.retimes, pump.core.armed_ms))):
+        prepare_restart(hosts, 3)
+        hosts.play("advance 5s")
+    assert (True, 10_000) in seen
+    assert {armed_ms for waits, armed_ms in seen if not waits} == {0}
+
+
+def update_badly(hosts, node):
+    """The daemon prepares its restart, and no other follows."""
+    prepare_restart(hosts, node)
     hosts.play("advance 10s", f"daemon-kill n{node}")
 
 

@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 
 from corolistener.cli.common import run_directory
-from corolistener.effects.fencing import holder_program, watchdog_sysfs
 from corolistener.effects.keeper import files, hold_files, resets
 from corolistener.text import hold_text
 
@@ -49,16 +48,8 @@ def _watchdog(run: str, feeding: hold_files.Feeding) -> str:
         return "no watchdog is armed"
     left_ms = feeding.timeout_ms - resets.unfed_ms(run, feeding)
     if left_ms < -resets.LATE_MS:
-        if not _may_be_armed(run):
-            return "no watchdog is armed"
         return "the watchdog should have reset this host by now, and other nodes may run its VMs"
     return f"the watchdog resets this host in {_seconds(left_ms)} at the latest, unless a daemon feeds it"
-
-
-def _may_be_armed(run: str) -> bool:
-    """The record of the last feed outlives a stop of the device that no daemon has noted."""
-    states = {watchdog_sysfs.text(each) for each in watchdog_sysfs.WATCHDOGS.glob("watchdog*/state")}
-    return "active" in states or holder_program.listens(f"{run}/{holder_program.NAME}")
 
 
 def _seconds(ms: int) -> str:

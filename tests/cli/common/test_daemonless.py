@@ -1,6 +1,5 @@
 """`status` on a host whose daemon does not answer."""
 
-import socket
 import subprocess
 import sys
 
@@ -17,7 +16,6 @@ NOW = 100_000
 @pytest.fixture
 def run(root, monkeypatch):
     monkeypatch.setattr(files, "now", lambda: NOW)
-    monkeypatch.setattr(daemonless.watchdog_sysfs, "WATCHDOGS", root)
     (root / "key").touch()
     (root / "run").mkdir()
     return f"{root}/run"
@@ -48,9 +46,7 @@ def test_without_a_hold_the_reset_counts_from_the_last_feed(typed, run, timeout_
     hold(run, NOW)
     hold_files.write_feeding(run, hold_files.Feeding(1, timeout_ms, 1, run))
     files.write(run, hold_files.FED, NOW - unfed_ms)
-    with socket.create_server(f"{run}/watchdog-holder", family=socket.AF_UNIX):
-        last = typed("status").err.splitlines()[-1]
-    assert "should have reset" not in typed("status").err
+    last = typed("status").err.splitlines()[-1]
     assert "are not held" in last
     assert told in last
 
@@ -64,10 +60,12 @@ def test_a_broken_import_does_not_hide_the_hold(root, run, broken):
     assert (done.returncode, "the VMs on this host are held" in done.stderr) == (1, True)
 
 
-def test_the_error_of_a_failed_start_replaces_the_advice_to_start(typed, root, run):
+def test_the_error_of_a_failed_start_comes_with_the_advice_to_start(typed, root, run):
     code = "import sys; sys.modules['corolistener.daemon'] = None; import corolistener.__main__"
     subprocess.run([sys.executable, "-c", code, "run", "--config", f"{root}/corolistener.toml"], check=False)
-    assert "it has failed: ModuleNotFoundError: No module named 'corolistener.daemon" in typed("status").err
+    error = typed("status").err
+    assert "its last start failed: ModuleNotFoundError: No module named 'corolistener.daemon" in error
+    assert "`systemctl start corolistener`" in error
 
 
 def test_the_copied_directory_is_the_default():
