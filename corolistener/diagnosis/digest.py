@@ -29,8 +29,9 @@ def briefed(job: Job, lasting: Lasting, incidents: Findings, names: dict[int, st
 def _incidents(job: Job, incidents: Findings, names: dict[int, str]) -> Iterator[str]:
     end = "over" if job.topic == OVER else "ongoing"
     for name in job.subjects:
-        if failures := incidents.failures(name):
-            yield f"incident {name}: {incident_text.summed_up(failures, names)}; {end}"
+        incident = incidents.find(name)
+        if incident is not None and incident.failures:
+            yield f"incident {name}: {incident_text.summed_up(incident.described(), names, incident.quorum_kept)}; {end}"
 
 
 def subject_of(found: list[Problem], keys: Sequence[str]) -> str:

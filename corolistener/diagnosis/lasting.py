@@ -8,7 +8,7 @@ from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.diagnosis import hiding, self_checks, vms
 from corolistener.diagnosis.causes import folded, stands_out
 from corolistener.diagnosis.rule import NOTE
-from corolistener.history.alerts import EVERY, NEVER, STARTING, Due, Explained
+from corolistener.history.alerts import EVERY, NEVER, STARTING, UNSEEN, Due, Explained
 from corolistener.history.memory import Findings
 from corolistener.text import hold_text
 from corolistener.wire.notices import ANNOUNCES, PROBLEM, VMS_WAIT
@@ -76,6 +76,7 @@ class Watched:
 
     - `absent`: the nodes that were absent whenever it was shown.
     - `vms`: the VMs that last had it; None if they are unknown.
+    - `unseen_since`: the first of the looks that have not shown it.
     """
 
     since: int
@@ -83,6 +84,7 @@ class Watched:
     due: bool = False
     absent: frozenset[int] = frozenset()
     vms: frozenset[str] | None = None
+    unseen_since: int | None = None
 
 
 def look_ms(delay_ms: int) -> int:
@@ -96,6 +98,8 @@ class Lasting:
     def __init__(self, incidents: Findings, now: int, sent: Iterable[str] = ()) -> None:
         self._incidents = incidents
         self._watched = {Key.parsed(each): Watched(now, now, due=True) for each in sent}
+        self._reported = dict(self._watched)
+        """The problems that have been due, and are not known to be over."""
         self._began: dict[Key, int] = {}
         self._started = now
         self._all_seen = False
@@ -116,11 +120,26 @@ class Lasting:
             return
         current = self._current(status, now, delay_ms)
         _mature(list(current.values()), now, delay_ms)
-        hidden = {key: each for key, each in self._watched.items() if each.due and _is_hidden(key, each, status)}
+        hidden = {key: each for key, each in self._watched.items() if each.due and _is_hidden(key, status)}
         self._watched = hidden | current
         sendable = {key for key, each in current.items() if each.due and key.code not in ANNOUNCES.values()}
         self.due = {PROBLEM: {str(key): now if key in sendable else NEVER for key in self._watched}}
+        self._withhold_ends(status, now, delay_ms)
         self._explain(status, now, delay_ms)
+
+    def _withhold_ends(self, status: Diagnosed, now: int, delay_ms: int) -> None:
+        """Keep the reported problems in `due` that are only out of sight."""
+        self._reported |= {key: each for key, each in self._watched.items() if each.due}
+        shown = {Key.of(each) for each in status["problems"] if each["level"] != NOTE}
+        for key, each in list(self._reported.items()):
+            if key in self._watched:
+                each.unseen_since = None
+            elif key in shown or _is_hidden(key, status) or _may_last(key, each, status):
+                if each.unseen_since is None:
+                    each.unseen_since = now
+                self.due[PROBLEM][str(key)] = UNSEEN if now >= each.unseen_since + delay_ms else NEVER
+            else:
+                del self._reported[key]
 
     def _explain(self, status: Diagnosed, now: int, delay_ms: int) -> None:
         """Put off the mail about each consequence of a reported cause. One that outlasts its cause by the delay is mailed."""
@@ -207,17 +226,20 @@ def _planned(status: Diagnosed) -> set[str]:
     return OF_UPGRADE | OF_ABSENCE if maintenance or _absent(status) else OF_UPGRADE
 
 
-def _is_hidden(key: Key, watched: Watched, status: Diagnosed) -> bool:
-    """Return whether the diagnosis may lack this problem although it lasts."""
-    unchecked = {each["id"] for each in status["nodes"]}.difference(status["health"]["checked"])
-    if key.code in self_checks.KINDS:
-        return key.node in unchecked
+def _may_last(key: Key, watched: Watched, status: Diagnosed) -> bool:
+    """Return whether this problem may have left the diagnosis only because things got worse."""
     if hiding.is_replaced(key.code, key.node, status):
         return True
     if key.code in hiding.OF_VMS and hiding.may_be_down(watched.vms, status):
         return True
-    if key.code in hiding.OF_MEMBERS and _absent(status) - watched.absent:
-        return True
+    return key.code in hiding.OF_MEMBERS and bool(_absent(status) - watched.absent)
+
+
+def _is_hidden(key: Key, status: Diagnosed) -> bool:
+    """Return whether the diagnosis cannot show this problem now. Its return is then no news."""
+    unchecked = {each["id"] for each in status["nodes"]}.difference(status["health"]["checked"])
+    if key.code in self_checks.KINDS:
+        return key.node in unchecked
     if key.code in OF_ABSENCE and not key.node:
         return bool(status["panic"]) or sum(each["member"] for each in status["nodes"]) < min(2, len(status["nodes"]))
     return key.node in _absent(status)

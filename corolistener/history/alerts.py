@@ -15,6 +15,8 @@ EVERY = ""
 """Stands for all subjects of a topic in `Explained`."""
 NEVER = 2**62
 """The time of a subject that is current, and must not be sent yet."""
+UNSEEN = NEVER + 1
+"""The time of a problem that has been out of sight for the delay. Its end must not be sent yet, and its return is news."""
 STORED_MS = 2000
 """The time that the nodes get to store the end of an incident, because its text is read from their stores."""
 ENDED_MOST, ENDED_MS = 50, 24 * 3_600_000

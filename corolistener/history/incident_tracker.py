@@ -10,7 +10,7 @@ the same reports in the same order.
 """
 
 from collections.abc import Callable, Collection
-from dataclasses import astuple, dataclass, field
+from dataclasses import astuple, dataclass
 from typing import Protocol
 
 from corolistener.core.model.lifecycle import Mode
@@ -19,7 +19,7 @@ from corolistener.core.protocol.log_codes import LeaseLost, NodeLost
 from corolistener.core.questions import Questions
 from corolistener.core.status.situation import Failing, Failure, Situation
 from corolistener.history.incidents import NODES, POWER
-from corolistener.history.memory import Memory, Open
+from corolistener.history.memory import Loss, Memory, Open
 from corolistener.ids import Instant, NodeId
 
 LINKS = (Failing.UPLINK, Failing.RING_LINK, Failing.STORAGE)
@@ -27,30 +27,13 @@ LINKS = (Failing.UPLINK, Failing.RING_LINK, Failing.STORAGE)
 BRIEF_MS = 2000
 """A link that is down for a shorter time is no incident. The links of a node that dies or boots do not change all at once."""
 BOOTING_MS = 10_000
-"""A node that is in the ring without a daemon for a longer time is not taken to have just booted."""
+"""The time in which a node of the ring can show, by its daemon or its hold, that it has kept its power."""
 
 
 class Write(Protocol):
     """A callback that writes a history entry. It receives the entry's time `instant` (ms since boot) and the ring id."""
 
     def __call__(self, code: str, instant: int, ring: RingId, /, **fields: object) -> None: ...
-
-
-@dataclass(slots=True)
-class Loss:
-    """The loss of one or more nodes at the same time, or the expiry of this node's lease.
-
-    `heard` is the time of the last message from the node that went silent first. `power` is True if no daemon saw the loss.
-    """
-
-    id: str
-    at: int
-    heard: int
-    nodes: set[NodeId] = field(default_factory=set)
-    leased: bool = True
-    master: NodeId | None = None
-    vms: dict[str, tuple[NodeId, str]] = field(default_factory=dict)
-    power: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,9 +69,6 @@ class Tracker:
         self._serial = self._newest_ring = 0
         self._serving: NodeId | None = None
         self._news: list[Loss | Reported | Serving] = []
-        self._blackout: Loss | None = None
-        """The loss of power before this boot, until it is known which nodes it has hit."""
-        self._former_boots = dict(memory.boots)
         self._links: list[Reported] = []
         """The failed links that are not recorded yet, because they may come back within BRIEF_MS."""
         self._handled: set[Failure] = set()
@@ -147,21 +127,22 @@ class Tracker:
         elif down_at is not None:
             vms = {str(name): (node, "") for node in memory.members for name in self._core.vms_lost_with(node)}
             name = str(Epoch(*memory.epoch))
-            self._blackout = Loss(name, now, down_at, set(memory.members), False, memory.master, vms, power=True)
+            memory.blackout = Loss(name, now, down_at, set(memory.members), False, memory.master, vms, power=True)
+            memory.blackout.boots = memory.boots
 
     def _settle_blackout(self, new: Situation, now: int) -> None:
-        """Collect the loss of power, without the nodes that had lost only their daemons. It must precede a later failure."""
-        loss = self._blackout
+        """Collect the loss of power, without the nodes that are known to have stayed up. It must precede a later failure."""
+        loss = self.memory.blackout
         if loss is None:
             return
+        loss.nodes -= new.held - {self._core.me}
         is_last = all(isinstance(each, Serving) for each in self._news)
         if is_last and loss.nodes & new.unattended and now < loss.at + BOOTING_MS:
             return
-        loss.nodes -= new.unattended - {self._core.me}
-        loss.nodes -= {node for node in new.members if self._core.boot_of(node) == self._former_boots.get(node)}
+        loss.nodes -= {node for node in new.members if (node, self._core.boot_of(node)) in loss.boots}
         loss.vms = {name: (node, boot) for name, (node, boot) in loss.vms.items() if node in loss.nodes}
         self._news.insert(0, loss)
-        self._blackout = None
+        self.memory.blackout = None
 
     def _reported(self, old: Situation, new: Situation, now: int) -> None:
         """Collect the failures that are new. A daemon that joins cannot count earlier reports, so each epoch counts anew."""
@@ -194,7 +175,8 @@ class Tracker:
 
     def due(self, now: int) -> bool:
         """Return True if a failure has waited for long enough to be recorded."""
-        return self._is_link_due(now) or (self._blackout is not None and now >= self._blackout.at + BOOTING_MS)
+        blackout = self.memory.blackout
+        return self._is_link_due(now) or (blackout is not None and now >= blackout.at + BOOTING_MS)
 
     def _is_link_due(self, now: int) -> bool:
         return bool(self._links) and now >= self._links[0].at + BRIEF_MS
@@ -213,6 +195,7 @@ class Tracker:
         while self._is_link_due(self._now()):
             if (link := self._links.pop(0)).failure in harmful:
                 self.memory.network = self._write_failure(self.memory.network, link)
+                self.memory.network.nodes |= _nodes_of([link.failure])
 
     def _harmful(self) -> set[Failure]:
         """Return the failed links that make an incident of their own."""
@@ -222,6 +205,7 @@ class Tracker:
         leased, ring = loss.leased and self._core.situation(Instant(self._now())).leased, self._core.ring
         incident = self.memory.outage = _extended(self.memory.outage, loss.id, loss.heard)
         incident.vms |= loss.vms
+        incident.quorum_kept &= leased
         incident.add(POWER if loss.power else NODES, sorted(loss.nodes))
         facts = {"lost": ",".join(map(str, sorted(loss.nodes))), "former": loss.master or "", "silent_ms": loss.at - loss.heard}
         more = {"ms": loss.at - incident.began, "duties": ",".join(self._seen.duties), "power": loss.power}
@@ -251,7 +235,7 @@ class Tracker:
     def end(self, vms: Collection[object]) -> None:
         """End the incidents that are over. `vms` contains the names of all managed VMs."""
         seen, memory = self._seen, self.memory
-        if not seen.leased or self._news or self._blackout is not None:
+        if not seen.leased or self._news or memory.blackout is not None:
             return
         if (outage := memory.outage) is not None:
             for name in sorted(name for name in outage.vms if name not in vms):
@@ -259,9 +243,18 @@ class Tracker:
             if seen.serves is not False and not outage.vms:
                 self._over(outage, seen.serves is True)
                 memory.outage = None
-        if memory.network is not None and seen.complete and not self._harmful():
-            self._over(memory.network, True)
-            memory.network = None
+        if memory.network is not None and seen.complete:
+            self._end_links(memory.network)
+
+    def _end_links(self, incident: Open) -> None:
+        """A node that is away reports no failure, but its link or storage is not known to work."""
+        harmful = self._harmful()
+        absent = {node.id for node in self._core.files().nodes}.difference(self._seen.members)
+        incident.nodes = _nodes_of(harmful) | (incident.nodes & absent)
+        incident.unseen = not harmful
+        if not incident.nodes:
+            self._over(incident, True)
+            self.memory.network = None
 
     def _over(self, incident: Open, certain: bool) -> None:
         facts = {"epoch": self._seen.epoch, "master": self._seen.master or 0, "ms": self._now() - incident.began}
@@ -270,6 +263,10 @@ class Tracker:
 
     def _say(self, code: str, **fields: object) -> None:
         self._write(code, self._now(), self._core.ring, **fields)
+
+
+def _nodes_of(failures: Collection[Failure]) -> set[NodeId]:
+    return {node for each in failures for node in (each.node, each.other) if node}
 
 
 def _new_failures(old: Situation, new: Situation) -> list[Failure]:

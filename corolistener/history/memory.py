@@ -13,6 +13,24 @@ from corolistener.ids import NodeId
 FAILURES_MOST = 20
 
 
+class Loss(msgspec.Struct):
+    """The loss of one or more nodes at the same time, or the expiry of this node's lease.
+
+    `heard` is the time of the last message from the node that went silent first. `power` is True if no daemon saw the loss.
+    `boots` then has the boot ids of the nodes before it.
+    """
+
+    id: str
+    at: int
+    heard: int
+    nodes: set[NodeId] = set()
+    leased: bool = True
+    master: NodeId | None = None
+    vms: dict[str, tuple[NodeId, str]] = {}
+    power: bool = False
+    boots: tuple[tuple[NodeId, str], ...] = ()
+
+
 class Failed(msgspec.Struct):
     """The stored part of a `Failure`."""
 
@@ -28,7 +46,8 @@ class Open(msgspec.Struct):
     - `began`: the time of the first failure, in ms since boot.
     - `vms`: the affected VMs that are not running again yet, each with its node and that node's boot id.
     - `missed`: True if the cluster has continued without this node, so that it may have ended the incident.
-    - `failures`: its first failures, for a notification that cannot read the stores.
+    - `failures`, `quorum_kept`: its first failures and their effect, for a notification that cannot read the stores.
+    - `nodes`: the nodes whose links were last seen failed. `unseen`: True if all of them are away.
     """
 
     first: str
@@ -37,11 +56,17 @@ class Open(msgspec.Struct):
     vms: dict[str, tuple[NodeId, str]] = {}
     missed: bool = False
     failures: list[Failed] = []
+    quorum_kept: bool = True
+    nodes: set[NodeId] = set()
+    unseen: bool = False
 
     def add(self, kind: str, nodes: list[int], what: str = "") -> None:
         failure = Failed(kind, nodes, what)
         if failure not in self.failures and len(self.failures) < FAILURES_MOST:
             self.failures.append(failure)
+
+    def described(self) -> list[Failure]:
+        return [{"kind": each.kind, "nodes": each.nodes, "what": each.what, "why": ""} for each in self.failures]
 
 
 class Memory(msgspec.Struct):
@@ -51,6 +76,7 @@ class Memory(msgspec.Struct):
     - `left`: True if the node has left the cluster gracefully.
     - `outage`: the open incident that concerns the manager or VMs. `network`: the open incident of links.
     - `down_at`: the last sign of life of the previous boot, in ms since this boot; None if the machine has not gone down.
+    - `blackout`: the loss of power before this boot, until it is known which nodes it has hit.
     """
 
     epoch: tuple[int, int] = (0, 0)
@@ -61,6 +87,7 @@ class Memory(msgspec.Struct):
     network: Open | None = None
     down_at: int | None = None
     boots: tuple[tuple[NodeId, str], ...] = ()
+    blackout: Loss | None = None
 
 
 class Findings:
@@ -90,7 +117,8 @@ class Findings:
 
     @property
     def has_failed_links(self) -> bool:
-        return self._memory.network is not None and self._ours(self._memory.network)
+        network = self._memory.network
+        return network is not None and self._ours(network) and not network.unseen
 
     def open(self) -> list[str]:
         """Return the id of the latest failure of each open incident."""
@@ -102,11 +130,10 @@ class Findings:
             self.ended.append(incident.first)
             self._past.append(incident)
 
-    def failures(self, name: str) -> list[Failure]:
-        """Return the failures of the incident with this id; [] if it has ended before this process began."""
+    def find(self, name: str) -> Open | None:
+        """Return the incident with this id; None if it has ended before this process began."""
         known = filter(None, (self._memory.outage, self._memory.network, *self._past))
-        found = next((each.failures for each in known if name in (each.first, each.last)), [])
-        return [{"kind": each.kind, "nodes": each.nodes, "what": each.what, "why": ""} for each in found]
+        return next((each for each in known if name in (each.first, each.last)), None)
 
     def _ours(self, incident: Open) -> bool:
         return not incident.missed and incident.last not in self._excused
@@ -138,4 +165,5 @@ def recalled(data: object, alive: float, boot: str, booted: float, now: int) -> 
         for each in filter(None, (memory.outage, memory.network)):
             each.began = down_at - max(0, round((alive - stored.booted) * 1000) - each.began)
         memory.down_at = None if memory.left else down_at
+        memory.blackout = None  # the nodes that stayed up record it; without any, this boot finds a new one
     return memory

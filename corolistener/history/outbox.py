@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from corolistener.history.alerts import ENDED_MS, EVERY, NEVER, Due, Explained
+from corolistener.history.alerts import ENDED_MS, EVERY, NEVER, UNSEEN, Due, Explained
 from corolistener.wire.notices import (
     ANNOUNCES,
     MAIL,
@@ -67,6 +67,7 @@ class Kept(msgspec.Struct):
     told: dict[str, dict[str, list[str]]] = {}
     failures: dict[str, Failure] = {}
     witnessed: list[str] = []
+    lapsed: dict[str, list[str]] = {}
 
 
 def recalled(data: object, age_s: float) -> Kept:
@@ -75,7 +76,7 @@ def recalled(data: object, age_s: float) -> Kept:
         kept = msgspec.convert(data, Kept)
     except msgspec.ValidationError:
         return Kept()
-    return kept if age_s * 1000 < ENDED_MS else Kept([], kept.told, kept.failures, kept.witnessed)
+    return kept if age_s * 1000 < ENDED_MS else msgspec.structs.replace(kept, ended=[])
 
 
 @dataclass(slots=True)
@@ -87,6 +88,7 @@ class Slot:
     - `failures`, `own_failures`, `retry_at`: the failed attempts of all nodes and of this node, and the end of the pause.
     - `sent`: the times of the last notifications.
     - `witnessed`: the told problems that this node has seen itself. Only such a node can know of the end.
+    - `lapsed`: the told problems that have been `UNSEEN` since. They are sent again if they return.
     """
 
     told: set[str]
@@ -100,6 +102,12 @@ class Slot:
     retry_at: int = 0
     sent: deque[int] = field(default_factory=lambda: deque(maxlen=BURST))
     witnessed: set[str] = field(default_factory=set)
+    lapsed: set[str] = field(default_factory=set)
+
+    def untold(self, current: Mapping[str, int]) -> dict[str, int]:
+        """Return the subjects that need a notification, with their times."""
+        told = self.told - self.lapsed
+        return {name: at for name, at in current.items() if name not in told and at < NEVER}
 
     def rests(self, now: int) -> bool:
         limited = len(self.sent) == BURST and now < min(self.sent[0] + BURST_MS, self.sent[-1] + GAP_MS)
@@ -123,6 +131,7 @@ class Outbox:
         self._quiet_until = 0
         self._delay_ms = FORGET_OTHERS_MS
         self._witnessed = kept.witnessed
+        self._lapsed = kept.lapsed
         self.failures = dict(kept.failures)
 
     def configure(self, channels: Collection[str], ended: Collection[str]) -> None:
@@ -135,7 +144,9 @@ class Outbox:
         }
         for channel in channels:
             self._slots[channel, PROBLEM].witnessed.update(self._witnessed)
+            self._slots[channel, PROBLEM].lapsed.update(self._lapsed.get(channel, ()))
         self._witnessed = []
+        self._lapsed = {}
         self._kept = {}
         self.failures = {channel: each for channel, each in self.failures.items() if channel in channels}
 
@@ -148,7 +159,8 @@ class Outbox:
     def kept(self, ended: Collection[str]) -> Kept:
         """Return what the next process needs."""
         witnessed = {each for slot in self._slots.values() for each in slot.witnessed}
-        return Kept(list(ended), self._told(), dict(self.failures), sorted(witnessed))
+        lapsed = {channel: sorted(slot.lapsed) for (channel, _), slot in self._slots.items() if slot.lapsed}
+        return Kept(list(ended), self._told(), dict(self.failures), sorted(witnessed), lapsed)
 
     def tick(
         self, due: Due, now: int, delay_ms: int = FORGET_OTHERS_MS, explained: Explained | None = None
@@ -160,6 +172,8 @@ class Outbox:
         for (channel, topic), slot in self._slots.items():
             if topic == PROBLEM:
                 slot.witnessed = slot.told & {*slot.witnessed, *due.get(PROBLEM, ())}
+                unseen = {name for name, at in due.get(PROBLEM, {}).items() if at == UNSEEN}
+                slot.lapsed = slot.told & (slot.lapsed | unseen)
             if (current := self._current(channel, topic)) is not None:
                 _forget(slot, current, now, FORGET_MS.get(topic, FORGET_OTHERS_MS))
             if slot.holder is not None and now >= slot.until:
@@ -184,6 +198,7 @@ class Outbox:
         """Record that subjects need no notification. The beginning and the end of a problem make each other due again."""
         self._slots[channel, topic].told.update(subjects)
         if topic == PROBLEM:
+            self._slots[channel, PROBLEM].lapsed.difference_update(subjects)
             self._slots[channel, PROBLEM_OVER].told.difference_update(subjects)
         elif topic == PROBLEM_OVER:
             self._slots[channel, PROBLEM].told.difference_update(subjects)
@@ -194,7 +209,7 @@ class Outbox:
     def _subjects(self, slot: Slot, claim: Claim, now: int) -> tuple[str, ...]:
         """Return the subjects to send now. If one is due, all others go with it, so a mass failure is one message."""
         current = self._current(claim.channel, claim.topic) or {}
-        untold = {name: at for name, at in current.items() if name not in slot.told and at != NEVER}
+        untold = slot.untold(current)
         if slot.rests(now) or all(at > now or self._is_explained(claim, name, now) for name, at in untold.items()):
             return ()
         return tuple(untold)
@@ -271,7 +286,7 @@ class Outbox:
                 yield from [Claim(channel, topic, slot.salt)] * bool(joined)
             elif slot.holder not in members:
                 slot.holder = None
-            current = slot.told if topic == PROBLEM_OVER else slot.told & self._due.get(topic, {}).keys()
+            current = slot.told if topic == PROBLEM_OVER else (slot.told - slot.lapsed) & self._due.get(topic, {}).keys()
             if joined and speaks and current:
                 yield Told(channel, topic, tuple(sorted(current)))
 
@@ -280,5 +295,5 @@ def _forget(slot: Slot, current: Mapping[str, int], now: int, after_ms: int) -> 
     """Forget the subjects that are over, and the attempts if nothing is left to send."""
     slot.gone = {each: slot.gone.get(each, now) for each in slot.told - current.keys()}
     slot.told -= {each for each, since in slot.gone.items() if now >= since + after_ms} - slot.witnessed
-    if slot.holder is None and all(each in slot.told or at == NEVER for each, at in current.items()):
+    if slot.holder is None and not slot.untold(current):
         slot.reset()

@@ -3,6 +3,7 @@
 from bisect import bisect
 from collections import deque
 from itertools import pairwise
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -12,6 +13,7 @@ from sequences.reader import diagnosis_of
 
 from corolistener.cli.notify import texts
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.daemon.programs.notifications import Notifications
 from corolistener.diagnosis.digest import briefed
 from corolistener.diagnosis.lasting import Key, Lasting, look_ms
 from corolistener.diagnosis.problems import problems
@@ -266,13 +268,50 @@ def test_each_error_and_warning_is_delivered_and_so_is_its_end(code):
 
 @pytest.mark.parametrize(
     ("code", "worse"),
-    [("vms-unprotected", "vms-down"), ("vms-down", "vms-in-doubt"), ("ring-link-down", "node-absent"), ("panic", "disarmed")],
+    [("vms-unprotected", "vms-down"), ("vms-suspended", "vms-down"), ("ring-link-down", "node-absent"), ("panic", "disarmed")],
 )
-def test_a_problem_that_gives_way_to_a_worse_one_is_not_over(code, worse):
+def test_a_problem_that_gives_way_to_a_worse_one_is_not_over_and_its_return_is_sent(code, worse):
     lasting = Lasting(Findings(Memory()), 0)
-    for step, given in enumerate((answers(code), answers(code), answers(worse), answers())):
-        lasting.look(given | {"problems": problems(given)}, step * DELAY_MS, DELAY_MS)
-        assert (code in lasting.due["problem"]) == (step < 3)
+    phases = [answers(code), answers(worse)] * 3 + [answers()]
+
+    def due_at(now):
+        if now % look_ms(DELAY_MS) == 0:
+            given = phases[bisect([100, 140, 300, 500, 700, 900], now // 1000)]
+            lasting.look(given | {"problems": problems(given)}, now, DELAY_MS)
+        return lasting.due
+
+    sent = [(at, job.topic) for at, job in alone(due_at, 1000)[0] if code in job.subjects]
+    assert sent == [(60, "problem"), (560, "problem"), (960, "problem-over")]
+
+
+def test_the_return_of_a_hidden_problem_is_sent_once_whoever_restarts(cluster):
+    cluster.run("panic n1 smoke", "advance 90s", "disarm n1 cables", "recover n1", "advance 100s")
+    cluster.run("arm n1", "advance 1s", "panic n1 smoke", *restarts(1, 2, 3), "advance 100s")
+    assert [job.topic for _, _, job in cluster.sent if "panic" in job.subjects] == ["problem", "problem"]
+
+
+def test_a_failed_link_is_not_over_while_its_node_is_away(cluster):
+    cluster.run("fault ring-link-down n3", "advance 5s")
+    findings = cluster.scribes[0].findings
+    [link] = findings.open()
+    cluster.run("kill n3", "advance 20s")
+    assert findings.open() == [link]
+    assert not findings.has_failed_links, "the problems of other nodes need their own messages"
+    cluster.run("power n3", "fault-ends ring-link-down n3", "advance 20s")
+    assert findings.open() == []
+
+
+def test_the_text_in_the_job_names_a_lost_quorum(cluster):
+    cluster.run("cut n1 | n2 | n3", "advance 10s", "heal", "advance 20s")
+    assert "the quorum; over" in cluster.unaided().subject
+
+
+def test_an_error_in_the_text_does_not_cost_the_notification():
+    logged = []
+    node = SimpleNamespace(config=SimpleNamespace(me=1), log=SimpleNamespace(say=lambda code, **_: logged.append(code)))
+    notifications = Notifications(node, SimpleNamespace(serve=id), None)
+    job = Job("mail", "problem", ("panic",), "id")
+    assert (notifications._briefed(job, None), logged) == (job, ["bug"])
 
 
 def test_the_status_of_an_older_program_names_no_causes():

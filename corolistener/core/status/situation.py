@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from enum import Enum
 
+from corolistener.core.hold.shown import held_nodes
 from corolistener.core.mastership import database_hosts, health
 from corolistener.core.mastership.duties import DutyName
 from corolistener.core.model.health import Condition, DutyHealth
@@ -44,7 +45,7 @@ class Situation:
 
     - `epoch`: this node's last primary view. `left_behind`: how often the cluster has continued without this daemon.
     - `newest_ring`: the sequence number of the last earlier ring that a member's ledger shows; 0 once the ledger is open.
-    - `unattended`: the nodes of the ring that are no members.
+    - `unattended`: the nodes of the ring that are no members. `held`: those whose keepers hold.
     - `complete`: True if the view is formed, and no member's daemon is restarting.
     - `duties`: the duties that a master must fulfil for the manager to serve.
     - `serves`: True if the master fulfils them; None if the master's release does not report that.
@@ -59,6 +60,7 @@ class Situation:
     leased: bool = False
     members: tuple[NodeId, ...] = ()
     unattended: frozenset[NodeId] = frozenset()
+    held: frozenset[NodeId] = frozenset()
     complete: bool = False
     master: NodeId | None = None
     duties: tuple[str, ...] = ()
@@ -80,6 +82,7 @@ def situation_of(s: StatusScope, now: Instant) -> Situation:
         leased=leased,
         members=tuple(peers),
         unattended=frozenset(s.group.ring_nodes).difference(peers),
+        held=held_nodes(s),
         complete=s.group.settled and not s.group.pending,
         master=s.elected.master,
         duties=duties,

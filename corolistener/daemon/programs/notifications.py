@@ -68,11 +68,18 @@ class Notifications:
                 tasks.create_task(self._group.run())
                 while True:
                     job = await self._jobs.get()
-                    names = {int(each.id): each.name or f"node {each.id}" for each in node.core.files().nodes}
-                    tasks.create_task(self._deliver(briefed(job, lasting, self._findings, names, now())))
+                    tasks.create_task(self._deliver(self._briefed(job, lasting)))
         finally:
             file.close(0.1)
             self._programs.close()
+
+    def _briefed(self, job: Job, lasting: Lasting) -> Job:
+        try:
+            names = {int(each.id): each.name or f"node {each.id}" for each in self._node.core.files().nodes}
+            return briefed(job, lasting, self._findings, names, now())
+        except Exception as error:  # noqa: BLE001 - it would end all notifications, and the job can be sent without the text
+            self._node.log.say("bug", action="notification", why=repr(error))
+            return job
 
     async def _diagnose(self, lasting: Lasting) -> None:
         """Look at the problems through `corolistener status`, because its search for the worst loss would hold the loop."""

@@ -247,6 +247,16 @@ def test_a_loss_of_all_power_is_an_incident(typed: Type, store: Path) -> None:
     assert "power loss or crash of all nodes" in report["text"]
 
 
+@pytest.mark.parametrize("meanwhile", [(), ("daemon-exits-to-restart n2 n3", "daemon-start n2 n3")])
+def test_a_host_whose_daemon_is_late_has_lost_its_power_too(typed: Type, store: Path, meanwhile: tuple[str, ...]) -> None:
+    cluster = Chronicled(store, *SMALL)
+    cluster.play("agent n1 fails", "kill n1 n2 n3", "advance 20s", "power n1 no-daemon", "power n2", "power n3", "advance 8s")
+    cluster.play(*meanwhile, "advance 30s")
+    report = only(typed)
+    assert ("power", [1, 2, 3], "") in failures(report)
+    assert report["ms"] is None
+
+
 def test_the_reset_of_one_host_beside_dead_daemons_is_no_loss_of_all_power(typed: Type, store: Path) -> None:
     Chronicled(store, *SMALL).play(
         "daemon-kill n1 n2 n3", "kill n3", "advance 20s", "power n3", "daemon-start n2", "advance 30s"
