@@ -195,7 +195,6 @@ class Tracker:
         while self._is_link_due(self._now()):
             if (link := self._links.pop(0)).failure in harmful:
                 self.memory.network = self._write_failure(self.memory.network, link)
-                self.memory.network.nodes |= _nodes_of([link.failure])
 
     def _harmful(self) -> set[Failure]:
         """Return the failed links that make an incident of their own."""
@@ -243,18 +242,9 @@ class Tracker:
             if seen.serves is not False and not outage.vms:
                 self._over(outage, seen.serves is True)
                 memory.outage = None
-        if memory.network is not None and seen.complete:
-            self._end_links(memory.network)
-
-    def _end_links(self, incident: Open) -> None:
-        """A node that is away reports no failure, but its link or storage is not known to work."""
-        harmful = self._harmful()
-        absent = {node.id for node in self._core.files().nodes}.difference(self._seen.members)
-        incident.nodes = _nodes_of(harmful) | (incident.nodes & absent)
-        incident.unseen = not harmful
-        if not incident.nodes:
-            self._over(incident, True)
-            self.memory.network = None
+        if memory.network is not None and seen.complete and not self._harmful():
+            self._over(memory.network, True)
+            memory.network = None
 
     def _over(self, incident: Open, certain: bool) -> None:
         facts = {"epoch": self._seen.epoch, "master": self._seen.master or 0, "ms": self._now() - incident.began}
@@ -263,10 +253,6 @@ class Tracker:
 
     def _say(self, code: str, **fields: object) -> None:
         self._write(code, self._now(), self._core.ring, **fields)
-
-
-def _nodes_of(failures: Collection[Failure]) -> set[NodeId]:
-    return {node for each in failures for node in (each.node, each.other) if node}
 
 
 def _new_failures(old: Situation, new: Situation) -> list[Failure]:

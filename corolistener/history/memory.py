@@ -47,7 +47,6 @@ class Open(msgspec.Struct):
     - `vms`: the affected VMs that are not running again yet, each with its node and that node's boot id.
     - `missed`: True if the cluster has continued without this node, so that it may have ended the incident.
     - `failures`, `quorum_kept`: its first failures and their effect, for a notification that cannot read the stores.
-    - `nodes`: the nodes whose links were last seen failed. `unseen`: True if all of them are away.
     """
 
     first: str
@@ -57,8 +56,6 @@ class Open(msgspec.Struct):
     missed: bool = False
     failures: list[Failed] = []
     quorum_kept: bool = True
-    nodes: set[NodeId] = set()
-    unseen: bool = False
 
     def add(self, kind: str, nodes: list[int], what: str = "") -> None:
         failure = Failed(kind, nodes, what)
@@ -117,8 +114,7 @@ class Findings:
 
     @property
     def has_failed_links(self) -> bool:
-        network = self._memory.network
-        return network is not None and self._ours(network) and not network.unseen
+        return self._memory.network is not None and self._ours(self._memory.network)
 
     def open(self) -> list[str]:
         """Return the id of the latest failure of each open incident."""

@@ -290,17 +290,6 @@ def test_the_return_of_a_hidden_problem_is_sent_once_whoever_restarts(cluster):
     assert [job.topic for _, _, job in cluster.sent if "panic" in job.subjects] == ["problem", "problem"]
 
 
-def test_a_failed_link_is_not_over_while_its_node_is_away(cluster):
-    cluster.run("fault ring-link-down n3", "advance 5s")
-    findings = cluster.scribes[0].findings
-    [link] = findings.open()
-    cluster.run("kill n3", "advance 20s")
-    assert findings.open() == [link]
-    assert not findings.has_failed_links, "the problems of other nodes need their own messages"
-    cluster.run("power n3", "fault-ends ring-link-down n3", "advance 20s")
-    assert findings.open() == []
-
-
 def test_the_text_in_the_job_names_a_lost_quorum(cluster):
     cluster.run("cut n1 | n2 | n3", "advance 10s", "heal", "advance 20s")
     assert "the quorum; over" in cluster.unaided().subject
