@@ -124,6 +124,7 @@ class Tracker:
         down_at, memory.down_at = memory.down_at, None
         if new.left_behind or self._newest_ring > memory.epoch[0]:
             self._missed()
+            memory.blackout = None
         elif down_at is not None:
             vms = {str(name): (node, "") for node in memory.members for name in self._core.vms_lost_with(node)}
             name = str(Epoch(*memory.epoch))
