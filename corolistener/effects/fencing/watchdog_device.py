@@ -62,6 +62,8 @@ LOAD_S = 3.0
 """The timeout of modprobe. The other nodes wait only restart_ms for a daemon that starts."""
 REFUSALS_MOST = 10
 """After this number of failed corrections, the node no longer announces the timeout that the BMC refuses."""
+UNANSWERED_MOST = 3
+"""After this number of questions without an answer, the BMC's timer is set in any case."""
 MAGIC, FOOD = b"V", b"\0"
 UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors by which drivers report an unknown ioctl."""
@@ -91,6 +93,7 @@ class DeviceFile:
         """True until the BMC has confirmed what the driver was told."""
         self._announced_ms = 0
         self._feeds = 0
+        self._unanswered = 0
         self._refusals = 0
 
     def take(self, kept: int | None, timeout_ms: int) -> Taken:
@@ -264,7 +267,9 @@ class DeviceFile:
         """A BMC that is too slow to answer is asked again later: the calls of a correction would feed it late."""
         timer = bmc.ask()
         if timer is None:
-            return not bmc.can_be_asked()
+            self._unanswered += 1
+            return self._unanswered >= UNANSWERED_MOST or not bmc.can_be_asked()
+        self._unanswered = 0
         return timer != bmc.Timer(True, self._announced_ms)
 
     def _correct_bmc(self) -> None:

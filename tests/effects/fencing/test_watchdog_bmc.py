@@ -67,6 +67,17 @@ def test_the_daemon_restores_the_timer_or_tells_the_true_one(ipmi, change, told)
     assert told or ipmi.timer == ARMED
 
 
+def test_a_silent_bmc_is_corrected_after_the_third_question(ipmi, monkeypatch):
+    device = DeviceFile(os.devnull)
+    device.take(None, 10_000)
+    ipmi.timer = OFF
+    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    for expected in (OFF, OFF, ARMED):
+        for _ in range(21):
+            device.feed()
+        assert ipmi.timer == expected
+
+
 def test_the_verdict_of_a_cancelled_feed_comes_with_the_next(ipmi):
     async def story():
         loop = asyncio.get_running_loop()
