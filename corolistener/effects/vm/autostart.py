@@ -1,7 +1,7 @@
 """Starts the pools and networks whose autostart has failed. libvirt tries only once in a boot, perhaps before the NAS is up.
 
 The first daemon of a boot lists them in a file. Each leaves that list when it is active, so a user can stop it for good.
-A pool is started only while the cluster uses it: another one may be a file system on a LUN that a second host has mounted.
+A pool is started only if the cluster may need it: another one may be a file system on a LUN that a second host has mounted.
 """
 
 import asyncio
