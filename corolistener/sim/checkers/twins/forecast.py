@@ -13,6 +13,7 @@ from dataclasses import replace
 from random import Random
 
 from corolistener.core.machine import Core
+from corolistener.core.model.rows import Version
 from corolistener.core.placement import losses
 from corolistener.core.protocol.actions import Record
 from corolistener.ids import NodeId, VmName
@@ -108,7 +109,7 @@ def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
         world.power_off(node)
     for _ in range(KEPT_MS // LOOK_MS):
         world.pass_time(LOOK_MS)
-        if len(lost) > 1 and _proven_apart(world, told_before):
+        if len(lost) > 1 and _proven_apart(world, lost, told_before):
             promised = Promised.fromkeys(promised)
         running = world.vm_world.executions.now if world.vm_world is not None else {}
         promised = {name: to for name, to in promised.items() if not any(to in (None, at) for at in running.get(name, ()))}
@@ -127,10 +128,14 @@ def _has_earlier_loss(world: World) -> bool:
     return any(not world.machines[node].powered and ledger.proven(node) is None for node in hosts)
 
 
-def _proven_apart(world: World, told_before: int) -> bool:
-    """Return whether more than one version of the ledger has brought proofs since this position in `World.told`."""
-    records = (what for _, _, what in world.told[told_before:] if isinstance(what, Record))
-    return len({each.version for each in records if each.rows.proven and each.version.index}) > 1
+def _proven_apart(world: World, lost: frozenset[NodeId], told_before: int) -> bool:
+    """Return whether the first proofs about these nodes came in different versions, since this position in `World.told`."""
+    first: dict[NodeId, Version] = {}
+    for _, _, what in world.told[told_before:]:
+        if isinstance(what, Record) and what.version.index:
+            for node in lost.intersection(each.node for each in what.rows.proven):
+                first.setdefault(node, what.version)
+    return len(set(first.values())) > 1
 
 
 def _is_served(world: World) -> bool:
