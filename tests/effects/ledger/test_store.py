@@ -175,7 +175,8 @@ def test_a_commit_is_synced_and_so_are_the_names(tmp_path: Path) -> None:
     """Checks the system calls: the file, the log, and the directory that contains them are synced."""
     trace = tmp_path / "trace"
     script = WRITER.replace("while True:", "for _ in range(3):")
-    argv = ["strace", "-f", "-y", "-o", str(trace), "-e", "trace=fsync,fdatasync,write", sys.executable, "-c", script]
+    strace = ["strace", "--seccomp-bpf", "-f", "-y", "-o", str(trace), "-e", "trace=fsync,fdatasync,write"]
+    argv = [*strace, sys.executable, "-c", script]
     try:
         subprocess.run(
             [*argv, str(tmp_path / "state")], cwd=Path(__file__).parents[2], check=True, capture_output=True, timeout=60
