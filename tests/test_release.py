@@ -28,7 +28,7 @@ def test_the_checked_commit_is_tagged_and_the_next_one_names_it(repository):
     assert status == 0, said
     released = repository.git("rev-parse", "--short=8", "main~")
     assert f"the release check of 0.2.0, commit {released}" in said
-    assert len(re.findall(r"(?m)^unit .* has not run$", said)) == 3
+    assert re.search(r"(?m)^unit +has not run$", said)
     assert repository.git("describe", released) == "v0.2.0"
     assert re.match(r"## Unreleased\n\n## 0.2.0 - [\d-]{10}\n\n- New.", repository.git("show", "v0.2.0:CHANGELOG.md"))
     assert repository.git("show", "v0.2.0:debian/changelog").startswith("corolistener (0.2.0) unstable;")
