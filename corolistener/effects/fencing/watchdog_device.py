@@ -264,7 +264,7 @@ class DeviceFile:
         return self._announced_ms
 
     def _may_be_changed(self) -> bool:
-        """A BMC that is too slow to answer is asked again later: the calls of a correction would feed it late."""
+        """A BMC that is too slow to answer is corrected only now and then, because those calls can feed it late."""
         timer = bmc.ask()
         if timer is None:
             self._unanswered += 1
@@ -281,7 +281,11 @@ class DeviceFile:
         self._learn(timer)
         self._bmc_differs = self._bmc_differs and bmc.can_be_asked()
         if timer is not None:
+            self._unanswered = 0
             self._count_refusal(timer)
+        elif self._unanswered >= UNANSWERED_MOST:
+            self._unanswered = 0
+            self._bmc_differs = False
 
     def _count_refusal(self, timer: bmc.Timer) -> None:
         """Raise Altered if the BMC keeps a timer that makes the announced timeout false."""

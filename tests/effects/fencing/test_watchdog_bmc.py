@@ -67,12 +67,12 @@ def test_the_daemon_restores_the_timer_or_tells_the_true_one(ipmi, change, told)
     assert told or ipmi.timer == ARMED
 
 
-def test_a_silent_bmc_is_corrected_after_the_third_question(ipmi, monkeypatch):
+def test_a_silent_bmc_is_corrected_after_every_third_question(ipmi, monkeypatch):
     device = DeviceFile(os.devnull)
     device.take(None, 10_000)
-    ipmi.timer = OFF
     monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
-    for expected in (OFF, OFF, ARMED):
+    for expected in (OFF, OFF, ARMED) * 2:
+        ipmi.timer = OFF
         for _ in range(21):
             device.feed()
         assert ipmi.timer == expected
