@@ -22,6 +22,7 @@ FAILED_ONCE = {
     "a new master's quorum hangs": ("hold", 2000172),
     "a member with a hung corosync misses an outage": ("hold", 2001205),
     "a master wakes up with old news": ("hold", 2001289),
+    "a half counts the device's vote of the former ring": ("isolation", 5000000014),
 }
 
 

@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, start_grace, vm_witness
+from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, side, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -45,7 +45,9 @@ def _drop_overtaken(s: FencingScope) -> None:
 
 def _too_few(s: FencingScope) -> bool:
     """Return whether the members could not commit a proof. A quorum also counts a device, and nodes without a daemon."""
-    return not (replication.stranded(s) or replication.enough(s, s.group.present))
+    if replication.stranded(s):
+        return not side.voted(s)
+    return not replication.enough(s, s.group.present)
 
 
 def deadline(s: FencingScope) -> list[Instant]:

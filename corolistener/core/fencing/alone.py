@@ -20,7 +20,7 @@ def leads(s: FencingScope, now: Instant) -> bool:
     """Return whether this node must get the proofs with which its half goes on alone. With two_node, it is not acting yet."""
     running = s.lease.valid(now) and s.mode in (Mode.ADOPTING, Mode.RUNNING)
     half = running and s.elected.master == s.me and replication.stranded(s)
-    return half and verdict.on_ledger(side.members_of(s)) == verdict.ACTS
+    return half and not s.quorum.awaits_count and verdict.on_ledger(side.members_of(s)) == verdict.ACTS
 
 
 def stale(s: FencingScope) -> bool:

@@ -158,6 +158,7 @@ def votes_counted(s: MembershipScope, event: VotesCounted) -> Facts:
     s.quorum.needed, s.quorum.device, s.quorum.expected = event.quorum, event.device, event.expected
     s.quorum.votes, s.quorum.two_node, s.quorum.offered = dict(event.votes), event.two_node, event.offered
     s.quorum.own, s.quorum.unserved = event.own, event.unserved
+    s.quorum.counted_in = s.quorum.ring
     s.lease.stirred = True
     yield from _weigh_all(s)
     yield VotesChanged()

@@ -111,6 +111,8 @@ class Quorum:
     needed: int = 0
     votes: dict[NodeId, int] = field(default_factory=dict)
     device: int = 0
+    counted_in: RingId = NO_RING
+    """The ring in which `device` was read. corosync reports a ring before the daemon can ask for its votes."""
     expected: int = 0
     own: int = 0
     """The number of votes that this corosync expects. `expected` is the highest such number among the members."""
@@ -130,6 +132,11 @@ class Quorum:
     """While nodes are out of sync: sets of nodes whose votes do not count. A quorum must hold without each set."""
     weighed: Memo = field(default_factory=Memo)
     """The inputs from which `wholes` was computed."""
+
+    @property
+    def awaits_count(self) -> bool:
+        """True while the vote of corosync-qdevice is still that of the former ring."""
+        return bool(self.device) and self.left_out is None and self.counted_in != self.ring
 
     def holds(self, nodes: Iterable[NodeId]) -> bool:
         """Return whether `nodes` have quorum and also a majority of all votes, which rules out a second quorate partition (see

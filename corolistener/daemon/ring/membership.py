@@ -343,6 +343,8 @@ class Membership:
                 self._quorate = value.quorate
                 found.append(events.QuorumChanged(_ring(value.ring), value.quorate))
         if found:
+            if self._counted is not None and self._counted.device:
+                self._counted = None  # the core waits for the device's vote in each ring, even if it is the same
             self._post(found)
             self._count.set()
 

@@ -475,6 +475,8 @@ class Totem:
                     corosync.told = counted
                     self.tell(node, [counted])
             else:
+                if corosync.told is not None and corosync.told.device:
+                    corosync.told = None
                 self.tell(node, [QuorumChanged(corosync.ring.id, self.quorate(node))])
 
         if lag:
