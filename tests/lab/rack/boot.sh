@@ -31,8 +31,17 @@ After=multi-user.target
 Environment=HOME=/root LANG=C.UTF-8
 ExecStart=busybox nc -ll -p 7 -e /bin/sh
 END
+    cat >../rack-admin.socket <<END
+[Socket]
+ListenStream=8
+END
+    cat >../rack-admin.service <<END
+[Service]
+ExecStart=/lib/systemd/systemd-socket-proxyd /run/corolistener/admin
+LogLevelMax=crit
+END
     mkdir ../graphical.target.wants
-    ln -s ../rack.service ../graphical.target.wants
+    ln -s ../rack.service ../rack-admin.socket ../graphical.target.wants
     sync
 fi
 

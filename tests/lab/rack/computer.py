@@ -4,11 +4,13 @@ The kernel is User-Mode Linux, a process of this machine. So it needs no KVM, an
 NFS, iSCSI, the device mapper, a watchdog that resets it. Programs compute at full speed, but system calls are slow.
 """
 
+import contextlib
 import os
 import shlex
 import subprocess
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from corolistener.wire.control import frames
 from lab.cluster import Cluster
 from lab.host import ROOT
 from lab.machine import Entered, LabError, poll
@@ -25,6 +27,9 @@ libraries=/usr/lib/x86_64-linux-gnu
 mount -t overlay -o "lowerdir=$0$libraries:$libraries" libc $libraries
 while :; do "$0/usr/bin/linux.uml" "$@"; kill -9 -1; sleep 1; done
 """
+SHELL_PORT = 7
+ADMIN_PORT = 8
+"""boot.sh forwards it to the daemon's admin socket."""
 END = "\n-- exit "
 
 
@@ -120,9 +125,26 @@ class Computer:
 
     # -- commands
 
+    def _connection(self, port: int) -> list[str]:
+        return ["nsenter", "-t", str(self.lab.bridge.pid), "-n", "busybox", "nc", self.address(CONTROL), str(port)]
+
     def shell(self) -> list[str]:
         """Return the command line of a root shell on it, which reads its commands from standard input."""
-        return ["nsenter", "-t", str(self.lab.bridge.pid), "-n", "busybox", "nc", self.address(CONTROL), "7"]
+        return self._connection(SHELL_PORT)
+
+    def ask(self, verb: str) -> dict[str, Any]:
+        """Return its daemon's answer to a request, or {}. A command would take seconds of processor time just to start."""
+        argv = ["timeout", "20", *self._connection(ADMIN_PORT)]
+        decoder = frames.Decoder()
+        pipe = subprocess.PIPE
+        with subprocess.Popen(argv, bufsize=0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL) as connection:
+            with contextlib.suppress(BrokenPipeError):
+                connection.stdin.write(frames.encode({"id": 1, "verb": verb}))
+            while data := connection.stdout.read(frames.MOST):
+                for answer in decoder.feed(data):
+                    connection.terminate()
+                    return answer.get("ok", {})
+        return {}
 
     def answers(self) -> bool:
         """Return whether it runs commands now."""

@@ -8,8 +8,6 @@ The nodes run a copy of the checkout as it was when the rack was made.
 """
 
 import compileall
-import contextlib
-import json
 import shlex
 import shutil
 import subprocess
@@ -22,7 +20,7 @@ from typing import Any, TypeVar
 from lab import cluster, guest
 from lab.cluster import Cluster
 from lab.install.test_install import invitation, with_values
-from lab.machine import CHECKOUT, LabError, poll
+from lab.machine import CHECKOUT, poll
 from lab.rack.computer import CONTROL, DISK, KERNEL, LIMIT_S, NETWORKS, Computer
 from lab.rack.storages import ADDRESS, KINDS
 from lab.rack.witness import Witness
@@ -162,12 +160,11 @@ class Rack:
 
     # -- observation
 
-    def ask(self, command: str, *without: Computer) -> Any:
-        """Return the JSON of a command, from the first node that answers and is not in `without`; {} if no daemon answers."""
+    def ask(self, verb: str, *without: Computer) -> Any:
+        """Return the answer of the first daemon that answers and is not on a node of `without`; {} if there is none."""
         for node in self.nodes:
-            if node not in without and node.answers():
-                with contextlib.suppress(LabError, subprocess.TimeoutExpired, ValueError):
-                    return json.loads(node.sh(f"corolistener {command} --json 2>/dev/null", check=False, limit_s=60))
+            if node.on and node not in without and (answer := node.ask(verb)):
+                return answer
         return {}
 
     def members(self) -> int:
@@ -176,10 +173,12 @@ class Rack:
 
     def holder(self, *without: Computer) -> Computer | None:
         """Return the node on which the cluster says that the VM runs."""
-        running = [vm["node_name"] for vm in self.ask("vm list", *without).get("vms", []) if vm["state"] == "running"]
+        answer = self.ask("vms", *without)
+        names = {node["id"]: node["name"] for node in answer.get("nodes", [])}
+        running = [names[vm["node"]] for vm in answer.get("vms", []) if vm["state"] == "running"]
         return next((node for node in self.nodes if node.name in running), None)
 
-    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 3) -> T:
+    def wait_for(self, condition: Callable[[], T], what: str, limit_s: float = LIMIT_S, every_s: float = 2) -> T:
         """Return the first truthy value of `condition`. Raise AssertionError with the nodes' logs after `limit_s` s."""
         if value := poll(condition, limit_s, every_s):
             return value
