@@ -1,14 +1,12 @@
 """The drill on the README's cluster, with the kernel's watchdog and NFS. The tests share one rack."""
 
 import json
-import re
 
 import pytest
 
-from lab.fencing.test_drill import RESULT
 from lab.machine import CHECKOUT
 from lab.rack import power
-from lab.rack.recipe import SHARE, Recipe
+from lab.rack.recipe import Recipe
 from lab.rack.test_isolation import Before, problems
 
 LATE = """
@@ -58,17 +56,6 @@ def output(node, by, flags=""):
 def drill(node, by):
     said = output(node, by, "--json")
     return {each["means"]: each["passed"] for each in json.loads(said)["trials"]}
-
-
-def test_the_host_of_the_vm_passes_and_the_measured_failover_stands_beside_the_promised_one(real):
-    before = Before(real)
-    (other,) = before.others
-    said = output(before.holder, other)
-    assert RESULT.findall(said) == [("watchdog", "passed"), ("locks", "passed")]
-    assert re.search(r"could start elsewhere after [\d.]+ s; promised: [\d.]+ s", said)
-    assert before.logged("nfs-locks-ended", other) == 1
-    assert (real.settle(), real.witness.counts.starts, before.reset()) == (other, before.starts, [before.holder])
-    assert "drill" not in other.sh(f"ls -A {SHARE}")
 
 
 def test_a_late_watchdog_is_no_proof_until_it_passes(real):

@@ -141,20 +141,23 @@ def test_a_cable_returns_at_the_proof(real):
     cable_returns(real, before)
 
 
-@pytest.mark.parametrize("blocked", [True, False], ids=["blocked", "not blocked"])
-def test_a_cable_returns_after_the_proof(real, blocked):
-    before = Before(real)
+def cable_returns_after_the_proof(rack, leaks):
+    before = Before(rack)
     before.holder.cut(RING)
     before.await_boot_of_guest()
     assert "node-isolated" in problems(before.holder)
-    heir = real.wait_for(lambda: real.holder(before.holder), "the VM runs")
+    heir = rack.wait_for(lambda: rack.holder(before.holder), "the VM runs")
     harmless = f"ip rule add from {before.holder.address()} table main"
-    leak = f"ip route add {real.storage.server.address()} dev vmbr0 table local"
-    cable_returns(real, before, harmless if blocked else leak, heir)
-    if not blocked:
-        with pytest.raises(AssertionError, match="an old write has landed"):
-            real.witness.assert_no_step_back()
-        real.witness.forget()
+    leak = f"ip route add {rack.storage.server.address()} dev vmbr0 table local"
+    cable_returns(rack, before, leak if leaks else harmless, heir)
+
+
+def test_an_old_write_lands_if_the_block_leaks(real):
+    """test_release_check.py plays the same with a block that holds."""
+    cable_returns_after_the_proof(real, leaks=True)
+    with pytest.raises(AssertionError, match="an old write has landed"):
+        real.witness.assert_no_step_back()
+    real.witness.forget()
 
 
 def test_the_daemon_is_killed_and_restarted_during_an_isolation(real):

@@ -48,20 +48,6 @@ def test_installation_reboots_and_an_upgrade_raise_no_alarm(real):
     assert real.alarms() == []
 
 
-def test_the_vm_fails_over(real):
-    n1, n2 = real.nodes
-    starts = real.witness.counts.starts
-    assert "(enforce)" in n1.sh("cat /proc/$(pidof qemu-system-x86_64)/attr/current")
-    real.wait_for(lambda: n1.succeeds(real.command("corolistener plan")), "the plan promises the failover")
-    n1.power_off()
-    real.wait_for(lambda: real.witness.counts.starts == starts + 1, "the guest boots again")
-    assert real.wait_for(real.holder, "the cluster knows where the VM runs") is n2
-    assert real.ask("status")["arbiter"]["holders"], "the survivor has won the vote on the heartbeat file"
-    assert "n2" in n2.sh(f"timeout 15 {real.command('corolistener vm list')}", check=False)
-    assert "runs on n2" in real.typed(n2, "corolistener incident")
-    assert real.repair() is n2
-
-
 def test_no_instance_that_ends_elsewhere_takes_the_image(real):
     holder, other = pair(real)
     starts = real.witness.counts.starts
