@@ -1,6 +1,6 @@
 """Decides when a fence agent is run against a lost node, and when the agent's success proves that the node is off."""
 
-from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, side, start_grace, vm_witness
+from corolistener.core.fencing import alone, drill_results, holds, kinds, proofs, schedule, start_grace, vm_witness
 from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, settings_row, sync
@@ -22,6 +22,8 @@ def proceed(s: FencingScope, now: Instant) -> None:
     the proof could not be committed."""
     cancel_needless(s, now)
     _drop_overtaken(s)
+    if replication.stranded(s) and s.quorum.awaits_count:
+        return  # an agent's success must outlast the ring change that it causes
     if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
     elif (sync.halves(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
@@ -46,7 +48,7 @@ def _drop_overtaken(s: FencingScope) -> None:
 def _too_few(s: FencingScope) -> bool:
     """Return whether the members could not commit a proof. A quorum also counts a device, and nodes without a daemon."""
     if replication.stranded(s):
-        return not side.voted(s)
+        return not s.quorum.holds({*s.group.present, *s.group.pending})
     return not replication.enough(s, s.group.present)
 
 

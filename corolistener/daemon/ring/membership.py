@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, NamedTuple
 
 from corolistener.core.model.backoff import Backoff
-from corolistener.core.model.view import RingId
+from corolistener.core.model.view import NO_RING, RingId
 from corolistener.core.protocol import events
 from corolistener.core.protocol.actions import CancelWaitForAll, CastVote, KillNode, StartCorosync, StopCorosync, TellExpected
 from corolistener.core.protocol.events import CorosyncReloaded, Outcome, Result
@@ -188,6 +188,7 @@ class Membership:
         self._time = asyncio.Event()
         self._gone = asyncio.Event()
         self._nodes: set[int] = set()
+        self._ring = NO_RING
         self._quorate = self._device = False
         self._retired = False
         self.end_expected = False
@@ -341,7 +342,8 @@ class Membership:
                 self._synchronisation.finished(value.ring.seq)
                 self._nodes.update(value.nodes)
                 self._quorate = value.quorate
-                found.append(events.QuorumChanged(_ring(value.ring), value.quorate))
+                self._ring = _ring(value.ring)
+                found.append(events.QuorumChanged(self._ring, value.quorate))
         if found:
             if self._counted is not None and self._counted.device:
                 self._counted = None  # the core waits for the device's vote in each ring, even if it is the same
@@ -366,7 +368,7 @@ class Membership:
                         self._tell_timers(await asyncio.to_thread(handles.timers))
                         self._tell_running(await asyncio.to_thread(handles.running))
                     if counts:
-                        self._tell_votes(await asyncio.to_thread(handles.counted, tuple(self._nodes)))
+                        await self._count_votes(handles)
                 except (TryAgain, NotExist):
                     await asyncio.sleep(AGAIN_S)
                     self._time.set()
@@ -396,8 +398,11 @@ class Membership:
             self._ran = runs
             self._post([runs])
 
-    def _tell_votes(self, counted: events.VotesCounted) -> None:
-        if counted != self._counted:
+    async def _count_votes(self, handles: _Handles) -> None:
+        """Report changed votes, unless they may be those of the former ring. A new ring asks for another count."""
+        ring = self._ring
+        counted = await asyncio.to_thread(handles.counted, tuple(self._nodes))
+        if ring == self._ring and counted != self._counted:
             self._counted = counted
             self._post([counted])
 
