@@ -283,7 +283,9 @@ class DeviceFile:
         if timer is not None:
             self._unanswered = 0
             self._count_refusal(timer)
-        elif self._unanswered >= UNANSWERED_MOST:
+            return
+        self._unanswered += 1
+        if self._unanswered >= UNANSWERED_MOST:
             self._unanswered = 0
             self._bmc_differs = False
 

@@ -78,6 +78,16 @@ def test_a_silent_bmc_is_corrected_after_every_third_question(ipmi, monkeypatch)
         assert ipmi.timer == expected
 
 
+def test_the_next_daemon_does_not_correct_a_silent_bmc_at_every_feed(ipmi, monkeypatch):
+    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    device = DeviceFile(os.devnull)
+    device.take(os.open(os.devnull, os.O_WRONLY), 10_000)
+    for expected in (ARMED, ARMED, ARMED, OFF, OFF):
+        ipmi.timer = OFF
+        device.feed()
+        assert ipmi.timer == expected
+
+
 def test_the_verdict_of_a_cancelled_feed_comes_with_the_next(ipmi):
     async def story():
         loop = asyncio.get_running_loop()
