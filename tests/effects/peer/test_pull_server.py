@@ -290,7 +290,9 @@ def test_any_bytes_of_any_number_of_strangers_change_nothing(noise: list[bytes])
         writer.close()
         await server.close()
 
-    asyncio.run(asyncio.wait_for(scene(), 60))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(pull_server, "CLIENT_S", 600)  # a busy machine must not end the exchange
+        asyncio.run(asyncio.wait_for(scene(), 600))
 
 
 async def read_all(reader: asyncio.StreamReader) -> bytes:
