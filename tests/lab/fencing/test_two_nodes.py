@@ -25,7 +25,7 @@ from lab.pairs import (
 )
 from lab.postgres import Writer, configure, follow, primaries, sql
 from lab.stories import everything, noted, status
-from lab.vm_stories import QUICK, Vms, vms
+from lab.vm_stories import QUICK, Vms, cared_for, vms
 
 pytestmark = pytest.mark.usefixtures("machine_can")
 every_kind = pytest.mark.parametrize("kind", KINDS.values(), ids=KINDS)
@@ -91,7 +91,7 @@ def test_the_loser_never_goes_on_and_the_winner_always_does(kind: Kind) -> None:
         made.cluster.storage.create_image("new")
         won.hypervisor.define("new")
         won.hypervisor.virsh("start", "new")
-        wait_for(lambda: "new" in won.path("/var/lib/corolistener/managed").read_text().split(), "the winner adopts a VM")
+        cared_for([won], "new")
         if lost.on:  # it has not booted, and the vote turns to it after the winner's death
             won.power_off()
             lost.heal()
