@@ -63,7 +63,7 @@ LOAD_S = 3.0
 REFUSALS_MOST = 10
 """After this number of failed corrections, the node no longer announces the timeout that the BMC refuses."""
 UNANSWERED_MOST = 3
-"""After this number of questions without an answer, the BMC's timer is set in any case."""
+"""After this number of questions without an answer, the BMC's timer is set once in any case."""
 MAGIC, FOOD = b"V", b"\0"
 UNKNOWN = (errno.ENOTTY, errno.EOPNOTSUPP, errno.EINVAL)
 """Errors by which drivers report an unknown ioctl."""
@@ -238,7 +238,9 @@ class DeviceFile:
         self._bmc_ms = assumed_ms
         timer = bmc.ask()
         self._learn(timer)
-        if timer is not None and not timer.resets:
+        if timer is None:
+            self._unanswered = UNANSWERED_MOST
+        elif not timer.resets:
             self._arm_bmc()
 
     def _stop_bmc(self) -> None:
@@ -246,6 +248,7 @@ class DeviceFile:
         timer = bmc.insist(partial(self._set, WDIOS_DISABLECARD), lambda timer: not timer.resets, bmc.PATIENT_S)
         if timer is None or timer.resets:
             self._bmc_differs = True
+            self._unanswered = 0
             raise EffectError("stop", "the BMC does not confirm that its watchdog is stopped")
 
     def _retime_bmc(self, seconds: int) -> int:
@@ -281,11 +284,8 @@ class DeviceFile:
         self._learn(timer)
         self._bmc_differs = self._bmc_differs and bmc.can_be_asked()
         if timer is not None:
-            self._unanswered = 0
             self._count_refusal(timer)
-            return
-        self._unanswered += 1
-        if self._unanswered >= UNANSWERED_MOST:
+        elif self._unanswered >= UNANSWERED_MOST:
             self._unanswered = 0
             self._bmc_differs = False
 
@@ -306,6 +306,8 @@ class DeviceFile:
         asked_ms = self._ms(WDIOC_GETTIMEOUT)
         self._bmc_ms = max(self._bmc_ms, asked_ms) if timer is None else timer.timeout_ms
         self._bmc_differs = timer != bmc.Timer(True, asked_ms)
+        if timer is not None:
+            self._unanswered = 0
 
     def _set_timeout(self, seconds: int) -> None:
         fcntl.ioctl(self._open(), WDIOC_SETTIMEOUT, NUMBER.pack(seconds))

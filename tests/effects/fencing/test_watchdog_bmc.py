@@ -82,10 +82,23 @@ def test_the_next_daemon_does_not_correct_a_silent_bmc_at_every_feed(ipmi, monke
     monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
     device = DeviceFile(os.devnull)
     device.take(os.open(os.devnull, os.O_WRONLY), 10_000)
-    for expected in (ARMED, ARMED, ARMED, OFF, OFF):
+    for expected in (ARMED, OFF, OFF):
         ipmi.timer = OFF
         device.feed()
         assert ipmi.timer == expected
+
+
+def test_a_timer_that_was_seen_wrong_is_set_until_the_bmc_confirms_it(ipmi, monkeypatch):
+    device = DeviceFile(os.devnull)
+    device.take(None, 10_000)
+    ipmi.timer = OFF
+    for _ in range(20):
+        device.feed()
+    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    for _ in range(10):
+        ipmi.timer = OFF
+        device.feed()
+        assert ipmi.timer == ARMED
 
 
 def test_the_verdict_of_a_cancelled_feed_comes_with_the_next(ipmi):
