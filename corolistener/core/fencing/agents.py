@@ -22,8 +22,8 @@ def proceed(s: FencingScope, now: Instant) -> None:
     the proof could not be committed."""
     cancel_needless(s, now)
     _drop_overtaken(s)
-    if replication.stranded(s) and s.quorum.awaits_count:
-        return  # an agent's success must outlast the ring change that it causes
+    if replication.stranded(s) and _vote_is_open(s):
+        return  # an agent's success must outlast that moment
     if not (alone.leads(s, now) if replication.stranded(s) else s.role.acting):
         s.fencing.stop_waiting()
     elif (sync.halves(s) or s.quorum.offered) and not (s.quorate and s.group.settled):
@@ -32,6 +32,11 @@ def proceed(s: FencingScope, now: Instant) -> None:
         return
     elif s.replica.ledger.panic is None and not settings_row.outdated(s):
         fence_lost(s, now)
+
+
+def _vote_is_open(s: FencingScope) -> bool:
+    """Return whether a half waits for the count of a new ring, or for a restarting daemon that its quorum needs."""
+    return s.quorum.awaits_count or (bool(s.group.pending) and not s.quorum.holds(s.group.present))
 
 
 def _drop_overtaken(s: FencingScope) -> None:
