@@ -28,20 +28,30 @@ def can(machine_can: None) -> None:
         pytest.skip(f"no shared disk here: {why}")
 
 
-@on("two-disk")
-def test_the_switch_is_away_for_five_minutes_and_its_ports_return_40_s_apart(site: Site) -> None:
+def ports_return_40_s_apart(site: Site, outage_s: int) -> None:
     with busy(site) as made:
         *early, late = nodes = made.cluster.nodes
         before = processes(*nodes)
         for node in nodes:
             node.cut()
-        unharmed(before, 300)
+        unharmed(before, outage_s)
         for node in early:
             node.heal()
         unharmed(before, 40)
         late.heal()
         all_run(made, *nodes)
         unharmed(before, 30)  # until start_grace_s is over
+        assert not made.power.switches
+
+
+@on("two-disk")
+def test_the_switch_is_away_for_five_minutes_and_its_ports_return_40_s_apart(site: Site) -> None:
+    ports_return_40_s_apart(site, outage_s=300)
+
+
+@on("two-agents")
+def test_no_agent_fences_the_host_whose_port_returns_late(site: Site) -> None:
+    ports_return_40_s_apart(site, outage_s=30)
 
 
 def test_check_names_the_cluster_that_does_not_survive_the_switch() -> None:
@@ -164,7 +174,7 @@ def boots_with_a_late_port(node: Node, seconds: float) -> None:
     wait_for(lambda: status(node).get("ledger", {}).get("committed"), f"{node.name} has the ledger", LIMIT_S)
 
 
-@on("two-disk")
+@on("two-agents")
 def test_a_former_survivor_boots_and_its_port_forwards_late(site: Site, tmp_path: Path) -> None:
     """Its ledger says that it alone is in sync, but the operator has recovered the other node without it."""
     with (

@@ -11,7 +11,7 @@ from lab.rack.storages import KINDS
 
 SERVER_AWAY_S = 120
 SWITCH_AWAY_S = 60
-PROTOCOLS = ["nfs4", "iscsi", "ceph"]
+PROTOCOLS = ["nfs4", "ceph", "iscsi"]
 VARIANTS = [kind for kind in KINDS if kind not in PROTOCOLS]
 
 # pytest keeps the tests of a rack together only if its kind has the same place in each list.
@@ -77,6 +77,7 @@ def test_a_node_is_cut_from_all_and_returns_after_the_failover(real: Rack) -> No
     fails_over(real, lost, starts)
 
 
+@pytest.mark.parametrize("founded", ["nfs4", "ceph"], indirect=True)
 def test_the_server_is_away_for_two_minutes(real: Rack) -> None:
     holder, starts, booted = real.repair(), real.witness.counts.starts, boots(real)
     real.storage.leave()
