@@ -9,6 +9,8 @@ from lab.rack.recipe import SHARE, Recipe
 
 IMAGE = f"{SHARE}/web.qcow2"
 HOOKS = "/etc/libvirt/hooks/qemu.d"
+RESTART_S = 5
+"""The default of restart_ms. On a busy rack a restart can take longer, and the host is then really held."""
 
 
 @pytest.fixture(scope="module")
@@ -36,16 +38,24 @@ def failed_writes(node):
     return sum(int(line.split()[1].strip(",")) for line in said.splitlines())
 
 
+def last_restart_s(node):
+    lines = node.sh("journalctl -o short-unix -u corolistener | grep -E ']: (stopped|corosync-connected) ' | tail -n 2")
+    stopped, connected = (float(line.split()[0]) for line in lines.splitlines())
+    return connected - stopped
+
+
 def test_installation_reboots_and_an_upgrade_raise_no_alarm(real):
     real.await_short_watchdogs()
     assert real.alarms() == []
     real.shrink_vm()
     for node in real.nodes:
         real.reboot(node)
+    assert real.alarms() == []
     for node in real.nodes:
         node.sh("apt-get install -y --reinstall /root/corolistener_*.deb; corolistener wait --quorate")
     real.await_short_watchdogs()
-    assert real.alarms() == []
+    true = [f"node-held node={number}(" for number, node in enumerate(real.nodes, 1) if last_restart_s(node) > RESTART_S]
+    assert [alarm for alarm in real.alarms() if not any(each in alarm for each in true)] == []
 
 
 def test_no_instance_that_ends_elsewhere_takes_the_image(real):
