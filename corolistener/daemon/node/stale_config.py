@@ -37,6 +37,8 @@ async def catch_up(node: Node) -> None:
         await tick(LOOK_S)
         if node.core.ring == NO_RING:
             behind = await detached(lambda: _compared(node, TIMEOUT_S))
+            if node.core.ring != NO_RING:
+                continue  # the ring brings the file
             if behind is None or behind.chosen is None or behind.local is None:
                 await asyncio.sleep(ASK_AGAIN_S)
                 continue
