@@ -2,9 +2,11 @@
 
 import json
 import re
+import time
 
 import pytest
 
+from corolistener.core.vms.pauses import YOUNG_MS
 from corolistener.effects.vm.domain_xml import canonical, digest
 from lab import long_jobs
 from lab.stories import noted, status
@@ -24,6 +26,7 @@ def made(machine_can):
         cluster.cared_for("db")
         wait_for(lambda: label(cluster.node(3)), "it has a label")
         cluster.node(3).hypervisor.virsh("snapshot-create-as", "db", "live")
+        time.sleep(YOUNG_MS / 1000)  # a new daemon takes every pause for its own
         yield cluster
 
 
