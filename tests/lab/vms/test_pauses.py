@@ -145,6 +145,7 @@ def test_a_snapshot_of_disks_is_known_to_all_at_once() -> None:
         wait_for(lambda: known_as(n1, "web") != before, "another definition")
         shelf = n1.path("/var/lib/corolistener/definitions/vm-web")
         wait_for(lambda: any("web.top" in text.read_text() for text in shelf.glob("*.xml")), "its text is on n1's disk")
+        ripe(made)
         n3.hypervisor.virsh("suspend", "web")  # QEMU 7.2 sometimes aborts if the guest writes during the pivot
         n3.hypervisor.virsh("blockcommit", "web", "hda", "--active", "--pivot", "--wait")
         wait_for(lambda: known_as(n1, "web") == before, "the file below is the top again")

@@ -2,17 +2,15 @@
 
 import json
 import re
-import time
 
 import pytest
 
-from corolistener.core.vms.pauses import YOUNG_MS
 from corolistener.effects.vm.domain_xml import canonical, digest
 from lab import long_jobs
 from lab.stories import noted, status
 from lab.texts import encrypted_conf
 from lab.vm_stories import vms
-from lab.vms.test_pauses import reason
+from lab.vms.test_pauses import reason, ripe
 from lab.waiting import stays, wait_for
 
 pytestmark = pytest.mark.long
@@ -26,7 +24,7 @@ def made(machine_can):
         cluster.cared_for("db")
         wait_for(lambda: label(cluster.node(3)), "it has a label")
         cluster.node(3).hypervisor.virsh("snapshot-create-as", "db", "live")
-        time.sleep(YOUNG_MS / 1000)  # a new daemon takes every pause for its own
+        ripe(cluster)
         yield cluster
 
 
