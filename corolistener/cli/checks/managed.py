@@ -126,10 +126,16 @@ def _locks(found: Found) -> Iterator[Finding]:
     if not has_libvirt() or found.facts is None or (told := _ask(found)) is None:
         return
     me, pools = node_here(found.facts.nodes), _pools(found)
-    away = {vm["name"]: vm for vm in told["vms"] if vm["state"] == "running" and vm["node"] != me and vm["to"] is None}
-    yield from _tried(found, away, pools)
+    tried = list(_tried(found, _running_elsewhere(told, me), pools))
+    if any(each.level == WARNING for each in tried) and (told := _ask(found)) is not None:
+        tried = list(_tried(found, _running_elsewhere(told, me), pools))  # a stop or a revert may have ended that instance
+    yield from tried
     for path in pools.values():  # cli/checks/vms has the directories
         yield from locks.of_mount(kind_of(settings.uri), path)
+
+
+def _running_elsewhere(told: Vms, me: int | None) -> dict[str, Vm]:
+    return {vm["name"]: vm for vm in told["vms"] if vm["state"] == "running" and vm["node"] != me and vm["to"] is None}
 
 
 def _tried(found: Found, vms: dict[str, Vm], pools: dict[str, str]) -> Iterator[Finding]:

@@ -2,11 +2,14 @@
 
 import json
 import re
+import sys
 
 import pytest
 
+from corolistener.cli.checks import locks
 from corolistener.effects.vm.domain_xml import canonical, digest
 from lab import long_jobs
+from lab.machine import SHARED
 from lab.stories import noted, status
 from lab.texts import encrypted_conf
 from lab.vm_stories import vms
@@ -47,6 +50,7 @@ def assert_ends(node, state):
     shown = {"state": "suspended", "pause": "user"} if state == "paused" else {"state": "running"}
     wait_for(lambda: shown.items() <= row(node).items(), f"it is shown as {state}")
     stays(lambda: reason(node, "db").startswith(state) and row(node)["on"], f"it stays {state}", 1)
+    assert node.run([sys.executable, "-c", locks.ASK, f"{SHARED}/db.qcow2"]).stdout == "locked\n"
 
 
 def begin_revert(node, words):
