@@ -252,6 +252,7 @@ class DeviceFile:
             raise EffectError("stop", "the BMC does not confirm that its watchdog is stopped")
 
     def _retime_bmc(self, seconds: int) -> int:
+        self._unanswered = 0
         change = partial(self._set_timeout, seconds)
         with contextlib.suppress(OSError):  # the BMC's answer shows the result
             change()

@@ -88,6 +88,17 @@ def test_the_next_daemon_does_not_correct_a_silent_bmc_at_every_feed(ipmi, monke
         assert ipmi.timer == expected
 
 
+def test_an_unconfirmed_timeout_is_set_again_after_a_silent_adoption(ipmi, monkeypatch):
+    monkeypatch.setattr(watchdog_bmc, "ask", lambda: None)
+    device = DeviceFile(os.devnull)
+    device.take(os.open(os.devnull, os.O_WRONLY), 10_000)
+    device.retime(LONGER.timeout_ms)
+    for _ in range(3):
+        ipmi.timer = ARMED
+        device.feed()
+        assert ipmi.timer == LONGER
+
+
 def test_a_timer_that_was_seen_wrong_is_set_until_the_bmc_confirms_it(ipmi, monkeypatch):
     device = DeviceFile(os.devnull)
     device.take(None, 10_000)
