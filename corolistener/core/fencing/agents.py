@@ -21,6 +21,7 @@ def proceed(s: FencingScope, now: Instant) -> None:
     """Cancel the agents whose reason has ended. On the master, fence lost nodes unless the cluster is in a panic, or
     the proof could not be committed."""
     cancel_needless(s, now)
+    _drop_disproved(s)
     _drop_overtaken(s)
     if replication.stranded(s) and _vote_is_open(s):
         return  # an agent's success must outlast that moment
@@ -37,6 +38,13 @@ def proceed(s: FencingScope, now: Instant) -> None:
 def _vote_is_open(s: FencingScope) -> bool:
     """Return whether a half waits for the count of a new ring, or for a restarting daemon that its quorum needs."""
     return s.quorum.awaits_count or (bool(s.group.pending) and not s.quorum.holds(s.group.present))
+
+
+def _drop_disproved(s: FencingScope) -> None:
+    """Drop an agent's success if the node has returned. It would count as a proof when the node is lost again."""
+    for node, attempt in sorted(s.fencing.attempts.items()):
+        if attempt.done_at is not None and presence.here(s, node):
+            del s.fencing.attempts[node]
 
 
 def _drop_overtaken(s: FencingScope) -> None:

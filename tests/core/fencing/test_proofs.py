@@ -10,7 +10,7 @@ from corolistener.core.fencing.evidence import Attempt
 from corolistener.core.ledger import adopted, replication
 from corolistener.core.model.config import CloudAddress, ProofKind
 from corolistener.core.model.reports import Inventory
-from corolistener.core.model.rows import EMPTY, Known, Proven, Rows, Version
+from corolistener.core.model.rows import EMPTY, Known, Panic, Proven, Rows, Version
 from corolistener.core.model.vm import Capacity
 from corolistener.core.operators import vm_requests
 from corolistener.core.placement.inputs import what_if
@@ -37,6 +37,15 @@ def test_an_agent_is_believed_when_corosync_has_lost_the_node_too() -> None:
     agents._judge(s, GONE, attempt, Instant(NOW + 1))
     assert list(s.fencing.evidence[GONE]) == [ProofKind.AGENT]
     assert s.fencing.attempts == {}
+
+
+def test_an_agents_success_ends_when_the_node_returns_during_a_panic() -> None:
+    s = acting().state
+    s.replica.ledger.take(Rows(panic=Panic("smoke")))
+    s.fencing.attempts[OTHER] = Attempt("boot-2", done_at=NOW)
+    s.fencing.attempts[GONE] = Attempt("boot-3", done_at=NOW)
+    agents.proceed(s, NOW)
+    assert [node for node, each in s.fencing.attempts.items() if each.done_at is not None] == [GONE]
 
 
 def test_no_proof_is_proposed_about_a_node_whose_daemon_has_just_joined() -> None:
