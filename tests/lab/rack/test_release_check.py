@@ -31,7 +31,7 @@ def real(founded):
 def test_a_power_loss(real):
     lost, heir = test_recipe.pair(real)
     starts = real.witness.counts.starts
-    assert "(enforce)" in lost.sh("cat /proc/$(pidof qemu-system-x86_64)/attr/current")
+    assert "(enforce)" in lost.sh("cat /proc/$(cat /run/libvirt/qemu/web.pid)/attr/current")
     real.wait_for(lambda: lost.succeeds(real.command("corolistener plan")), "the plan promises the failover")
     lost.power_off()
     real.wait_for(lambda: real.witness.counts.starts == starts + 1, "the guest boots again")
