@@ -41,6 +41,8 @@ ONCE_WRONG = [
     "three-agents: n2 drained, +n3 cable-brief",
     "three-agents: n1 cable-brief, n2 shuts-down, n3 dies, n1 shuts-down, n1 boots",
 ]
+UNDIVIDED = ["pair-isolating: n1 daemon-hangs, +switch-brief, +n2 shuts-down"]
+"""These need the README's timers. The outage and the vote beside a hung daemon take longer than a sixth of `start_grace_s`."""
 PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}
 """The endings that the manual names as worse than with an earlier release."""
 HOLD_PRICES = {daemons.SECOND_FAULT, daemons.STUCK_MOVE, daemons.UNATTENDED_STOP, judge.TOO_FEW_DAEMONS, judge.HOLD_STAYS}
@@ -53,6 +55,8 @@ FIRST = [each for cluster in events.HOSTS for each in events.every(cluster, 1)]
 
 def soaked(cluster):
     def is_chosen(sequence):
+        if str(sequence) in UNDIVIDED:
+            return False
         return len(sequence.events) < 3 or not sequence.has_daemon_event or events.checksum(sequence) % DAEMON_SHARE == 0
 
     return list(filter(is_chosen, events.every(cluster, 3)))
@@ -72,6 +76,13 @@ def test_a_sequence_that_once_ended_badly(text):
     _, ending = play.told(events.read(text), DIVIDED_BY)
     assert not ending.wrong
     assert memory.SECOND_EVENT not in ending.accepted
+
+
+@pytest.mark.parametrize("text", UNDIVIDED)
+def test_a_sequence_that_needs_the_whole_start_grace(text):
+    _, ending = play.told(events.read(text), 1)
+    assert not ending.wrong
+    assert memory.NO_QUORUM not in ending.accepted
 
 
 @pytest.mark.parametrize(
