@@ -112,10 +112,13 @@ def adoption(story):
 
 
 def a_reboot_of_the_guest(story):
+    """libvirt is silent during the reboot. After a timeout, the daemon reconnects, and asks for the start itself."""
     hosts.reboot_guest(story.directory)
     story.counts(2)
     story.labelled(story.x1)
-    assert not re.search("vm-(placed|crashed|started|stopped|rogue)", story.log(story.x1))
+    log = story.log(story.x1)
+    assert not re.search("vm-(placed|crashed|stopped|rogue)", log)
+    assert "vm-started" not in log.partition("hypervisor-away")[0]
 
 
 def a_refused_second_start(story):
