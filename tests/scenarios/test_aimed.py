@@ -21,6 +21,8 @@ FAILED_ONCE = {
     "a half waits for the later of two proofs": ("hold", 2001121),
     "a new master's quorum hangs": ("hold", 2000172),
     "a member with a hung corosync misses an outage": ("hold", 2001205),
+    "a slow ring costs a survivor its lease": ("hold", 2001078),
+    "a master dies before it can cancel its agent": ("hold", 2001134),
     "a master wakes up with old news": ("hold", 2001289),
     "a half counts the device's vote of the former ring": ("isolation", 5000000014),
 }

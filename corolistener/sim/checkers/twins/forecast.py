@@ -6,6 +6,7 @@ service must run again. Faults that a daemon can know of stay, such as a read-on
 foresee them. A story asks for this check with `lose-as-planned SEED`.
 
 The VMs may run on any node if the proofs about two nodes come apart, or an earlier loss has none yet (docs/capacity.md).
+So they may if corosync takes so long for the new ring that a survivor can lose its lease.
 """
 
 from collections.abc import Iterator
@@ -107,9 +108,10 @@ def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
     for node in sorted(lost):
         world.struck.append((world.heap.now, f"power-off n{node}"))
         world.power_off(node)
+    late = _note_late_rings(world, lost)
     for _ in range(KEPT_MS // LOOK_MS):
         world.pass_time(LOOK_MS)
-        if len(lost) > 1 and _proven_apart(world, lost, told_before):
+        if late or (len(lost) > 1 and _proven_apart(world, lost, told_before)):
             promised = Promised.fromkeys(promised)
         running = world.vm_world.executions.now if world.vm_world is not None else {}
         promised = {name: to for name, to in promised.items() if not any(to in (None, at) for at in running.get(name, ()))}
@@ -117,6 +119,20 @@ def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
             return
     broken = (f"{name} runs on {sorted(running.get(name, ()))}, not on {to or 'any node'}" for name, to in promised.items())
     raise Violated(f"a promise is broken: {next(broken, 'the service is down')}; nodes {sorted(lost)} are lost")
+
+
+def _note_late_rings(world: World, lost: frozenset[NodeId]) -> set[NodeId]:
+    """Return a set that gets the survivors which still lack the new ring when their lease may end."""
+    late: set[NodeId] = set()
+    timing = world.options.timing
+
+    def look() -> None:
+        for node, corosync in world.totem.nodes.items():
+            if world.machines[node].powered and not lost.isdisjoint(corosync.ring.nodes):
+                late.add(node)
+
+    world.heap.after(timing.lease_ms - 2 * timing.heartbeat_ms, look)
+    return late
 
 
 def _has_earlier_loss(world: World) -> bool:

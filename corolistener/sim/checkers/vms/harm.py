@@ -8,6 +8,7 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
   since, or the node may have returned.
 - The VM moves to such a side for its failed storage, and the node's test has not yet found that the storage is back.
 - A master runs an agent, and cannot know yet that a daemon of its quorum has failed. It must cancel the agent when it can.
+  If its daemon dies before that, the agent may have sent its command.
 - An operator or the VM's user caused it: `fence`; a stop or a second instance of the VM; a migration whose target has failed,
   or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
   keeps its node from the quorum.
@@ -65,6 +66,7 @@ class HarmChecker(VmRule):
     - `united`: for each node, the last time at which it was in the only side.
     - `fenced`: the nodes whose last fence was justified when its agent was started, or was cancelled in time.
     - `fencer`: for each node, the node that last started an agent against it.
+    - `misled`: for each of these nodes, the daemon of its fencer, if that was misled at the last look.
     - `forfeit`: the instances whose destruction was justified when it was first tried.
     - `moving`: the VMs whose migration has begun, until they run undisturbed again.
     - `resumed`: when each node last began to resume each VM.
@@ -85,6 +87,7 @@ class HarmChecker(VmRule):
         self.united: dict[NodeId, int] = {}
         self.fenced: set[NodeId] = set()
         self.fencer: dict[NodeId, NodeId] = {}
+        self.misled: dict[NodeId, Daemon] = {}
         self.forfeit: set[Instance] = set()
         self.moving: dict[VmName, Move] = {}
         self.resumed: dict[tuple[NodeId, VmName], int] = {}
@@ -104,6 +107,7 @@ class HarmChecker(VmRule):
         self.next_at = now + LOOK_MS
         self.sides.look()
         self.daemons |= world.daemons
+        self._record_fencers()
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
         self.moving = {name: move for name, move in self.moving.items() if not self._arrived(name)}
@@ -116,6 +120,10 @@ class HarmChecker(VmRule):
             if node == self.served and not self.sides.includes(node) and self.sides.heirs(node):
                 self.succeeded[node] = now
             self._record_faults(machine, now)
+
+    def _record_fencers(self) -> None:
+        self.fenced |= {node for node, daemon in self.misled.items() if not daemon.alive}
+        self.misled = {node: self.daemons[master] for node, master in self.fencer.items() if self.sides.misled(master, node)}
 
     def _record_faults(self, machine: Machine, now: int) -> None:
         node = machine.id
