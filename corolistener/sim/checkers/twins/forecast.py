@@ -111,7 +111,7 @@ def _suffer(world: World, lost: frozenset[NodeId], promised: Promised) -> None:
     late = _note_late_rings(world, lost)
     for _ in range(KEPT_MS // LOOK_MS):
         world.pass_time(LOOK_MS)
-        if late or (len(lost) > 1 and _proven_apart(world, lost, told_before)):
+        if late or _proven_apart(world, lost, told_before):
             promised = Promised.fromkeys(promised)
         running = world.vm_world.executions.now if world.vm_world is not None else {}
         promised = {name: to for name, to in promised.items() if not any(to in (None, at) for at in running.get(name, ()))}
