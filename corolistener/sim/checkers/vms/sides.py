@@ -102,6 +102,7 @@ class Sides:
         ring = self.world.totem.nodes[master].ring
         informed_at = self.paused_since.get(master, now)
         group = [node for node in ring.nodes if node != lost and informed_at <= self.trusted.get(node, 0)]
+        group.sort(key=self._runs, reverse=True)  # `_quorate` asks the first node's corosync, which must exist
         return not all(map(self._runs, group)) and self._quorate(group)
 
     def _find(self) -> list[Side]:
