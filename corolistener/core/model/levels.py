@@ -77,3 +77,5 @@ QUARANTINE_SINCE = 8
 """The first level at which a quarantine lasts while the daemons of all other members restart (core/membership/formation)."""
 WISHES_SINCE = 8
 """The first level that keeps an operator's wish in the ledger (core/ledger/wishes), and knows `RestartRequest`."""
+MIRRORS_SINCE = 8
+"""The first level that knows `MirrorReport` and `MirrorRequest` (core/mirrors)."""

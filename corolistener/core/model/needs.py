@@ -52,6 +52,8 @@ COPY = "corolistener 0.4.0 or later"
 so that an earlier release never starts the VM elsewhere. A report of an earlier release drops COPY, and ties the VM again."""
 VOLUME = "volume "
 """How the need for a volume begins. Only with `[vms] activation` does a VM have such needs (core/vms/activation)."""
+MIRROR = "mirror "
+"""How the need for a current copy of a mirror begins. No node examines it: core/mirrors/knowledge has the answer."""
 NEEDS_MOST, LENGTH_MOST = 96, 256
 """Limits for a VM's needs (what it requires from a node): their number, and the length of each in characters. Needs beyond
 these limits are ignored, so the VM may be placed on a node where it cannot start.
@@ -202,12 +204,17 @@ def _beginning(needs: frozenset[str], beginning: str) -> tuple[str, ...]:
 
 def volumes_of(vm: Vm) -> frozenset[str]:
     """Return the paths of the volumes that must be active on the VM's node, and on no other node."""
-    return _volumes(needs_of(vm))
+    return _subjects(needs_of(vm), VOLUME)
+
+
+def mirrors_of(vm: Vm) -> frozenset[str]:
+    """Return the names of the VM's mirrors."""
+    return _subjects(needs_of(vm), MIRROR)
 
 
 @lru_cache(maxsize=1 << 14)
-def _volumes(needs: frozenset[str]) -> frozenset[str]:
-    return frozenset(each.removeprefix(VOLUME) for each in needs if each.startswith(VOLUME))
+def _subjects(needs: frozenset[str], beginning: str) -> frozenset[str]:
+    return frozenset(each.removeprefix(beginning) for each in needs if each.startswith(beginning))
 
 
 def extended(vm: Vm, more: Collection[str]) -> Vm:

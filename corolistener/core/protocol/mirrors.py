@@ -1,0 +1,137 @@
+"""The event, the action, the message and the request about mirrored disks (core/mirrors)."""
+
+from dataclasses import dataclass
+from enum import Enum
+
+from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost
+from corolistener.ids import NodeId, Ticket
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorsSeen:
+    """All that this host has of mirrors. The listings come in the order in which they were made."""
+
+    host: MirrorHost
+    copies: tuple[CopyState, ...] = ()
+
+
+class Step(Enum):
+    """What can be done to a copy. Each step can be repeated, and does nothing that another step does."""
+
+    PERMIT = "permit"
+    FORBID = "forbid"
+    """Remove the permit."""
+    MAKE = "make"
+    """Make a blank, Inconsistent copy, unless the volume has the row's serial. In the stage CREATING, zero it.
+
+    It takes a secondary down first, and fails on a primary that has a disk.
+    """
+    EXTEND = "extend"
+    """Add zeros to the volume, up to the row's size."""
+    ATTACH = "attach"
+    """Make the device, and attach its disk. It never connects."""
+    CONNECT = "connect"
+    DISCONNECT = "disconnect"
+    """Drop the connection by force, so that no copy is outdated."""
+    INITIALISE = "initialise"
+    """Declare two connected, Inconsistent copies of zeros to be up to date."""
+    PROMOTE = "promote"
+    """Make an UpToDate copy primary. In the stage READY, publish a primary's link."""
+    FORCE = "force"
+    """Make a Consistent or Outdated copy primary, while it is not connected and has the permit."""
+    DEMOTE = "demote"
+    """Become secondary, and remove the link. It fails while the device is open."""
+    RESIZE = "resize"
+    """Give the device the row's size. Both volumes have the zeros, so there is no resync."""
+    CLOSE = "close"
+    """Fail if any definition of this host's libvirt names the mirror. Otherwise demote."""
+    DOWN = "down"
+    """Take a secondary down in order. A primary peer goes on without waiting, and this copy is then Outdated."""
+    DELETE = "delete"
+    """Take a secondary down, and delete all that this host has of the mirror."""
+
+    @property
+    def lane(self) -> str:
+        """A permit waits for no call of DRBD, and DRBD's calls do not wait for zeros."""
+        if self in (Step.PERMIT, Step.FORBID):
+            return "permit"
+        return "extent" if self is Step.EXTEND else "mirror"
+
+
+@dataclass(frozen=True, slots=True)
+class ChangeMirror:
+    """Do one step. Before DONE, the effect posts a listing that it has begun after the step, unless nothing has changed."""
+
+    ticket: Ticket
+    step: Step
+    mirror: Mirror
+
+
+class Stand(Enum):
+    """What a host says about being the only one whose copy counts."""
+
+    NONE = ""
+    TAKES = "takes"
+    HOLDS = "holds"
+    RETURNS = "returns"
+
+
+@dataclass(frozen=True, slots=True)
+class CopyReport:
+    """A host's word about its copy.
+
+    - `stand`: it refers to the row with this `number`.
+    - `promoting`: True if the host may have become primary since `state`.
+    - `used`: True if an instance there has the mirror.
+    - `done`: CLOSE or DELETE, if that has succeeded for the row's present stage.
+    - `failed`, `why`: the step that the host keeps trying, and its error.
+    """
+
+    state: CopyState
+    stand: Stand = Stand.NONE
+    number: str = ""
+    promoting: bool = False
+    used: bool = False
+    done: Step | None = None
+    failed: Step | None = None
+    why: str = ""
+
+    @property
+    def primary(self) -> bool:
+        return self.state.primary or self.promoting
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorReport:
+    """The sender's copies. `host` is None while it has no listing."""
+
+    host: MirrorHost | None = None
+    copies: tuple[CopyReport, ...] = ()
+
+
+class MirrorVerb(Enum):
+    CREATE = "create"
+    FILLED = "filled"
+    GROW = "grow"
+    REMOVE = "remove"
+    REPAIR = "repair"
+    DISCARD = "discard"
+
+
+@dataclass(frozen=True, slots=True)
+class MirrorRequest:
+    """An operator's request about a mirror.
+
+    - `id`: a new one for CREATE. Otherwise the mirror that the operator has seen.
+    - `node`: for CREATE and FILLED, the host that gets or has filled the disk. For DISCARD, the host whose copy is given up.
+    - `peer`: for CREATE, the second host; 0 if there is only one candidate.
+    - `source`: for CREATE, the image that the command will write before it sends FILLED.
+    """
+
+    verb: MirrorVerb
+    name: str
+    id: str
+    size: int = 0
+    node: NodeId = NodeId(0)
+    peer: NodeId = NodeId(0)
+    source: str = ""
