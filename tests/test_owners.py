@@ -18,6 +18,7 @@ OWNERS = {
     "membership": {"group", "processes", "quorum", "recount", "lease", "standing", "connectivity", "uplink", "bad"},
     "disk": {"disk", "arbiter"},
     "ledger": {"replica", "definitions"},
+    "mirrors": {"mirrors"},
     "fencing": {"fencing", "hearings"},
     "configuration": {"in_force", "changes", "transaction", "local_file", "shared"},
     "vms": {"instances", "storages", "volumes", "belongings", "locks", "watchdog", "isolation", "departure"},

@@ -1,5 +1,6 @@
 """The answer to `status`."""
 
+from corolistener.answers.mirrors import MirroredDisk
 from corolistener.answers.typed import Annotated, NotRequired, TypedDict
 
 
@@ -375,6 +376,7 @@ class Status(TypedDict):
     rolled_back: Annotated[RolledBack | None, "The last change of corosync.conf that was rolled back. Null after a day."]
     panic: Annotated[Panic | None, "The panic, or the order of `disarm`, that stops all decisions about VMs. Null if none."]
     drills: Annotated[list[DrillResult], "The stored results of drills."]
+    mirrors: NotRequired[Annotated[list[MirroredDisk], "The mirrored disks. Missing if there are none."]]
     arbiter: NotRequired[Annotated[Arbiter, "Missing if the cluster neither has an arbiter nor should get one."]]
     watchdog: NotRequired[Annotated[Watchdog, "An older daemon does not report it."]]
     isolation: NotRequired[Annotated[Isolation, "Missing without the setting isolation_watchdog_ms."]]

@@ -10,6 +10,7 @@ from corolistener.core.fencing import proofs, vm_witness
 from corolistener.core.ledger import adopted, recovered, replication, resignation, witnesses
 from corolistener.core.mastership import ability, database, health
 from corolistener.core.membership import view_changes
+from corolistener.core.mirrors import knowledge
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import Inventory, InventoryChange
 from corolistener.core.operators import vm_requests
@@ -55,6 +56,7 @@ from corolistener.core.protocol.messages import (
     VolumeReport,
     Withdrawn,
 )
+from corolistener.core.protocol.mirrors import MirrorReport
 from corolistener.core.recovery import relocation
 from corolistener.core.state import State
 from corolistener.core.vms import activation, arrivals, inventory
@@ -73,6 +75,7 @@ OfVms = (
     | PingRequest
     | PingResult
     | VolumeReport
+    | MirrorReport
     | DrillOrder
     | DrillEcho
 )
@@ -97,6 +100,7 @@ def deliver(s: State, sender: NodeId, message: Message, now: Instant) -> None:
             | PingRequest()
             | PingResult()
             | VolumeReport()
+            | MirrorReport()
             | DrillOrder()
             | DrillEcho()
         ):
@@ -170,6 +174,8 @@ def _of_vms(s: State, sender: NodeId, message: OfVms, now: Instant) -> None:
             vm_witness.delivered(s, sender, message, now)
         case DrillOrder() | DrillEcho():
             drill_orders.delivered(s, sender, message, now)
+        case MirrorReport():
+            knowledge.delivered(s, sender, message)
         case VolumeReport():
             activation.delivered(s, sender, message)
         case _:

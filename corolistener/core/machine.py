@@ -15,6 +15,7 @@ from corolistener.core.hold import permit
 from corolistener.core.ledger import replication, state_disk
 from corolistener.core.mastership import ability, address, database, health, keeper, mastership, service_limits
 from corolistener.core.membership import admission, cluster_identity, connectivity, recount, transport, uplink, view_changes
+from corolistener.core.mirrors import tending
 from corolistener.core.model.config import Config
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.operators import ledger_requests, results, vm_requests
@@ -79,6 +80,7 @@ from corolistener.core.protocol.events import (
     XapiRecalled,
 )
 from corolistener.core.protocol.messages import Heartbeat
+from corolistener.core.protocol.mirrors import MirrorsSeen
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.recovery import disarming
@@ -227,12 +229,12 @@ class Core(Questions):
                 self._recalled(event)
             case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
-            case Defined() | BelongingsChanged():
+            case Defined() | BelongingsChanged() | MirrorsSeen():
                 self._of_vm_files(event, now)
             case _:
                 assert_never(event)
 
-    def _of_vm_files(self, event: Defined | BelongingsChanged, now: Instant) -> None:
+    def _of_vm_files(self, event: Defined | BelongingsChanged | MirrorsSeen, now: Instant) -> None:
         s = self.state
         match event:
             case Defined():
@@ -240,6 +242,8 @@ class Core(Questions):
                 s.pace.count_news(1, now)
             case BelongingsChanged():
                 custody.changed(s, event)
+            case MirrorsSeen():
+                tending.seen(s, event)
 
     def _recalled(self, event: LedgerRecalled | DefinitionsListed | HoldSeen) -> None:
         """Handle what the daemon has found in its files."""

@@ -8,6 +8,7 @@ from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.ledger import abstention, writing
 from corolistener.core.mastership import delegation, locations, mastership, standby
 from corolistener.core.membership import connectivity
+from corolistener.core.mirrors import tending
 from corolistener.core.operators import vm_requests
 from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -47,6 +48,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.BELONGINGS: custody.finished,
     Owner.COPIES: fetching.finished,
     Owner.VOLUMES: activation.finished,
+    Owner.MIRRORS: tending.finished,
     Owner.LOCKS: image_locks.finished,
     Owner.ISOLATION: stages.finished,
     Owner.NFS_LOCKS: nfs_locks.finished,

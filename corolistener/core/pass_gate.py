@@ -121,7 +121,7 @@ def _reads_holds(s: State) -> bool:
 
 
 def _written_later(s: State, rows: Rows) -> bool:
-    later = s.replica.writing is not None or s.replica.texts_first
+    later = (s.replica.writing is not None or s.replica.texts_first) and not s.mirrors.rows
     return later and not _reads_every_change(s) and not _awaits_start_order(s) and rows == Rows(placed=rows.placed)
 
 
@@ -153,7 +153,7 @@ def looked_at(s: State) -> tuple[int, ...]:
     """
     upto, holders = s.replica.committed, len(s.holders.possible) - (s.elected.master in s.holders.possible)
     awaited = s.arbiter.unerased or holders or s.requests.uncommitted or s.shared.unsure or s.arming.notice
-    awaited = awaited or bool(s.belongings.departed)
+    awaited = awaited or bool(s.belongings.departed or s.mirrors.rows)
     mattering = upto if _reads_every_change(s) or awaited or _awaits_start_order(s) else min(upto, s.instances.upto)
     return mattering, s.instances.turn, s.replica.concerned, s.disk.turn
 

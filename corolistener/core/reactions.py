@@ -32,6 +32,7 @@ from corolistener.core.membership.facts import (
     ViewFormed,
     VotesChanged,
 )
+from corolistener.core.mirrors import knowledge
 from corolistener.core.operators import vm_requests
 from corolistener.core.recovery import adoption, calm, relocation
 from corolistener.core.state import State
@@ -55,6 +56,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         shared_settings.messages_lost,
         reconciler.messages_lost,
         activation.messages_lost,
+        knowledge.messages_lost,
         mastership.messages_lost,
         xapi.report_again,
     ),
@@ -75,6 +77,7 @@ REACTIONS: dict[type[Fact], tuple[Reaction, ...]] = {
         abandonment.view_formed,
         inventory.view_formed,
         activation.view_formed,
+        knowledge.view_formed,
         possible_holders.view_formed,
         coordinator.view_formed,
         witnesses.view_formed,

@@ -37,13 +37,24 @@ from corolistener.core.mastership import (
     standby,
 )
 from corolistener.core.membership import connectivity, recount, uplink, view_changes
+from corolistener.core.mirrors import deciding, knowledge
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Rows
 from corolistener.core.operators import grants, ledger_requests, results, vm_requests
 from corolistener.core.recovery import disarming, migration, relocation, voluntary
 from corolistener.core.state import State
 from corolistener.core.status import forecast, reminders, tolerance
-from corolistener.core.vms import activation, departure, image_locks, inventory, outages, poison, reconciler, self_fencing
+from corolistener.core.vms import (
+    activation,
+    departure,
+    image_locks,
+    inventory,
+    mirrored,
+    outages,
+    poison,
+    reconciler,
+    self_fencing,
+)
 from corolistener.core.vms.belongings import custody, fetching, leftovers, receipts, standing
 from corolistener.core.vms.isolation import nfs_locks, stages, timeouts
 from corolistener.core.vms.transfers import watch
@@ -55,8 +66,14 @@ from corolistener.ids import Instant
 Deadlines = Iterable[Instant | None]
 
 
+def _mirror_rows(s: State, now: Instant) -> Deadlines:
+    """Read the rows of the mirrors. This step decides nothing, and all others need its result."""
+    knowledge.follow(s)
+    return ()
+
+
 def _departure(s: State, now: Instant) -> Deadlines:
-    """Advance a graceful leave. This step runs first, because every later step depends on whether this node is leaving."""
+    """Advance a graceful leave. This step runs early, because every later step depends on whether this node is leaving."""
     departure.proceed(s, now)
     return departure.deadline(s)
 
@@ -189,6 +206,11 @@ def _hold(s: State, now: Instant) -> Deadlines:
     return permit.deadline(s, now)
 
 
+def _mirrors(s: State, now: Instant) -> Deadlines:
+    """Tend this host's copies of mirrors. This step runs before the VM step, so that no VM starts beside a demotion."""
+    return mirrored.proceed(s, now)
+
+
 def _vms(s: State, now: Instant) -> Deadlines:
     """Reconcile the VMs, then feed the watchdog and send the inventory.
 
@@ -239,7 +261,8 @@ def _recovery(s: State, now: Instant) -> Deadlines:
 
     def asked() -> Rows:
         judge = partial(tolerance.objection, s)
-        rows = resignation.next_rows(s) or recovered.next_rows(s) or vm_requests.next_rows(s, judge, now)
+        rows = resignation.next_rows(s) or deciding.next_rows(s) or recovered.next_rows(s)
+        rows = rows or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
         return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
 
@@ -266,6 +289,7 @@ def _corosync(s: State, now: Instant) -> Deadlines:
 
 
 STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
+    _mirror_rows,
     _departure,
     _arbiter,
     _storage,
@@ -281,6 +305,7 @@ STEPS: tuple[Callable[[State, Instant], Deadlines], ...] = (
     _belongings,
     _drill,
     _hold,
+    _mirrors,
     _vms,
     _reminders,
     _fencing,

@@ -34,6 +34,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import LaneKind
+from corolistener.core.protocol.mirrors import ChangeMirror, Step
 from corolistener.engine.ports import Cancel, Effect
 from corolistener.ids import Instant, Ticket
 
@@ -47,6 +48,7 @@ DEADLINES_MS: dict[LaneKind, int] = {
     "vm": 60_000,
     "belongings": 30_000,
     "volumes": 120_000,
+    "mirror": 120_000,
     "isolation": 10_000,
     "fence": 120_000,
     "watchdog": 5_000,
@@ -58,7 +60,7 @@ MIGRATION_MS = COPY_MS = 3_600_000
 """Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
 A migration must not time out early: after a timeout, the VM would seem to stay on this node although it may still move."""
 WATCHED_MS = 30 * 86_400_000
-"""Timeout of a migration whose progress the core watches. A large VM may need many hours."""
+"""Timeout of a migration whose progress the core watches, and of the zeroing of a volume. Each may need many hours."""
 KILL_MS = 5_000
 """Timeout in ms for killing the service. It is short, because a kill that hangs must be retried soon."""
 FURTHER_MS = 5_000
@@ -176,6 +178,8 @@ class Lane:
             return self.deadline_ms + KILL_MS  # normally the core kills a slow service before this timeout
         if isinstance(action, FollowDatabase):
             return COPY_MS
+        if isinstance(action, ChangeMirror) and action.step in (Step.MAKE, Step.EXTEND):
+            return WATCHED_MS
         if isinstance(action, BeatDisk):
             return BEAT_CALLS * action.within_ms
         if isinstance(action, AccessStateFile | CheckXapi):

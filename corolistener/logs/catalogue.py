@@ -1190,6 +1190,26 @@ CATALOGUE: dict[str, Entry] = {
         "No action is possible. This node will reboot.",
         fields=("why",),
     ),
+    "mirror-alone": Entry(
+        WARNING,
+        "Only this node's copy of a mirror counts. Its VM cannot fail over until the other copy has caught up.",
+        "`corolistener mirror list` shows what the other copy waits for.",
+        fields=("mirror", "node"),
+    ),
+    "mirror-failed": Entry(
+        WARNING,
+        "DRBD or LVM has refused a step for this node's copy of a mirror.",
+        "Remove the cause that the message names. `journalctl -k` has DRBD's reasons.",
+        fields=("mirror", "step", "why"),
+    ),
+    "mirror-overruled": Entry(
+        WARNING,
+        "An operator has made this node's copy of a mirror the one that counts. It may lack acknowledged writes.",
+        "Check the guest's data. After a recovery, the other copy is kept until `corolistener mirror discard`.",
+        fields=("mirror", "node"),
+    ),
+    "mirror-step": Entry(INFO, "This node has changed its copy of a mirror.", fields=("mirror", "step")),
+    "mirror-whole": Entry(INFO, "Both copies of a mirror count again.", fields=("mirror",)),
     "nfs-locks-ended": Entry(
         INFO,
         "The NFS server was told that a lost node has restarted, and has ended that node's locks.",

@@ -206,6 +206,8 @@ class Vms:
     migrate_throttle: Annotated[bool, kinds.FLAG, LIVE] = True
     migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000), LIVE] = VmConfig().migration.downtime_ms
     activation: Annotated[Literal["none", "lvm"], RESTART | SAME] = "none"
+    mirror_group: Annotated[str | None, kinds.LABEL, RESTART] = None
+    mirror_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
     storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
     release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
     shutdown_timeout_s: Annotated[int, kinds.whole(10, 600), LIVE | SAME] = VmConfig().shutdown_ms // 1000

@@ -5,8 +5,9 @@ A name that a release has written never changes and is never used for something 
 
 from corolistener.core.model import config, disk, edits, findings, health, later, reports, rows, view, vm, xapi
 from corolistener.core.model.migration import belongings
+from corolistener.core.model.mirrors import CopyState, MirrorHost
 from corolistener.core.placement import layout
-from corolistener.core.protocol import drill, messages, requests
+from corolistener.core.protocol import drill, messages, mirrors, requests
 
 NAMES: dict[type, str] = {
     belongings.Copy: "sha256 node moving",
@@ -38,6 +39,14 @@ NAMES: dict[type, str] = {
     health.StorageFailure: "storage why hangs vm? lies_on?",
     later.Extra: "kind key text",
     layout.Layout: "hosts takers vms frozen absent leaving",
+    CopyState: (
+        "id serial volume_size device_size disk link primary peer_disk peer_primary frozen permit published resyncing "
+        "percent left_s"
+    ),
+    MirrorHost: "group address free taken why",
+    mirrors.CopyReport: "state stand number promoting used done failed why",
+    mirrors.MirrorReport: "host copies",
+    mirrors.MirrorRequest: "verb name id size node peer source",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
         "belongings? unprotected? unresumed? requested? tpm_kept? forced?"

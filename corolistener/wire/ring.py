@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from corolistener.core.model import edits, reports
-from corolistener.core.protocol import drill, messages, requests
+from corolistener.core.protocol import drill, messages, mirrors, requests
 from corolistener.errors import PeerError
 from corolistener.ids import NodeId
 from corolistener.wire import names, parts
@@ -65,6 +65,7 @@ TYPES: dict[int, type[messages.Message]] = {
     112: messages.SettingsReport,
     150: drill.DrillOrder,
     151: drill.DrillEcho,
+    160: mirrors.MirrorReport,
 }
 PROPOSED, FORWARDED, PART = 7, 21, 30
 PART_HEAD = MAGIC + bytes((VERSION, PART))
@@ -92,6 +93,7 @@ REQUESTS: dict[int, type[requests.OperatorRequest]] = {
     39: requests.CancelRequest,
     40: requests.DrillRequest,
     41: requests.RestartRequest,
+    42: mirrors.MirrorRequest,
 }
 _NUMBERS = {cls: number for number, cls in TYPES.items()}
 _CHANGE_NUMBERS = {cls: number for number, cls in CHANGES.items()}

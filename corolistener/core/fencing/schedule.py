@@ -18,6 +18,7 @@ from corolistener.core.fencing.evidence import Loss
 from corolistener.core.fencing.scope import FencingScope
 from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import presence
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed, Proven
 from corolistener.core.placement import inputs
@@ -181,7 +182,7 @@ def needless(s: FencingScope, node: NodeId) -> bool:
     if not rows or inputs.choose(s, smallest, sure=True).placements or inputs.choose(s, rows, sure=True).placements:
         return False
     own = (row for member in s.group.present for row in _to_run_on(s, member))
-    return not replication.stranded(s) or all(_runs(s, row) for row in own)
+    return not replication.stranded(s) or all(_runs(s, row) and not mirrors_of(row.vm) for row in own)
 
 
 def _to_run_on(s: FencingScope, node: NodeId) -> list[Placed]:

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field
 
 from corolistener.core.fencing.evidence import Fencing
-from corolistener.core.ledger.scope import LedgerScope
+from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.protocol.drill import Drill
 from corolistener.core.protocol.messages import PingResult
 from corolistener.ids import Instant, NodeId, Ticket
@@ -29,8 +29,8 @@ class Hearing:
 
 
 @dataclass(slots=True, kw_only=True)
-class FencingScope(LedgerScope):
-    """The data that `fencing` can access: `LedgerScope`, plus this node's knowledge about lost nodes."""
+class FencingScope(MirrorsScope):
+    """The data that `fencing` can access: `MirrorsScope`, plus this node's knowledge about lost nodes."""
 
     fencing: Fencing = field(default_factory=Fencing)
     hearings: dict[NodeId, Hearing] = field(default_factory=dict)

@@ -9,7 +9,7 @@ from corolistener.core.ledger.replica import Replica
 
 @dataclass(slots=True, kw_only=True)
 class LedgerScope(DiskScope):
-    """The data that `ledger` and `placement` can access: `DiskScope`, plus the ledger and the definitions of VMs."""
+    """The data that `ledger` can access: `DiskScope`, plus the ledger and the definitions of VMs."""
 
     replica: Replica = field(default_factory=Replica)
     definitions: DefinitionStore = field(default_factory=DefinitionStore)

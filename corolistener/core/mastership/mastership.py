@@ -32,7 +32,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.messages import Farewell, Released, Verdict
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
-from corolistener.core.vms import departure, image_locks, unlisted
+from corolistener.core.vms import departure, image_locks, mirrored, unlisted
 from corolistener.core.vms.watchdog import closing, dangers, device
 from corolistener.ids import Instant, NodeId, Ticket
 
@@ -326,6 +326,8 @@ def _leave_when_ready(s: MastershipScope, held: bool, now: Instant) -> None:
 
 def _vms_may_stay(s: MastershipScope, now: Instant) -> bool:
     """Return whether the instances allow a farewell. They may run if this node has stood down: its farewell is no proof."""
+    if mirrored.delays_farewell(s, now):
+        return False
     if s.arming.spares:
         return s.group.level >= DISARM_SINCE
     still = (dangers.suspended(s) or dangers.all_exempt(s, now)) and not image_locks.leaves_locks(s)

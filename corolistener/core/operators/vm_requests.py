@@ -15,6 +15,7 @@ from corolistener.core.operators import (
     fence_requests,
     grants,
     maintenance,
+    mirror_requests,
     move_requests,
     policies,
     results,
@@ -27,6 +28,7 @@ from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.protocol.actions import Answer, EditVm, Multicast
 from corolistener.core.protocol.events import Outcome, RequestMade, Result
 from corolistener.core.protocol.messages import Granted, Refused, RequestForwarded
+from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.open_requests import level_needed, unknown_to_some, unreachable
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.requests import (
@@ -181,6 +183,7 @@ def _here(s: OperatorsScope, sender: NodeId, message: RequestForwarded, row: Pla
             | MaintenanceRequest()
             | FenceRequest()
             | DrillRequest()
+            | MirrorRequest()
             | ServiceRequest()
             | AcceptLossRequest()
             | BalanceRequest()
@@ -285,6 +288,8 @@ def _decided(s: OperatorsScope, message: RequestForwarded, admission: Admission)
         return Rows(extras=(health.pause_row(bool(request.paused), message.by),)) if changes else EMPTY, s.me
     if s.replica.ledger.panic is not None:
         raise Refusal("panic", "{}: run {} first".format(*arming.halted(s.replica.ledger.panic)))
+    if isinstance(request, MirrorRequest):
+        return mirror_requests.decided(s, request), s.me
     if isinstance(request, FenceRequest):
         return fence_requests.decided(s, request.node), request.node
     if isinstance(request, BalanceRequest):

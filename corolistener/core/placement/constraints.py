@@ -11,7 +11,7 @@ from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
-from corolistener.core.model.needs import free_name, lacking, needs_of, own
+from corolistener.core.model.needs import MIRROR, free_name, lacking, mirrors_of, needs_of, own
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement.obstacles import Obstacle
 from corolistener.ids import NodeId, VmName
@@ -120,6 +120,18 @@ class Storage(Constraint[frozenset[str]]):
 
     def excludes(self, wants: frozenset[str], room: Room) -> str | None:
         return min(wants - room.storages, default=None)
+
+
+class Mirrored(Constraint[frozenset[str]]):
+    """The node must have a copy that counts of each mirror of the VMs (safety rule 52)."""
+
+    obstacle = Obstacle.MIRROR
+
+    def wants(self, vms: Sequence[Vm]) -> frozenset[str]:
+        return frozenset[str]().union(*map(mirrors_of, vms))
+
+    def excludes(self, wants: frozenset[str], room: Room) -> str | None:
+        return min((name for name in wants if MIRROR + name in room.lacks), default=None)
 
 
 class Needs(Constraint[frozenset[str]]):
@@ -235,6 +247,7 @@ CONSTRAINTS: tuple[type[Constraint[Any]], ...] = (
     Allowed,
     NameFree,
     Storage,
+    Mirrored,
     Needs,
     Trial,
     Together,

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 from corolistener.core.disk import paths
 from corolistener.core.ledger import member_reports, state_disk, wishes
-from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import needs
 from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.reports import Inventory, Pause, VmState
@@ -24,7 +25,7 @@ from corolistener.ids import NodeId, VmName
 NONE: frozenset[str] = frozenset()
 
 
-def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = False, quick: bool = False) -> list[Capacity]:
+def takers(s: MirrorsScope, without: Collection[NodeId] = (), maintained: bool = False, quick: bool = False) -> list[Capacity]:
     """Return the members that may get VMs now, except those in `without`. Members in maintenance, or with a failed state
     disk, are included only if `maintained` is True. With `quick`, a name is taken only if the member reports that itself."""
     found, cut_off = [], _cut_off(s)
@@ -35,7 +36,7 @@ def takers(s: LedgerScope, without: Collection[NodeId] = (), maintained: bool = 
         able = able and not paths.lost_alone(s, node, s.pace.last_step)
         if able and peer.capacity is not None and node not in closed and node not in without:
             taken, used = _taken(s, peer.inventory, quick) | cut_off[node], peer.inventory.unmanaged_kib
-            taken |= _too_old(peer.protocol)
+            taken |= _too_old(peer.protocol) | knowledge.lacks(s, node)
             capacity, failed = peer.capacity, {each.storage for each in peer.health.storages}
             if taken or used or failed:
                 capacity = replace(
@@ -50,14 +51,14 @@ def _too_old(protocol: int) -> frozenset[str]:
     return frozenset({needs.COPY}) if protocol < COPIES_SINCE else NONE
 
 
-def _unwritable(s: LedgerScope) -> Collection[NodeId]:
+def _unwritable(s: MirrorsScope) -> Collection[NodeId]:
     """Return the members whose state disk has failed, unless all hypervisors have that problem: a start may still succeed."""
     failed = state_disk.unwritable(s)
     others = (node for node in s.group.present if node not in failed and s.group.peers[node].capacity is not None)
     return failed if failed and any(others) else ()
 
 
-def _cut_off(s: LedgerScope) -> dict[NodeId, frozenset[str]]:
+def _cut_off(s: MirrorsScope) -> dict[NodeId, frozenset[str]]:
     """Return, for each member, the bridges and devices that have lost their uplink, as unmet requirements.
 
     A bridge that has lost its uplink on all hypervisors is omitted, because no node is better than another.
@@ -68,7 +69,7 @@ def _cut_off(s: LedgerScope) -> dict[NodeId, frozenset[str]]:
     return {node: each - everywhere for node, each in lost.items()}
 
 
-def _taken(s: LedgerScope, said: Inventory, quick: bool) -> frozenset[str]:
+def _taken(s: MirrorsScope, said: Inventory, quick: bool) -> frozenset[str]:
     """Return the VM names that are already in use on a member, each as the unmet requirement `needs.free_name`.
 
     A name from the ledger is in use if a different VM with that name runs or is defined on the member."""
@@ -78,7 +79,7 @@ def _taken(s: LedgerScope, said: Inventory, quick: bool) -> frozenset[str]:
     return frozenset(map(needs.free_name, taken.union(name for name, _ in said.blocked)))
 
 
-def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement]:
+def occupied(s: MirrorsScope, without: Collection[VmName] = ()) -> list[Placement]:
     """Return each VM with every node on which it uses or will use memory. A moving VM is listed for both nodes."""
     rows = s.replica.ledger.placements
     there = [row for name, row in sorted(rows.items()) if row.on and name not in without]
@@ -87,7 +88,7 @@ def occupied(s: LedgerScope, without: Collection[VmName] = ()) -> list[Placement
     return [Placement(free.get(row.vm.name, row.vm) if node in away else row.vm, node) for row in there for node in row.holders]
 
 
-def leaves(s: LedgerScope, node: NodeId) -> bool:
+def leaves(s: MirrorsScope, node: NodeId) -> bool:
     """Return whether `node` is drained or lost, or has VMs whose storage has failed.
 
     The planner ignores such a node for `together` (affinity) groups, so that a group can move to another node."""
@@ -96,7 +97,7 @@ def leaves(s: LedgerScope, node: NodeId) -> bool:
 
 
 def choose(
-    s: LedgerScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False, sure: bool = False
+    s: MirrorsScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False, sure: bool = False
 ) -> Plan:
     """Choose nodes for these VMs, ignoring their current placements. Nodes in `without` are excluded.
 
@@ -127,12 +128,12 @@ def _with_last_attempts(planned: Plan, nodes: list[Capacity], there: list[Placem
     return Plan((*planned.placements, *last.placements), last.owed)
 
 
-def _stopped(s: LedgerScope, rows: Iterable[Placed], live: bool) -> set[VmName]:
+def _stopped(s: MirrorsScope, rows: Iterable[Placed], live: bool) -> set[VmName]:
     """Return the VMs whose instance the move would end. A drain also restarts a VM whose storage hangs."""
     return with_instance(s, (row for row in rows if not (live and _would_migrate(s, row))))
 
 
-def with_instance(s: LedgerScope, rows: Iterable[Placed]) -> set[VmName]:
+def with_instance(s: MirrorsScope, rows: Iterable[Placed]) -> set[VmName]:
     """Return the VMs whose node is a member, and reports an instance of them."""
     present = (row for row in rows if presence.here(s, row.node))
     return {row.vm.name for row in present if member_reports.report_of(s, row.vm.name, row.node) is not None}
@@ -147,7 +148,7 @@ def _stays(why: str) -> Refusal:
     return Refusal(Obstacle.IMMOVABLE, 0, why)
 
 
-def immovable(s: LedgerScope, row: Placed) -> str:
+def immovable(s: MirrorsScope, row: Placed) -> str:
     """Return why the VM cannot be migrated live, and how to correct that; '' if a migration is possible."""
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:
@@ -159,12 +160,12 @@ def immovable(s: LedgerScope, row: Placed) -> str:
     return report.immovable
 
 
-def _would_migrate(s: LedgerScope, row: Placed) -> bool:
+def _would_migrate(s: MirrorsScope, row: Placed) -> bool:
     report = member_reports.report_of(s, row.vm.name, row.node)
     return report is not None and report.state is VmState.RUNNING and not storage.hangs(s, row)
 
 
-def leaving(s: LedgerScope, row: Placed) -> Vm:
+def leaving(s: MirrorsScope, row: Placed) -> Vm:
     """Return the VM with the requirements of a live migration, which differ from those of a start.
 
     A VM that is not running, or whose storage hangs, is returned unchanged: it is started on the destination, not migrated.
@@ -177,12 +178,12 @@ def leaving(s: LedgerScope, row: Placed) -> Vm:
     return needs.migrating(row.vm, needs.live_needs(row.vm) - (home.lacks if home is not None else NONE))
 
 
-def fits(s: LedgerScope, vm: Vm, node: NodeId, there: bool = False) -> str:
+def fits(s: MirrorsScope, vm: Vm, node: NodeId, there: bool = False) -> str:
     """Return why the VM cannot be placed on `node`, or ''. If `there` is True, a node in maintenance is accepted too."""
     return all_fit(s, [vm], node, there)
 
 
-def all_fit(s: LedgerScope, vms: Collection[Vm], node: NodeId, there: bool = False, stopped: Collection[VmName] = ()) -> str:
+def all_fit(s: MirrorsScope, vms: Collection[Vm], node: NodeId, there: bool = False, stopped: Collection[VmName] = ()) -> str:
     """As `fits`, for VMs that go to the node at the same time. A failed trial start counts only for those in `stopped`."""
     able = [_despite_trials(each, stopped) for each in takers(s, maintained=there) if each.node == node]
     if not able:
@@ -191,7 +192,7 @@ def all_fit(s: LedgerScope, vms: Collection[Vm], node: NodeId, there: bool = Fal
     return shown(replace(why, nodes=0) for why in owed[0].refusals) if owed else ""
 
 
-def companions(s: LedgerScope, row: Placed) -> list[Placed]:
+def companions(s: MirrorsScope, row: Placed) -> list[Placed]:
     """Return the other VMs on this VM's node that must be together with it."""
     if not row.vm.together:
         return []
@@ -202,7 +203,7 @@ def companions(s: LedgerScope, row: Placed) -> list[Placed]:
     return [rows[name] for name in sorted(vm.name for vm in part) if name != row.vm.name and rows[name].node == row.node]
 
 
-def what_if(s: LedgerScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
+def what_if(s: MirrorsScope, lost: Collection[NodeId], drained: bool = False) -> Plan:
     """Plan where the VMs of these nodes would go if the nodes were lost or `drained` now, for `corolistener plan`."""
     rows = [row for _, row in sorted(s.replica.ledger.placements.items()) if row.on and not row.frozen and row.node in lost]
     rows = [row for row in rows if wishes.goal_of(s, row) is not Goal.STOP]

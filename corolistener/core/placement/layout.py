@@ -8,8 +8,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Set
 from dataclasses import dataclass, replace
 
-from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.membership import presence
+from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.placement import inputs, planner
@@ -87,7 +87,7 @@ class Layout:
         return -(-100 * used // usable)
 
 
-def layout_of(s: LedgerScope, change: Rows = EMPTY) -> Layout:
+def layout_of(s: MirrorsScope, change: Rows = EMPTY) -> Layout:
     """Return the layout of the cluster, as it would be after the ledger change `change`."""
     ledger = s.replica.ledger
     rows = [row for _, row in sorted((ledger.placements | {row.vm.name: row for row in change.placed}).items()) if row.on]
@@ -100,7 +100,7 @@ def layout_of(s: LedgerScope, change: Rows = EMPTY) -> Layout:
     return layout
 
 
-def _settled(s: LedgerScope, rows: list[Placed], takers: list[Capacity], drained: list[NodeId]) -> Layout:
+def _settled(s: MirrorsScope, rows: list[Placed], takers: list[Capacity], drained: list[NodeId]) -> Layout:
     """Return the layout in which each moving VM has arrived, unless its target is lost."""
     vms = tuple((row.vm, row.to if row.to and presence.here(s, row.to) else row.node) for row in rows)
     holders = {node for _, node in vms}

@@ -15,6 +15,7 @@ class Obstacle(Enum):
     FORBIDDEN = "node-not-allowed"
     NAME = "name-taken"
     STORAGE = "storage-not-reached"
+    MIRROR = "mirror-behind"
     NEED = "need-missing"
     TRIAL = "trial-failed"
     TOGETHER = "together"
@@ -25,7 +26,15 @@ class Obstacle(Enum):
 
 
 PERMANENT = frozenset(
-    {Obstacle.CONTRADICTION, Obstacle.FORBIDDEN, Obstacle.NAME, Obstacle.STORAGE, Obstacle.NEED, Obstacle.TRIAL}
+    {
+        Obstacle.CONTRADICTION,
+        Obstacle.FORBIDDEN,
+        Obstacle.NAME,
+        Obstacle.STORAGE,
+        Obstacle.MIRROR,
+        Obstacle.NEED,
+        Obstacle.TRIAL,
+    }
 )
 """The obstacles that do not depend on where other managed VMs are. core/placement/reserve must count each of the others."""
 WORDS = {
@@ -34,6 +43,7 @@ WORDS = {
     "node-not-allowed": "it may not run there",
     "name-taken": "another VM there has its name",
     "storage-not-reached": "the storage is not reached",
+    "mirror-behind": "no current copy of the mirror",
     "need-missing": "missing there:",
     "trial-failed": "a trial start failed there:",
     "together": "it has to be with",

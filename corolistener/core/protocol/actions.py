@@ -25,6 +25,7 @@ from corolistener.core.model.xapi import Checkpoint, HostSlot, Liveset, Pool
 from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.log_codes import Note
 from corolistener.core.protocol.messages import Definition, Message
+from corolistener.core.protocol.mirrors import ChangeMirror
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import Policy
 from corolistener.ids import Instant, NodeId, Ticket, VmName
@@ -803,6 +804,7 @@ TicketedAction = (
     | CancelFence
     | PingVms
     | SetVolumes
+    | ChangeMirror
     | FreeDisks
     | IsolationAction
     | KillNode

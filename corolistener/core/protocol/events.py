@@ -19,6 +19,7 @@ from corolistener.core.protocol.actions import Lock
 from corolistener.core.protocol.drill import DrillOrder
 from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.core.protocol.messages import Message
+from corolistener.core.protocol.mirrors import MirrorsSeen
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 
@@ -615,6 +616,7 @@ Event = (
     | DataReplaced
     | UplinksChanged
     | StoragesChanged
+    | MirrorsSeen
     | RingLinksChanged
     | SelfChecked
     | DrillAsked

@@ -68,6 +68,7 @@ from corolistener.core.protocol.actions import (
     TicketedAction,
     WithdrawConfig,
 )
+from corolistener.core.protocol.mirrors import ChangeMirror
 
 LaneKind = Literal[
     "address",
@@ -78,6 +79,7 @@ LaneKind = Literal[
     "vm",
     "belongings",
     "volumes",
+    "mirror",
     "isolation",
     "fence",
     "watchdog",
@@ -128,6 +130,8 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             return "belongings"
         case SetVolumes() | FreeDisks():
             return "volumes"
+        case ChangeMirror():
+            return "mirror"
         case Isolate() | EndIsolation() | ReportRestart() | PingHost():
             return "isolation"
         case Fence() | CancelFence() | PingVms():
@@ -161,6 +165,8 @@ def lane_of(action: TicketedAction) -> str:
             return f"fence:{action.node}"
         case PingVms():
             return f"ping:{action.node}"
+        case ChangeMirror():
+            return f"{action.step.lane}:{action.mirror.id}"
         case FreeDisks():
             return "release"
         case ReportRestart() | PingHost():

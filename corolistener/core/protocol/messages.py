@@ -16,6 +16,7 @@ from corolistener.core.model.view import Arrival, Epoch, RingId
 from corolistener.core.model.vm import Capacity
 from corolistener.core.model.xapi import HostStage
 from corolistener.core.protocol.drill import DrillEcho, DrillOrder
+from corolistener.core.protocol.mirrors import MirrorReport
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.ids import NodeId, VmName
 
@@ -520,6 +521,7 @@ Message = (
     | PingRequest
     | PingResult
     | VolumeReport
+    | MirrorReport
     | HostReport
     | PoolInvalid
     | Alarm

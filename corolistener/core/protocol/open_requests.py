@@ -7,12 +7,14 @@ from corolistener.core.model.levels import (
     CANCEL_SINCE,
     DRILL_SINCE,
     FORGET_SINCE,
+    MIRRORS_SINCE,
     VOLUNTARY_SINCE,
     WATCHING_SINCE,
     WISHES_SINCE,
 )
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.messages import Proposed, RequestForwarded
+from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.outbox import Out
 from corolistener.core.protocol.requests import (
     BalanceRequest,
@@ -48,6 +50,8 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
             return WISHES_SINCE, "restart a VM"
         case DrillRequest():
             return DRILL_SINCE, "store a drill"
+        case MirrorRequest():
+            return MIRRORS_SINCE, "mirror disks"
         case BalanceRequest():
             return VOLUNTARY_SINCE, "balance VMs"
         case PolicyRequest(policy=policy) if policy.prefer is not None or policy.failback is not None:

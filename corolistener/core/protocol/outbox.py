@@ -27,6 +27,7 @@ class Owner(Enum):
     BELONGINGS = "belongings"
     COPIES = "copies"
     VOLUMES = "volumes"
+    MIRRORS = "mirrors"
     LOCKS = "locks"
     ISOLATION = "isolation"
     NFS_LOCKS = "nfs-locks"

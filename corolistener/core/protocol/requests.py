@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.ids import NodeId, VmName
 
 
@@ -157,6 +158,7 @@ OperatorRequest = (
     | FenceRequest
     | ForgetRequest
     | DrillRequest
+    | MirrorRequest
 )
 VmRequest = StartRequest | StopRequest | RestartRequest | MoveRequest | CancelRequest | PolicyRequest | ForgetRequest
 FollowedRequest = (

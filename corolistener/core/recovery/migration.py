@@ -20,6 +20,7 @@ from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Maintenance, Placed
 from corolistener.core.model.wish import Goal
 from corolistener.core.placement import choices, inputs, storage
+from corolistener.core.placement.obstacles import Obstacle
 from corolistener.core.placement.planner import Placement, Plan
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.log_codes import NoteCode
@@ -377,8 +378,8 @@ def _begun(s: RecoveryScope, planned: Plan, rows: dict[VmName, Placed], room: in
             _hindered(s, row, why, now)
             continue
         s.tell(f"vm-{each.vm.name}", NoteCode.VM_NOT_MOVED, vm=each.vm.name, why=why)
-        # Neither does a VM that no node has refused: a node that takes VMs may be booting.
-        if each.refusals:
+        # Neither does a VM that no node has refused: a node that takes VMs may be booting. A mirror may be catching up.
+        if each.refusals and all(why.obstacle is not Obstacle.MIRROR for why in each.refusals):
             s.planning.retry_at[each.vm.name] = Instant(now + AGAIN_MS)
     return {
         each.vm.name: move(s, rows[each.vm.name], choices.chosen(s.out, each, "drain"), live=True)

@@ -75,7 +75,8 @@ def _changes(s: RecoveryScope, now: Instant) -> Rows:
     proven = schedule.new_proofs(s, now)
     placed, forgotten = adoption.reconcile(s)
     due = [at for at in (*migration.due(s), *outages.expiries(s)) if now >= at]
-    if s.planning.considered.changed(s.replica.version, s.group.epoch, s.group.news, proven, due, tuple(s.disk.apart)):
+    news = (s.group.news, s.mirrors.turn)
+    if s.planning.considered.changed(s.replica.version, s.group.epoch, news, proven, due, tuple(s.disk.apart)):
         lost = _proven_lost(s, proven)
         fulfilled = fulfilment.fulfilled(s, lost)
         placed = {name: row for name, row in fulfilled.items() if name not in forgotten} | placed

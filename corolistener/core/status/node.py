@@ -27,6 +27,7 @@ from corolistener.core.model.view import NO_RING
 from corolistener.core.status import disk
 from corolistener.core.status.database import database_of
 from corolistener.core.status.health import duties_of, health_of
+from corolistener.core.status.mirrors import mirrors_of
 from corolistener.core.status.scope import StatusScope
 from corolistener.core.vms.isolation.status import describe_isolation
 from corolistener.core.vms.watchdog.status import watchdog_of
@@ -86,6 +87,8 @@ def status_of(s: StatusScope, now: Instant) -> Status:
     }
     if (arbiter := disk.arbiter_of(s, now)) is not None:
         status["arbiter"] = arbiter
+    if s.mirrors.rows:
+        status["mirrors"] = mirrors_of(s)
     shown.describe(s, status, now)
     describe_isolation(s, status, now)
     return status

@@ -36,7 +36,7 @@ from corolistener.core.status.vm_states import (
     unshared,
     why_down,
 )
-from corolistener.core.vms import activation
+from corolistener.core.vms import activation, mirrored
 from corolistener.ids import NodeId, VmName
 
 NOTABLE_MOST = 3
@@ -204,7 +204,9 @@ def _advice(s: StatusScope, row: Placed, why: str) -> str:
 
 
 def _blocked(s: StatusScope, row: Placed, state: str) -> str:
-    """Return which other node keeps a VM from starting by an active volume, or ''."""
+    """Return which other node keeps a VM from starting by an active volume, or which mirror does; else ''."""
+    if state == "starting" and (why := mirrored.why_stalled(s, row)):
+        return f"it waits: {why}"
     return next((f"it waits: {each.why}" for each in activation.blockers(s, row)), "") if state == "starting" else ""
 
 

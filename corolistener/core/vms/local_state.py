@@ -112,6 +112,8 @@ class Leaving:
     """When this node began to delay its leave, because other leaving nodes still need its votes for quorum."""
     ask_at: Instant = Instant(0)
     """The earliest time at which this leaving node repeats its request to enter maintenance."""
+    mirrors_until: Instant | None = None
+    """Until this time, the farewell waits for the release of the mirrors."""
     adoption_until: Instant | None = None
     """Until when this node delays its farewell, because the master may be adopting one of its VMs."""
     host_stops: bool = False
@@ -153,6 +155,8 @@ class Volumes:
     reports: dict[NodeId, VolumeReport] = field(default_factory=dict)
     current: set[NodeId] = field(default_factory=set)
     told: VolumeReport | None = None
+    promotions: dict[VmName, Instant] = field(default_factory=dict)
+    """Like `moves`, for migrations that wait for the target's mirrors."""
 
 
 @dataclass(slots=True)

@@ -12,6 +12,7 @@ from corolistener.core.model.vm import Vm
 from corolistener.core.placement import storage
 from corolistener.core.protocol.events import StoragesChanged
 from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.vms import mirrored
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId
@@ -32,9 +33,15 @@ def changed(s: VmsScope, event: StoragesChanged) -> None:
     s.storages.full = event.full
 
 
+def found(s: VmsScope) -> tuple[StorageFailure, ...]:
+    """Return the failures that the tests have found, and those of mirrors."""
+    return (*s.storages.tested, *mirrored.failures(s))
+
+
 def _failed(s: VmsScope, now: Instant) -> tuple[StorageFailure, ...]:
-    """Return the failures that the tests have found, and the storage of a heartbeat disk that only this node lost."""
-    tested, holding = s.storages.tested, s.config.vms.disk_storage
+    """Return the failures that were found, and the storage of a heartbeat disk that only this node lost."""
+    tested = found(s)
+    holding = s.config.vms.disk_storage
     lost = holding and paths.lost_alone(s, s.me, now) and all(each.storage != holding for each in tested)
     return (*tested, StorageFailure(holding, "the heartbeat disk on it does not work")) if lost else tested
 

@@ -29,6 +29,7 @@ from corolistener.core.vms import (
     failures,
     image_locks,
     inventory,
+    mirrored,
     operations,
     orders,
     outages,
@@ -146,6 +147,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
         abandonment.inputs(s, now),
         s.instances.taken_in,
         s.isolation.active,
+        s.mirrors.turn,
         unlisted.over(s, now),
         arrivals.behind(s, now),
         [now >= at for at in outages.expiries(s)],
@@ -155,7 +157,7 @@ def reconcile(s: VmsScope, now: Instant) -> None:
     news = s.group.news - instances.unconcerned
     others = (news, upto, s.replica.version, start_grace.expected(s, now)) if instances.waiting else ()
     changed = instances.looked.changed(may_run, instances.unadmitted, instances.turn, here, rows, others)
-    if changed or any(now >= at for at in (*_due(s), *s.volumes.moves.values())):
+    if changed or any(now >= at for at in (*_due(s), *s.volumes.moves.values(), *s.volumes.promotions.values())):
         sweeps = instances.must_sweep(may_run, instances.unadmitted, here, rows, upto, s.replica.version, s.config)
         _reconcile_some(s, sweeps, may_run, upto, ready and not instances.unadmitted, now)
 
@@ -309,7 +311,7 @@ def _approach(s: VmsScope, name: VmName, instance: Instance, row: Placed | None,
 
 
 def _is_prepared(s: VmsScope, instance: Instance, operation: Operation, row: Placed | None, now: Instant) -> bool:
-    return activation.permits(s, instance, operation, row, now) and standing.permits(s, instance, operation, row, now)
+    return all(each(s, instance, operation, row, now) for each in (activation.permits, mirrored.permits, standing.permits))
 
 
 def _left_alone(s: VmsScope, instance: Instance, row: Placed | None, target: Target, given: Conditions) -> bool:
@@ -333,7 +335,7 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
     sure = _is_sure(s, name, row, given)
     if sure:
         _examine(s, instance, row, other, now)
-    if instance.killed:
+    if instance.killed or (sure and mirrored.must_give_way(s, instance, row)):
         return Target.DESTROY
     wish = orders.wish_for(s, row)
     target = targets.target_of(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other, wish)

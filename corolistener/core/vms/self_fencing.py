@@ -53,7 +53,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
 def _stuck(s: VmsScope) -> dict[VmName, Instant]:
     """Return the killed instances that other members wait for, each with the time at which a fence is justified."""
     found = {}
-    tested = s.storages.tested  # the loss of the heartbeat disk alone justifies no fence
+    tested = outages.found(s)  # the loss of the heartbeat disk alone justifies no fence
     for name, instance in s.instances.vms.items() if tested else ():
         row = s.replica.ledger.row_of(instance.vm) if instance.killed_at is not None else None
         since = outages.reached_since(s, row.vm, s.me) if row is not None and row.to else None

@@ -6,7 +6,7 @@ from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol import commands
-from corolistener.core.vms import activation
+from corolistener.core.vms import activation, mirrored
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -40,7 +40,8 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
             # This daemon is starting the VM itself. The lane has just checked the lease, and the placement was committed when
             # the start was requested.
             return ""
-        if why := _displaced(s, row, instance) or activation.obstacle(s, row) or standing.obstacle(s, row):
+        disks = activation.obstacle(s, row) or mirrored.obstacle(s, row)
+        if why := _displaced(s, row, instance) or disks or standing.obstacle(s, row):
             return why
     return _conflict(s, row, sharing)
 

@@ -9,7 +9,7 @@ from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import planner, storage
 from corolistener.core.placement.planner import Placement
-from corolistener.core.vms import activation, outages
+from corolistener.core.vms import activation, mirrored, outages
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, NodeId, VmName
 
@@ -38,13 +38,15 @@ def _in_turn(s: VmsScope, now: Instant) -> set[VmName]:
 def _out_of_turn(s: VmsScope, row: Placed) -> bool:
     """Return whether a VM has lost its place in the order, because it has failed or its volumes are blocked."""
     instance = s.instances.vms[row.vm.name]
-    return bool(instance.failures or instance.crashes) or activation.stalled(s, row)
+    return bool(instance.failures or instance.crashes or mirrored.why_stalled(s, row)) or activation.stalled(s, row)
 
 
 def _unblocked(s: VmsScope, names: Iterable[VmName]) -> Iterable[VmName]:
     """Omit the VMs that wait for their storage or their volumes, for an unknown time."""
     rows, stranded = s.replica.ledger.placements, {row.vm.name for node in s.group.present for row in storage.stranded(s, node)}
     names = [name for name in names if name not in stranded] if stranded else names
+    if s.mirrors.rows:
+        names = [name for name in names if not mirrored.why_stalled(s, rows[name])]
     return [name for name in names if not activation.stalled(s, rows[name])] if s.config.vms.activation else names
 
 

@@ -4,6 +4,7 @@ The short timeout is in force only while it costs nothing that the usual one wou
 """
 
 from corolistener.core.fencing import offers
+from corolistener.core.model import mirrors
 from corolistener.core.model.config import IsolationConfig
 from corolistener.core.model.levels import DISARM_SINCE
 from corolistener.core.model.lifecycle import Mode
@@ -39,7 +40,7 @@ def obstacle(s: VmsScope, config: IsolationConfig) -> str:
     """Return why this node could not isolate all its VMs, or ''."""
     if config.obstacle:
         return config.obstacle
-    shares = dict(config.shares).keys()
+    shares = {*dict(config.shares), mirrors.DIRECTORY}
     placed = (row.vm for row in s.replica.ledger.on(s.me) if row.on)
     present = (each.vm for each in s.instances.vms.values() if each.there and not each.foreign)
     outside = [vm.name for vm in (*placed, *present) if not vm.storages or not vm.storages <= shares]

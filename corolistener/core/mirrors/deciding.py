@@ -1,0 +1,147 @@
+"""The master's changes of the mirrors' rows, other than those that operators ask for."""
+
+from dataclasses import replace
+
+from corolistener.core.ledger import sync
+from corolistener.core.membership import presence
+from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors.scope import MirrorsScope
+from corolistener.core.model import mirrors
+from corolistener.core.model.later import Extra
+from corolistener.core.model.levels import MIRRORS_SINCE
+from corolistener.core.model.mirrors import Mirror, Side, Stage
+from corolistener.core.model.rows import NO_NODE, Rows
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.mirrors import Stand, Step
+from corolistener.ids import NodeId
+
+
+def next_rows(s: MirrorsScope) -> Rows:
+    """Return the next change of each mirror. They share one commit, because guests may be waiting for all of them."""
+    changes = []
+    for row in s.mirrors.rows.values():
+        if row.stage is Stage.REMOVING and _all_have_done(s, row, Step.DELETE):
+            changes.append(Extra(mirrors.KIND, row.name))
+        elif changed := _recovered(s, row) or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row):
+            changes.append(mirrors.stored(changed))
+    return Rows(extras=tuple(changes))
+
+
+def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -> Mirror:
+    """Return and log the row in which only this host's copy counts. With NO_NODE, both copies count."""
+    if accepted:
+        s.out.note(NoteCode.MIRROR_OVERRULED, mirror=row.name, node=sole)
+    elif sole:
+        s.out.note(NoteCode.MIRROR_ALONE, mirror=row.name, node=sole)
+    else:
+        s.out.note(NoteCode.MIRROR_WHOLE, mirror=row.name)
+    return replace(row, sole=sole, number=f"{s.replica.version} {s.replica.version.opener}", accepted=accepted)
+
+
+def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    """After `recover --without`, the survivor's copy counts, unless it is known to be stale."""
+    if row.recovery == s.replica.version.recovery:
+        return None
+    row = replace(row, recovery=s.replica.version.recovery)
+    survivors = set(row.hosts) - sync.named(s.replica.ledger)
+    if len(survivors) != 1 or row.stage is Stage.CREATING:
+        return row
+    (survivor,) = survivors
+    if row.excludes(survivor):
+        return row
+    return replace(naming(s, row, survivor, accepted=True), kept=row.other(survivor))
+
+
+def _granted(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    for node in row.hosts:
+        report = knowledge.report_of(s, row, node)
+        if report is None or report.number != row.number or row.excludes(node):
+            continue
+        other = row.other(node)
+        if report.stand is Stand.TAKES and (row.sole == node or not _may_write(s, row, other)):
+            return naming(s, row, node)
+        if report.stand is Stand.RETURNS and knowledge.state_of(s, row, other).serial and not row.kept:
+            return naming(s, row, NO_NODE)
+    return None
+
+
+def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
+    """Return whether a member is primary with a good copy, or is about to say whether it is."""
+    if node in s.group.peers and node not in s.mirrors.reports:
+        return s.group.peers[node].protocol >= MIRRORS_SINCE
+    report = knowledge.report_of(s, row, node)
+    return report is not None and report.primary and report.state.good
+
+
+def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    if row.stage is Stage.CREATING and all(knowledge.counts(s, row, node) for node in row.hosts):
+        return replace(row, stage=Stage.FILLING if row.source else Stage.READY)
+    if row.stage is not Stage.CLOSING:
+        return None
+    if why := against_removal(s, row) or _not_closed(s, row):
+        return replace(row, stage=Stage.READY, why=why)
+    return replace(row, stage=Stage.REMOVING) if _all_have_done(s, row, Step.CLOSE) else None
+
+
+def against_removal(s: MirrorsScope, row: Mirror) -> str:
+    """Return why the mirror may be in use, or ''."""
+    if users := s.mirrors.users.get(row.name):
+        return f"the VM {users[0].vm.name} names it; detach the disk, or undefine the VM and run `corolistener vm forget`"
+    for node in _listed(s, row):
+        if node not in s.group.peers:
+            return f"{presence.called(s, node)} is no member, and a VM there may name it; bring that host back, or remove it"
+    return ""
+
+
+def _not_closed(s: MirrorsScope, row: Mirror) -> str:
+    for node in row.hosts:
+        report = knowledge.report_of(s, row, node)
+        if report is not None and report.failed is Step.CLOSE:
+            return f"on {presence.called(s, node)}, {report.why}"
+    return ""
+
+
+def _listed(s: MirrorsScope, row: Mirror) -> list[NodeId]:
+    return [node for node in row.hosts if not is_removed(s, node)]
+
+
+def is_removed(s: MirrorsScope, node: NodeId) -> bool:
+    """Return whether a host has left the cluster for good."""
+    return s.entry(node) is None and node not in s.replica.ledger.known
+
+
+def _all_have_done(s: MirrorsScope, row: Mirror, step: Step) -> bool:
+    reports = (knowledge.report_of(s, row, node) for node in _listed(s, row))
+    return all(each is not None and each.done is step for each in reports)
+
+
+def _with_hosts(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    """Return the row after a host has got another address or a successor, or the mirror has followed its VM."""
+    offers = knowledge.offers(s)
+    for side in row.sides:
+        host = offers.get(side.node)
+        report = knowledge.report_of(s, row, side.node)
+        if host is not None and host.address and host.address != side.address:
+            return replace(row, sides=row.sides_with(side.node, replace(side, address=host.address)))
+        if host is not None and report is not None and row.kept == side.node and not (host.why or report.state.serial):
+            return replace(row, kept=NO_NODE)  # a new machine has the id of the old one
+        if is_removed(s, side.node) and (changed := _succeeded(s, row, side)):
+            return changed
+    other = row.other(row.home)
+    if knowledge.owners(s, row) == (other,) and knowledge.state_of(s, row, other).primary:
+        return replace(row, home=other)
+    return None
+
+
+def _succeeded(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
+    """A member with room replaces a removed host, unless it has a copy that may be newer."""
+    survivor = row.other(gone.node)
+    if row.excludes(survivor) or is_removed(s, survivor):
+        return None
+    if row.home == gone.node:
+        return replace(row, home=survivor)
+    for node, host in knowledge.offers(s).items():
+        if node != survivor and not host.why and host.free >= row.size:
+            sides = row.sides_with(gone.node, Side(node, host.address, gone.serial + 1))
+            return replace(row, sides=sides, kept=node if row.kept else NO_NODE)
+    return None

@@ -1,0 +1,120 @@
+"""What every member knows about the mirrors: their rows, and the hosts' reports."""
+
+from corolistener.core.ledger import replication
+from corolistener.core.membership.facts import MessagesLost, ViewFormed
+from corolistener.core.mirrors.scope import MirrorsScope
+from corolistener.core.model import mirrors, needs
+from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost, Stage
+from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.mirrors import CopyReport, MirrorReport
+from corolistener.ids import Instant, NodeId
+
+
+def follow(s: MirrorsScope) -> None:
+    """Read the rows again if the ledger has changed."""
+    known = s.mirrors
+    if known.version == s.replica.version:
+        return
+    known.version = s.replica.version
+    rows = mirrors.rows_of(s.replica.ledger)
+    unchanged = {name: at for name, at in known.changed.items() if known.rows[name] == rows.get(name)}
+    known.changed = {name: unchanged.get(name, s.replica.version) for name in rows}
+    if rows != known.rows:
+        known.turn += 1
+    known.rows = rows
+    known.users = {}
+    for _, placed in sorted(s.replica.ledger.placements.items()) if rows else ():
+        for name in needs.mirrors_of(placed.vm):
+            known.users.setdefault(name, []).append(placed)
+
+
+def is_sure(s: MirrorsScope, row: Mirror) -> bool:
+    """Return whether the row is committed, and takes the last recovery into account."""
+    changed = s.mirrors.changed[row.name]
+    index = changed.index if same_term(changed, s.replica.version) else 0
+    return replication.committed(s) >= index and row.recovery == s.replica.version.recovery
+
+
+def of_vm(s: MirrorsScope, vm: Vm) -> list[Mirror]:
+    """Return the mirrors that a VM names, and that exist."""
+    return [s.mirrors.rows[name] for name in sorted(needs.mirrors_of(vm)) if name in s.mirrors.rows]
+
+
+def user_of(s: MirrorsScope, row: Mirror) -> Placed | None:
+    """Return the VM that the mirror follows. Of several, that is one that should run, where the mirror already is."""
+    users = (each for each in s.mirrors.users.get(row.name, ()) if not set(each.holders).isdisjoint(row.hosts))
+    return max(users, key=lambda each: (each.on, row.home in each.holders), default=None)
+
+
+def owners(s: MirrorsScope, row: Mirror) -> tuple[NodeId, ...]:
+    """Return the hosts that may be primary."""
+    user = user_of(s, row)
+    return (row.home,) if user is None or row.stage is not Stage.READY else user.holders
+
+
+def report_of(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyReport | None:
+    """Return what a member has said about its copy in this view, or None."""
+    return s.mirrors.reports.get(node, {}).get(row.id) if node in s.group.peers else None
+
+
+def state_of(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyState:
+    """Return the state of a member's copy. It is blank without a report, and if the copy is to be replaced."""
+    report = report_of(s, row, node)
+    return report.state if report is not None and report.state.serial == row.side(node).serial else CopyState(row.id)
+
+
+def offers(s: MirrorsScope) -> dict[NodeId, MirrorHost]:
+    """Return the members that have a volume group for mirrors."""
+    return {node: host for node in s.group.present if (host := s.mirrors.hosts.get(node)) is not None}
+
+
+def counts(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
+    """Return whether this member could become primary."""
+    if node not in row.hosts or row.excludes(node):
+        return False
+    state = state_of(s, row, node)
+    return state.good or (row.accepted and state.disk in WHOLE)
+
+
+def serves(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
+    """Return whether a VM could start on this member. Its owner may work through the peer's disk."""
+    if row.stage is not Stage.READY or node not in row.hosts:
+        return False
+    return counts(s, row, node) or (node in owners(s, row) and state_of(s, row, node).writable)
+
+
+def lacks(s: MirrorsScope, node: NodeId) -> frozenset[str]:
+    """Return the needs for mirrors that this member does not meet."""
+    return frozenset(needs.MIRROR + name for name, row in s.mirrors.rows.items() if not serves(s, row, node))
+
+
+def catches_up(s: MirrorsScope, row: Mirror) -> bool:
+    """Return whether the copies are connected, and will both count without an operator."""
+    states = [state_of(s, row, node) for node in row.hosts]
+    working = all(each.connected and each.disk in mirrors.ATTACHED for each in states) and any(each.good for each in states)
+    return working and not all(counts(s, row, node) for node in row.hosts)
+
+
+def feeds_resync(s: MirrorsScope, node: NodeId) -> bool:
+    """Return whether another host is catching up from a copy on this member."""
+    return any(counts(s, row, node) and catches_up(s, row) for row in s.mirrors.rows.values())
+
+
+def delivered(s: MirrorsScope, sender: NodeId, report: MirrorReport) -> None:
+    """Record a member's report."""
+    s.mirrors.hosts[sender] = report.host
+    s.mirrors.reports[sender] = {each.state.id: each for each in report.copies}
+    s.mirrors.turn += 1
+
+
+def view_formed(s: MirrorsScope, fact: ViewFormed, now: Instant) -> None:
+    """Make all members report again. A report of an earlier view may be about an earlier boot."""
+    s.mirrors.hosts.clear()
+    s.mirrors.reports.clear()
+    s.mirrors.told = None
+
+
+def messages_lost(s: MirrorsScope, fact: MessagesLost, now: Instant) -> None:
+    """Send the report again."""
+    s.mirrors.told = None

@@ -1,0 +1,141 @@
+"""What a host may do with its copy of a mirror (safety rule 52; tests/models/mirror.pml).
+
+The invariant: a copy that lacks an acknowledged write is excluded by a committed row, or is not UpToDate in its own DRBD.
+Facts come in, and answers go out. core/mirrors/tending gathers the facts, and acts.
+"""
+
+from dataclasses import dataclass
+from enum import Enum
+
+from corolistener.core.model.mirrors import ATTACHED, WHOLE, CopyState, Disk, Link, Mirror
+from corolistener.core.protocol.mirrors import CopyReport, Stand, Step
+from corolistener.ids import NodeId
+
+
+class Claim(Enum):
+    """Why this host should be primary."""
+
+    NONE = "none"
+    OWNS = "owns"
+    """The disk belongs here, and no instance has it."""
+    RUNS = "runs"
+    ARRIVES = "arrives"
+    """A live migration to this host has not brought all memory yet."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Facts:
+    """What decides about one copy.
+
+    - `spent`: this host has handed the row's number back.
+    - `other`: the other host's report in this view.
+    - `other_here`: that host is a member, or its daemon restarts.
+    - `other_owns`: the ledger lets that host be primary.
+    """
+
+    me: NodeId
+    row: Mirror
+    copy: CopyState
+    claim: Claim
+    spent: bool
+    other: CopyReport | None
+    other_here: bool
+    other_owns: bool
+
+    @property
+    def made(self) -> bool:
+        return self.copy.serial == self.row.side(self.me).serial
+
+    @property
+    def other_made(self) -> bool:
+        return self.other is not None and self.other.state.serial == self.row.side(self.row.other(self.me)).serial
+
+    @property
+    def holds(self) -> bool:
+        return self.row.sole == self.me and not self.spent
+
+    @property
+    def permitted(self) -> bool:
+        return self.holds and self.copy.permit
+
+
+def needs_row(f: Facts) -> bool:
+    """Return whether this copy must be the only one that counts: to write, to take over, or to let the other catch up."""
+    if not f.made or not f.copy.good:
+        return False
+    if f.other is not None and not f.other_made:
+        return True
+    if f.copy.peer_good:
+        return f.claim is Claim.OWNS and f.copy.peer_primary and not f.other_here
+    other_waits = f.other is not None and not f.other.state.good
+    return f.claim in (Claim.OWNS, Claim.RUNS) or f.copy.connected or other_waits
+
+
+def may_return(f: Facts) -> bool:
+    """Return whether the peer has all that this copy has. Without a whole copy here, DRBD calls any peer UpToDate."""
+    return f.copy.peer_good and f.copy.disk in WHOLE and not needs_row(f)
+
+
+def stand(f: Facts) -> Stand:
+    """Return what this host tells the master and its peer."""
+    if f.holds:
+        return Stand.NONE if may_return(f) else Stand.HOLDS
+    if f.row.excludes(f.me):
+        return Stand.NONE
+    if needs_row(f):
+        return Stand.TAKES
+    return Stand.RETURNS if f.spent else Stand.NONE
+
+
+def may_connect(f: Facts) -> bool:
+    """Return whether DRBD may meet its peer.
+
+    A meeting makes a Consistent or Outdated copy UpToDate, and lets a frozen primary send or acknowledge its waiting writes.
+    """
+    if f.other is None or f.row.kept or not f.made:
+        return False
+    theirs = f.other.state
+    if theirs.disk in ATTACHED and not f.other_made:
+        return False
+    if f.other.primary and not f.other_owns and f.row.sole == f.me:
+        return False
+    if f.copy.good:
+        return True
+    if f.row.excludes(f.me):
+        return f.other.stand is Stand.HOLDS and f.other.number == f.row.number
+    if f.holds:
+        return not (f.other.primary and theirs.good)
+    return not f.row.sole and f.copy.disk in ATTACHED and theirs.disk in ATTACHED and not theirs.good
+
+
+def peer_is_secondary(f: Facts) -> bool:
+    """Return whether it is certain that the other host has no write left to send."""
+    if f.copy.peer_primary:
+        return False
+    return f.copy.connected if f.other is None else not f.other.primary
+
+
+def is_exclusive(f: Facts) -> bool:
+    """Return whether no write of the other host can reach this copy."""
+    return peer_is_secondary(f) or (f.permitted and f.copy.link is Link.ALONE)
+
+
+def promotion(f: Facts) -> Step | None:
+    """Return the next step toward a primary on which a VM can start or arrive."""
+    if f.claim not in (Claim.OWNS, Claim.ARRIVES) or not f.made:
+        return None
+    if f.copy.disk in (Disk.CONSISTENT, Disk.OUTDATED):
+        return _forced(f)
+    both_count = not f.row.sole and f.copy.peer_good
+    if not f.copy.good or not (both_count or f.permitted):
+        return None
+    if f.claim is Claim.ARRIVES or is_exclusive(f):
+        return None if f.copy.primary else Step.PROMOTE
+    will_demote = f.other_here and f.copy.connected
+    return Step.DISCONNECT if f.permitted and not will_demote else None
+
+
+def _forced(f: Facts) -> Step | None:
+    if not (f.row.accepted and f.permitted) or f.copy.connected:
+        return None
+    return Step.FORCE if f.copy.link is Link.ALONE else Step.DISCONNECT

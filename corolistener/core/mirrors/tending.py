@@ -1,0 +1,263 @@
+"""Brings this host's copies to where the rows want them, one step at a time, and reports them."""
+
+from collections.abc import Iterator, Set
+from dataclasses import dataclass
+
+from corolistener.core.ledger import replication
+from corolistener.core.membership import admission, presence
+from corolistener.core.mirrors import knowledge, rules
+from corolistener.core.mirrors.rules import Claim, Facts
+from corolistener.core.mirrors.scope import Attempt, MirrorsScope, Tending
+from corolistener.core.model.health import WHY_MOST
+from corolistener.core.model.levels import MIRRORS_SINCE
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.mirrors import ATTACHED, CopyState, Disk, Link, Mirror, Stage
+from corolistener.core.protocol.actions import Multicast
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, MirrorsSeen, Stand, Step
+from corolistener.core.protocol.outbox import Owner
+from corolistener.ids import Instant, Ticket
+
+RETRY_MS = 1000
+RETRY_MOST_MS = 15_000
+LAST_STEPS = {Stage.CLOSING: Step.CLOSE, Stage.REMOVING: Step.DELETE}
+
+
+@dataclass(frozen=True, slots=True)
+class Uses:
+    """The names of the mirrors that instances on this host have, and of those whose instance has all its memory."""
+
+    open: Set[str]
+    arrived: Set[str]
+    host_stops: bool
+
+
+def seen(s: MirrorsScope, event: MirrorsSeen) -> None:
+    """Record a listing."""
+    s.mirrors.host = event.host
+    s.mirrors.copies = {each.id: each for each in event.copies}
+    s.mirrors.turn += 1
+
+
+def mine(s: MirrorsScope) -> list[Mirror]:
+    """Return the mirrors of which this node is a host."""
+    return [row for row in s.mirrors.rows.values() if s.me in row.hosts]
+
+
+def copy_of(s: MirrorsScope, row: Mirror) -> CopyState:
+    return s.mirrors.copies.get(row.id) or CopyState(row.id)
+
+
+def facts(s: MirrorsScope, row: Mirror, claim: Claim) -> Facts:
+    """Gather the facts for the rules."""
+    other = row.other(s.me)
+    return Facts(
+        me=s.me,
+        row=row,
+        copy=copy_of(s, row),
+        claim=claim,
+        spent=row.sole == s.me and s.mirrors.tending.get(row.id, Tending()).spent == row.number,
+        other=knowledge.report_of(s, row, other),
+        other_here=presence.here(s, other),
+        other_owns=other in knowledge.owners(s, row),
+    )
+
+
+def proceed(s: MirrorsScope, uses: Uses, now: Instant) -> None:
+    """Begin the steps that are due. The report goes first, so that the members learn of a promotion before its effects."""
+    known = s.mirrors
+    rows = mine(s) if known.host is not None else []
+    busy = {key: each for key, each in known.tending.items() if each.asked}
+    known.tending = busy | {row.id: known.tending.get(row.id) or Tending() for row in rows}
+    actions: list[ChangeMirror] = []
+    copies = []
+    for row in rows:
+        tending = known.tending[row.id]
+        claim = _claim(s, row, uses)
+        _note(s, facts(s, row, claim), tending)
+        f = facts(s, row, claim)
+        actions += _begun(s, row, tending, list(_steps(s, f, tending, uses, now)), now)
+        copies.append(_report(s, f, tending, uses))
+    _say(s, MirrorReport(known.host, tuple(copies)))
+    for action in actions:
+        s.out.do(action)
+
+
+def _claim(s: MirrorsScope, row: Mirror, uses: Uses) -> Claim:
+    if s.me not in knowledge.owners(s, row) or row.stage not in (Stage.FILLING, Stage.READY):
+        return Claim.NONE
+    user = knowledge.user_of(s, row)
+    if user is not None and user.to == s.me and row.name not in uses.arrived:
+        return Claim.ARRIVES if user.live and copy_of(s, row).connected else Claim.NONE
+    if row.name in uses.open and copy_of(s, row).primary:
+        return Claim.RUNS
+    departs = user is not None and bool(user.to)
+    return Claim.NONE if departs or s.mode is Mode.LEAVING else Claim.OWNS
+
+
+def _note(s: MirrorsScope, f: Facts, tending: Tending) -> None:
+    """Update what this process remembers. The peer must be seen UpToDate after the permit has gone."""
+    side = f.row.side(s.me)
+    if f.made and f.copy.disk in ATTACHED:
+        tending.attached = (side.serial, side.repairs)
+    if tending.done is not LAST_STEPS.get(f.row.stage):
+        tending.done = None
+    if f.holds and tending.forbidden and rules.may_return(f) and knowledge.is_sure(s, f.row):
+        tending.spent = f.row.number
+
+
+# -- steps
+
+
+def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant) -> Iterator[Step]:
+    """Yield the steps that would be right now, the most urgent first."""
+    unused = f.copy.primary and f.row.name not in uses.open
+    sure = knowledge.is_sure(s, f.row)
+    if sure:
+        yield from _permit(f, tending)
+    if s.mode is Mode.LEAVING:
+        yield from leaving_steps(s, f.row, uses)
+    elif sure and f.row.stage in LAST_STEPS:
+        if tending.done is None:
+            yield LAST_STEPS[f.row.stage]
+    elif sure:
+        cut_off = f.row.excludes(s.me) and not (f.made and f.copy.connected)
+        if unused and (f.claim is Claim.NONE or cut_off):
+            yield Step.DEMOTE
+        yield from _volume(f, tending)
+        yield from _role(s, f, now)
+        yield from _size(f)
+
+
+def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[Step]:
+    """Yield what a leaving daemon still does. On a host that stays on, the copy goes on receiving writes."""
+    copy = copy_of(s, row)
+    if row.name in uses.open:
+        return
+    if copy.primary:
+        yield Step.DEMOTE
+    elif uses.host_stops and copy.disk is not Disk.DOWN:
+        yield Step.DOWN
+
+
+def _permit(f: Facts, tending: Tending) -> Iterator[Step]:
+    if rules.stand(f) is Stand.HOLDS:
+        if not f.copy.permit:
+            yield Step.PERMIT
+    elif f.copy.permit or (f.holds and not tending.forbidden):
+        yield Step.FORBID
+
+
+def _volume(f: Facts, tending: Tending) -> Iterator[Step]:
+    """A blank copy takes any data, so it is made only while the row names the other host. An attach may be a meeting."""
+    side = f.row.side(f.me)
+    if not f.made:
+        if f.row.stage is Stage.CREATING or (f.row.excludes(f.me) and not f.row.kept):
+            yield Step.MAKE
+    elif f.copy.disk is Disk.DOWN:
+        yield Step.ATTACH
+    elif f.copy.disk is Disk.DISKLESS and tending.attached != (side.serial, side.repairs):
+        if f.copy.link is Link.ALONE or rules.may_connect(f):
+            yield Step.ATTACH
+        elif not f.copy.primary:
+            yield Step.DISCONNECT
+
+
+def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[Step]:
+    step = rules.promotion(f)
+    if step is not None and _may_promote(s, f.row, now):
+        yield step
+    elif f.copy.link is Link.ALONE and f.copy.disk is not Disk.DOWN and rules.may_connect(f):
+        yield Step.CONNECT
+    if f.copy.primary and not f.copy.published and f.claim is not Claim.NONE and f.row.stage is Stage.READY:
+        yield Step.PROMOTE
+    blank = f.copy.connected and f.copy.disk is Disk.INCONSISTENT and f.copy.peer_disk is Disk.INCONSISTENT
+    if blank and f.row.stage is Stage.CREATING and f.me == f.row.hosts[0]:
+        yield Step.INITIALISE
+
+
+def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
+    upto = replication.committed(s)
+    user = knowledge.user_of(s, row)
+    placed = user is None or replication.is_committed(s, user.vm.name, upto)
+    return placed and admission.may_run_vms(s, now) and admission.admitted(s, upto)
+
+
+def _size(f: Facts) -> Iterator[Step]:
+    if not f.made:
+        return
+    if f.copy.volume_size < f.row.size:
+        yield Step.EXTEND
+    elif f.copy.device_size < f.row.size and f.other is not None and f.other.state.volume_size >= f.row.size:
+        whole = f.copy.good and f.copy.peer_good and not f.row.sole
+        if whole and f.copy.primary and not f.copy.peer_primary:
+            yield Step.RESIZE
+
+
+def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[Step], now: Instant) -> Iterator[ChangeMirror]:
+    """Yield an action for the first step of each idle lane that does not wait for its retry."""
+    if knowledge.is_sure(s, row):
+        tending.attempts = {step: each for step, each in tending.attempts.items() if step in steps or now < each.again_at}
+    for step in steps:
+        attempt = tending.attempts.get(step)
+        if step.lane in tending.asked or (attempt is not None and now < attempt.again_at):
+            continue
+        if step is Step.PERMIT:
+            tending.forbidden = False
+        tending.asked[step.lane] = ChangeMirror(s.out.ticket(Owner.MIRRORS), step, row)
+        yield tending.asked[step.lane]
+
+
+def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:
+    """Record an outcome. A success is not repeated at once either, because DRBD may undo it."""
+    (action,) = (each for tending in s.mirrors.tending.values() for each in tending.asked.values() if each.ticket == ticket)
+    row = action.mirror
+    step = action.step
+    tending = s.mirrors.tending[row.id]
+    del tending.asked[step.lane]
+    count = tending.attempts[step].count + 1 if step in tending.attempts else 1
+    why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
+    tending.attempts[step] = Attempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
+    s.mirrors.turn += 1
+    if step is Step.ATTACH:
+        tending.attached = (row.side(s.me).serial, row.side(s.me).repairs)
+    if why:
+        s.tell(f"mirror-{row.name}", NoteCode.MIRROR_FAILED, mirror=row.name, step=step.value, why=why)
+        return True
+    s.tell(f"mirror-{row.name}", NoteCode.MIRROR_STEP, mirror=row.name, step=step.value)
+    if step is Step.FORBID:
+        tending.forbidden = True
+    elif step in LAST_STEPS.values():
+        tending.done = step
+    return True
+
+
+def deadline(s: MirrorsScope) -> list[Instant]:
+    """Return when steps may be repeated."""
+    return [each.again_at for tending in s.mirrors.tending.values() for each in tending.attempts.values()]
+
+
+# -- the report
+
+
+def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
+    failed = next((step for step, each in tending.attempts.items() if each.why), None)
+    return CopyReport(
+        state=f.copy,
+        stand=rules.stand(f) if knowledge.is_sure(s, f.row) else Stand.NONE,
+        number=f.row.number,
+        promoting=tending.is_doing(Step.PROMOTE, Step.FORCE),
+        used=f.row.name in uses.open,
+        done=tending.done,
+        failed=failed,
+        why="" if failed is None else tending.attempts[failed].why,
+    )
+
+
+def _say(s: MirrorsScope, report: MirrorReport) -> None:
+    """Send the report if it has changed. Beside an older member, only hosts of mirrors do."""
+    awaited = bool(mine(s)) or (report.host is not None and s.group.level >= MIRRORS_SINCE)
+    if awaited and s.group.settled and s.me in s.group.peers and report != s.mirrors.told:
+        s.mirrors.told = report
+        s.out.do(Multicast(report))

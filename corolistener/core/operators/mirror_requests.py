@@ -1,0 +1,174 @@
+"""The master's answers to `mirror create`, `grow`, `remove`, `repair` and `discard`. Each request can be repeated."""
+
+from dataclasses import replace
+from typing import assert_never
+
+from corolistener.core.membership import presence
+from corolistener.core.mirrors import deciding, knowledge
+from corolistener.core.model import mirrors
+from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorHost, Side, Stage
+from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
+from corolistener.ids import NodeId
+
+
+def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
+    """Return the change for a request. Raises Refusal."""
+    row = s.mirrors.rows.get(request.name)
+    if row is None and request.verb is MirrorVerb.CREATE:
+        return Rows(extras=(mirrors.stored(_created(s, request)),))
+    if row is None or (row.id != request.id and request.verb is not MirrorVerb.CREATE):
+        raise Refusal("refused", f"there is no mirror {request.name}; `corolistener mirror list` shows all")
+    if row.stage in (Stage.CLOSING, Stage.REMOVING):
+        if request.verb is MirrorVerb.REMOVE:
+            return EMPTY
+        raise Refusal("refused", f"{row.name} is being removed")
+    changed = _changed(s, row, request)
+    return EMPTY if changed == row else Rows(extras=(mirrors.stored(changed),))
+
+
+def _changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
+    match request.verb:
+        case MirrorVerb.CREATE:
+            return _repeated(s, row, request)
+        case MirrorVerb.FILLED:
+            return _filled(s, row, request.node)
+        case MirrorVerb.GROW:
+            return _grown(s, row, request.size)
+        case MirrorVerb.REMOVE:
+            return _removed(s, row)
+        case MirrorVerb.REPAIR:
+            return _repaired(s, row)
+        case MirrorVerb.DISCARD:
+            return _discarded(s, row, request.node)
+        case _:
+            assert_never(request.verb)
+
+
+def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
+    first = _with_room(s, request.node, request.size)
+    peer = request.peer or _only_peer(s, request.node)
+    if peer == request.node:
+        raise Refusal("refused", "a mirror needs two different hosts")
+    second = _with_room(s, peer, request.size)
+    taken = {*first.taken, *second.taken, *(row.slot for row in s.mirrors.rows.values())}
+    slot = min(set(range(mirrors.MIRRORS_MOST)) - taken, default=None)
+    if slot is None:
+        raise Refusal("refused", f"a cluster can have {mirrors.MIRRORS_MOST} mirrors; remove one first")
+    sides = (Side(request.node, first.address), Side(peer, second.address))
+    row = Mirror(request.name, request.id, slot, request.size, sides, home=request.node)
+    return replace(row, recovery=s.replica.version.recovery, source=request.source)
+
+
+def _only_peer(s: OperatorsScope, node: NodeId) -> NodeId:
+    others = [each for each in knowledge.offers(s) if each != node]
+    if not others:
+        raise Refusal("refused", "a mirror needs a second member with [vms] mirror_group; start or join the other host")
+    if len(others) > 1:
+        raise Refusal("refused", f"{presence.listed(s, others)} could have the second copy; choose one with --with")
+    return others[0]
+
+
+def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
+    """Return what a member offers, if it has room for `size` more bytes."""
+    name = presence.called(s, node)
+    host = knowledge.offers(s).get(node)
+    if host is None:
+        raise Refusal("refused", f"{name} is no member, or has no [vms] mirror_group; run `corolistener check` there")
+    if host.why:
+        raise Refusal("refused", f"on {name}, {host.why}")
+    if host.free < size:
+        room = f"has room for {host.free >> 20} MiB, and {size >> 20} MiB are needed"
+        raise Refusal("refused", f"the volume group {host.group} on {name} {room}; add a disk with vgextend")
+    return host
+
+
+def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
+    """The same command brings a disk without a VM to its host. It never writes to a finished mirror."""
+    same_source = request.source == row.source or (row.stage is Stage.READY and not request.source)
+    if request.size != row.size or not same_source or request.node not in row.hosts:
+        raise Refusal("refused", f"{row.name} exists with another size, image or hosts; choose another name, or remove it")
+    if users := s.mirrors.users.get(row.name):
+        raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; choose another name")
+    report = knowledge.report_of(s, row, row.home)
+    free = _is_off(s, row.home) if report is None else not report.used
+    if request.node != row.home and not free:
+        raise Refusal("refused", f"{row.name} exists, and may be in use on {presence.called(s, row.home)}")
+    return replace(row, home=request.node)
+
+
+def _is_off(s: OperatorsScope, node: NodeId) -> bool:
+    return deciding.is_removed(s, node) or s.replica.ledger.proven(node) is not None
+
+
+def _filled(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
+    if row.stage is Stage.CREATING or row.home != node:
+        raise Refusal("refused", f"a command on {presence.called(s, row.home)} has taken {row.name} over")
+    return replace(row, stage=Stage.READY)
+
+
+def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
+    if size < row.size:
+        raise Refusal("refused", f"{row.name} has {row.size >> 20} MiB, and a mirror cannot shrink")
+    if size == row.size:
+        return row
+    if row.stage is not Stage.READY or not all(knowledge.counts(s, row, node) for node in row.hosts):
+        raise Refusal("refused", f"{row.name} can grow only while both copies are current; see `corolistener mirror list`")
+    for node in row.hosts:
+        _with_room(s, node, size - knowledge.state_of(s, row, node).volume_size)
+    return replace(row, size=size)
+
+
+def _removed(s: OperatorsScope, row: Mirror) -> Mirror:
+    """An unfinished mirror has never had a link, so no VM has used it."""
+    if row.stage is not Stage.READY:
+        return replace(row, stage=Stage.REMOVING)
+    if why := deciding.against_removal(s, row):
+        raise Refusal("refused", f"{row.name} is not removed: {why}")
+    return replace(row, stage=Stage.CLOSING, why="")
+
+
+def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:
+    """A failed copy is written anew from a good one. Without a good one, it is only attached again."""
+    for side in row.sides:
+        if knowledge.state_of(s, row, side.node).disk is not Disk.DISKLESS:
+            continue
+        replaceable = row.excludes(side.node) and not row.kept and knowledge.counts(s, row, row.other(side.node))
+        if replaceable:
+            row = _blanked(row, side.node)
+        else:
+            row = replace(row, sides=row.sides_with(side.node, replace(side, repairs=side.repairs + 1)))
+    return row
+
+
+def _blanked(row: Mirror, node: NodeId) -> Mirror:
+    side = row.side(node)
+    return replace(row, sides=row.sides_with(node, replace(side, serial=side.serial + 1)))
+
+
+def _discarded(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
+    name = presence.called(s, node)
+    if node not in row.hosts:
+        raise Refusal("refused", f"{name} has no copy of {row.name}")
+    other = row.other(node)
+    staying = knowledge.state_of(s, row, other)
+    if staying.disk not in WHOLE:
+        raise Refusal("refused", f"{presence.called(s, other)} has no usable copy of {row.name} now, so nothing would be left")
+    if knowledge.catches_up(s, row) and row.excludes(node):
+        return row
+    if staying.peer_good:
+        raise Refusal("refused", f"the copies of {row.name} are connected, and that on {name} is current")
+    _refuse_if_used(s, row, node)
+    return replace(deciding.naming(s, _blanked(row, node), other, accepted=True), kept=NO_NODE)
+
+
+def _refuse_if_used(s: OperatorsScope, row: Mirror, node: NodeId) -> None:
+    """A guest must not find older data on its disk. A guest that works through the peer's disk would not."""
+    name = presence.called(s, node)
+    report = knowledge.report_of(s, row, node)
+    if report is None and not _is_off(s, node):
+        raise Refusal("refused", f"{name} may still write to {row.name}: wait for it, or fence it")
+    if report is not None and report.used and not (report.state.writable and report.state.peer_good):
+        raise Refusal("refused", f"a VM on {name} uses {row.name}: stop it first")

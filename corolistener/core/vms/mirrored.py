@@ -1,0 +1,133 @@
+"""What mirrored disks mean for the instances on this node (safety rule 52)."""
+
+from collections.abc import Iterator
+
+from corolistener.core.membership import presence
+from corolistener.core.mirrors import knowledge, rules, tending
+from corolistener.core.mirrors.rules import Claim
+from corolistener.core.model import mirrors
+from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.mirrors import Mirror
+from corolistener.core.model.needs import mirrors_of
+from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.mirrors import Step
+from corolistener.core.vms.activation import MOVE_MS
+from corolistener.core.vms.instance import Instance, Operation
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import Instant
+
+LEAVE_MS = 10_000
+"""How long a farewell waits for the mirrors to be released."""
+
+
+def proceed(s: VmsScope, now: Instant) -> list[Instant | None]:
+    """Tend this host's copies, and return when that is due again."""
+    if s.mode in (Mode.LEFT, Mode.BROKEN) or (s.mirrors.host is None and not s.mirrors.rows):
+        return []
+    s.volumes.promotions = {name: at for name, at in s.volumes.promotions.items() if name in s.replica.ledger.moving}
+    if s.mode is Mode.LEAVING and s.departure.mirrors_until is None:
+        s.departure.mirrors_until = Instant(now + LEAVE_MS)
+    tending.proceed(s, _uses(s), now)
+    return [*tending.deadline(s), *s.volumes.promotions.values(), s.departure.mirrors_until]
+
+
+def _uses(s: VmsScope) -> tending.Uses:
+    """While the hypervisor is silent, each VM that should run here may do so."""
+    there = [each for each in s.instances.vms.values() if each.there]
+    unseen = [] if s.instances.known else [row.vm for row in s.replica.ledger.on(s.me) if row.on]
+    opened = {name for vm in (*unseen, *(each.vm for each in there)) for name in mirrors_of(vm)}
+    arrived = {name for each in there if not _is_arriving(each) for name in mirrors_of(each.vm)}
+    return tending.Uses(opened, arrived, s.departure.host_stops)
+
+
+def _is_arriving(instance: Instance) -> bool:
+    return instance.state is VmState.SUSPENDED and instance.pause in (Pause.BUSY, Pause.STARTING)
+
+
+def obstacle(s: VmsScope, placed: Placed) -> str:
+    """Return why a VM cannot start or arrive on this node yet because of its mirrors; '' if it can."""
+    for row in knowledge.of_vm(s, placed.vm):
+        if s.me in row.hosts and not _is_ready(s, row, arrives=bool(placed.to)):
+            return why_unready(s, row, placed) or f"the mirror {row.name} is being promoted"
+    return ""
+
+
+def _is_ready(s: VmsScope, row: Mirror, arrives: bool) -> bool:
+    f = tending.facts(s, row, Claim.OWNS)
+    if not (f.copy.writable and f.copy.published) or s.me not in knowledge.owners(s, row):
+        return False
+    if row.excludes(s.me) and not f.copy.peer_good:
+        return False
+    if row.id in s.mirrors.tending and s.mirrors.tending[row.id].is_doing(Step.DEMOTE):
+        return False
+    return f.copy.connected if arrives else rules.is_exclusive(f)
+
+
+def why_unready(s: VmsScope, row: Mirror, placed: Placed) -> str:
+    """Return a lasting reason why the VM's node, or the target of its move, cannot use the mirror; else ''."""
+    node = placed.to or placed.node
+    if not knowledge.serves(s, row, node):
+        return f"{presence.called(s, node)} has no current copy of the mirror {row.name}"
+    user = knowledge.user_of(s, row)
+    if user is not None and node not in user.holders:
+        return f"the mirror {row.name} is also a disk of {user.vm.name} on {presence.called(s, user.node)}"
+    for host in row.hosts:
+        report = knowledge.report_of(s, row, host)
+        if report is not None and report.failed in (Step.PROMOTE, Step.FORCE, Step.DEMOTE):
+            return f"{presence.called(s, host)} cannot {report.failed.value} the mirror {row.name}: {report.why}"
+    return ""
+
+
+def why_stalled(s: VmsScope, placed: Placed) -> str:
+    """Return why a VM waits for a mirror for an unknown time, or ''. Other VMs must not wait for their turn behind it."""
+    return next(filter(None, (why_unready(s, row, placed) for row in knowledge.of_vm(s, placed.vm))), "")
+
+
+def permits(s: VmsScope, instance: Instance, operation: Operation, placed: Placed | None, now: Instant) -> bool:
+    """Return whether an operation may begin. A migration fails if the target does not become primary in time."""
+    if placed is None or operation not in (Operation.START, Operation.MIGRATE):
+        return True
+    if operation is Operation.START:
+        return not obstacle(s, placed)
+    missing = [row for row in knowledge.of_vm(s, placed.vm) if not _awaits_vm(s, row, placed)]
+    if not missing:
+        s.volumes.promotions.pop(placed.vm.name, None)
+    elif now >= s.volumes.promotions.setdefault(placed.vm.name, Instant(now + MOVE_MS)):
+        late = f"{presence.called(s, placed.to)} has not promoted the mirror {missing[0].name}"
+        instance.tried = (placed.generation, placed.to)
+        instance.stuck = why_stalled(s, placed) or late
+        s.instances.turn += 1
+    return not missing
+
+
+def _awaits_vm(s: VmsScope, row: Mirror, placed: Placed) -> bool:
+    counts = knowledge.counts(s, row, placed.to)
+    return counts and knowledge.state_of(s, row, placed.to).published and tending.copy_of(s, row).peer_primary
+
+
+def must_give_way(s: VmsScope, instance: Instance, placed: Placed | None) -> bool:
+    """Return whether an arriving instance must go, because the link between two primaries has broken."""
+    if placed is None or placed.to != s.me or placed.frozen or s.mirrors.host is None or not _is_arriving(instance):
+        return False
+    return any(row.excludes(s.me) or not tending.copy_of(s, row).connected for row in knowledge.of_vm(s, placed.vm))
+
+
+def failures(s: VmsScope) -> Iterator[StorageFailure]:
+    """Yield a failed disk for each VM here that cannot work, while only the other host's copy counts (safety rule 31)."""
+    for row in tending.mine(s) if s.mirrors.host is not None else ():
+        copy = tending.copy_of(s, row)
+        user = knowledge.user_of(s, row)
+        if row.excludes(s.me) and not copy.writable and user is not None and user.on and user.node == s.me:
+            why = f"only the copy on {presence.called(s, row.sole)} is current"
+            yield StorageFailure(mirrors.path_of(row.name), why, copy.frozen, user.vm.name, mirrors.DIRECTORY)
+
+
+def delays_farewell(s: VmsScope, now: Instant) -> bool:
+    """Return whether this leaving node is still releasing mirrors."""
+    until = s.departure.mirrors_until
+    if not s.mirrors.copies or (until is not None and now >= until):
+        return False
+    uses = _uses(s)
+    return any(any(tending.leaving_steps(s, row, uses)) for row in tending.mine(s))
