@@ -99,12 +99,15 @@ def may_connect(f: Facts) -> bool:
         return False
     if f.other.primary and not f.other_owns and f.row.sole == f.me:
         return False
-    if f.copy.good:
-        return True
+    return f.copy.good or _may_catch_up(f, f.other)
+
+
+def _may_catch_up(f: Facts, other: CopyReport) -> bool:
+    theirs = other.state
     if f.row.excludes(f.me):
-        return f.other.stand is Stand.HOLDS and f.other.number == f.row.number
+        return other.stand is Stand.HOLDS and other.number == f.row.number
     if f.holds:
-        return not (f.other.primary and theirs.good)
+        return not (other.primary and theirs.good)
     return not f.row.sole and f.copy.disk in ATTACHED and theirs.disk in ATTACHED and not theirs.good
 
 
