@@ -49,7 +49,7 @@ from corolistener.effects.store import sharing
 from corolistener.errors import ConfigError, CorolistenerError
 from corolistener.host import realtime
 from corolistener.host.corosync_conf import Versions
-from corolistener.host.systemd import stop_s
+from corolistener.host.systemd import LONGEST_STOP_S, stop_s
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 from corolistener.settings import last_good
@@ -383,7 +383,8 @@ class _Shell:
         prepared = self._operators.prepared.is_set()
         jobs = {} if prepared else await asyncio.to_thread(stop_jobs)
         if jobs and not restart_job(jobs):
-            self._node.notifier.extend(stop_s(self._node.settings.vms.shutdown_timeout_s))
+            vms = self._node.settings.vms
+            self._node.notifier.extend(LONGEST_STOP_S if vms.mirror_group else stop_s(vms.shutdown_timeout_s))
         if prepared or restart_job(jobs):
             await self._node.cover_restart()
             await self._node.membership.announce_restart()

@@ -23,6 +23,8 @@ LIMIT_S = 200.0
 """Timeout of systemctl: longer than the start and stop timeouts of both units together."""
 LEAVE_S = 1600.0
 """Timeout of `systemctl stop` if the daemon first moves VMs to other nodes. It exceeds the longest `stop_s`."""
+LONGEST_STOP_S = 1590
+"""A host with mirrors may use all of that time, because it waits for a resync."""
 
 
 def stop_s(shutdown_s: int) -> int:

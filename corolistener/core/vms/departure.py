@@ -3,6 +3,7 @@
 from corolistener.core.fencing import proofs
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import admission
+from corolistener.core.mirrors import knowledge
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import VmState
@@ -25,6 +26,8 @@ REBOOT_MS = 600_000
 """A node that left for a reboot longer ago than this is not expected back."""
 STAY_MS = 30_000
 """How much longer than a guest's shutdown (ms) a node delays its leave, for the VMs of other leaving nodes."""
+RESYNC_MS = 1_200_000
+"""The wait for a resync and two shutdowns of a guest together. systemd forces a reboot that has taken 30 minutes."""
 
 
 def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
@@ -34,6 +37,8 @@ def asked(s: VmsScope, event: LeaveAsked, now: Instant) -> None:
     s.departure.halting = s.departure.halting or (event.host_stops and s.arming.spares)
     s.departure.host_stops = event.host_stops
     s.departure.reboots = event.reboots
+    if s.departure.resync_until is None and s.mirrors.rows:
+        s.departure.resync_until = Instant(now + RESYNC_MS - 2 * s.config.vms.shutdown_ms)
     if s.departure.emptying is None and (must_empty(s, now) or needed(s, now)):
         s.departure.emptying = s.departure.ask_at = now
         s.out.note(NoteCode.EMPTYING, how=s.config.vms.on_shutdown.value)
@@ -60,6 +65,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
     """Advance a graceful leave: request maintenance for this node until the ledger records it, and wait until no VM is left."""
     if s.departure.emptying is None or s.mode not in (Mode.ADOPTING, Mode.RUNNING):
         return
+    _follow_resync(s, now)
     if empty(s, now) and not needed(s, now):
         _begin_to_leave(s, now)
         return
@@ -69,6 +75,22 @@ def proceed(s: VmsScope, now: Instant) -> None:
     if now >= s.departure.ask_at and (maintenance is None or (drain and not _drains_at_once(s, maintenance))):
         s.departure.ask_at = Instant(now + s.config.timing.hello_ms)
         s.out.do(Multicast(RequestForwarded(0, MaintenanceRequest(s.me, drain=drain, leaving=True), f"node {s.me}")))
+
+
+def _follow_resync(s: VmsScope, now: Instant) -> None:
+    """The time for moving the VMs begins when the other host's copies have caught up."""
+    waits = _awaits_resync(s, now)
+    if waits or s.departure.awaited_resync:
+        s.departure.emptying = now
+    s.departure.awaited_resync = waits
+
+
+def _awaits_resync(s: VmsScope, now: Instant) -> bool:
+    """DRBD needs no daemon to end a resync, so only a host that stops or has VMs waits."""
+    until = s.departure.resync_until
+    if until is None or now >= until or not (s.departure.host_stops or s.instances.any):
+        return False
+    return knowledge.feeds_resync(s, s.me) and not _others_leaving(s)
 
 
 def _drains_at_once(s: VmsScope, maintenance: Maintenance) -> bool:
@@ -83,7 +105,7 @@ def must_empty(s: VmsScope, now: Instant) -> bool:
     if s.departure.halting:
         return any(map(s.departure.halts, s.instances.vms.values()))
     ours = _ours(s)
-    moving = member_reports.incoming(s, s.me) or _handing_over(s, now) or standing.unfinished(s)
+    moving = member_reports.incoming(s, s.me) or _handing_over(s, now) or standing.unfinished(s) or _awaits_resync(s, now)
     some = moving or any(instance.state is not None or instance.doubt or instance.risky for instance in ours)
     returns_by = _lease_awaited_until(s)
     able = admission.may_run_vms(s, now) or (returns_by is not None and now < returns_by)
@@ -221,6 +243,6 @@ def _others_leaving(s: VmsScope) -> list[NodeId]:
 
 
 def deadline(s: VmsScope) -> list[Instant | None]:
-    """Return when this node stops waiting for its lease, and for other leaving nodes that need its vote."""
+    """Return when this node stops waiting for its lease, for a resync, and for other leaving nodes that need its vote."""
     stays_until = Instant(s.departure.staying + _stay_ms(s)) if s.departure.staying is not None else None
-    return [stays_until, _lease_awaited_until(s) if s.lease.ends is None else None]
+    return [stays_until, s.departure.resync_until, _lease_awaited_until(s) if s.lease.ends is None else None]

@@ -112,6 +112,8 @@ class Leaving:
     """When this node began to delay its leave, because other leaving nodes still need its votes for quorum."""
     ask_at: Instant = Instant(0)
     """The earliest time at which this leaving node repeats its request to enter maintenance."""
+    resync_until: Instant | None = None
+    awaited_resync: bool = False
     mirrors_until: Instant | None = None
     """Until this time, the farewell waits for the release of the mirrors."""
     adoption_until: Instant | None = None
