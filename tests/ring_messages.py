@@ -7,11 +7,12 @@ from hypothesis import strategies as st
 from corolistener.core.model import edits, reports
 from corolistener.core.model.config import ConfigId, NodeEntry, ProofKind, SharedUse
 from corolistener.core.model.later import Extra
+from corolistener.core.model.mirrors import CopyState, MirrorHost
 from corolistener.core.model.rows import Known, Maintenance, Panic, Placed, Proven, Rows, Version
 from corolistener.core.model.view import Epoch, RingId
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.model.xapi import HostStage
-from corolistener.core.protocol import messages, requests
+from corolistener.core.protocol import messages, mirrors, requests
 from corolistener.core.protocol.drill import DrillEcho, DrillOrder, DrillStep
 from corolistener.ids import NodeId, VmName
 
@@ -87,6 +88,7 @@ _orders = st.one_of(
     st.builds(requests.PolicyRequest, _names, _policies),
     st.builds(requests.MaintenanceRequest, _ids, st.booleans(), st.booleans(), st.booleans()),
     st.builds(requests.DrillRequest, _ids, _text, st.booleans(), _text, _text),
+    st.builds(mirrors.MirrorRequest, st.sampled_from(mirrors.MirrorVerb), _text, _text, _counts, _ids, _ids, _text),
     st.builds(requests.FenceRequest, _ids),
 )
 _added = st.builds(edits.AddNode, _text, _ids, _text, _counts, st.none() | st.booleans())
@@ -159,6 +161,11 @@ MESSAGES: dict[type[Any], st.SearchStrategy[Any]] = {
     messages.PingRequest: st.builds(messages.PingRequest, _ids, _counts),
     messages.PingResult: st.builds(messages.PingResult, _ids, _unique(_names, None), _unique(_names, None), _text),
     messages.VolumeReport: st.builds(messages.VolumeReport, _unique(_text, None), _unique(_text, None), awaits=_nodes),
+    mirrors.MirrorReport: st.builds(
+        mirrors.MirrorReport,
+        st.none() | st.builds(MirrorHost, _text, _text, _counts),
+        st.tuples(st.builds(mirrors.CopyReport, st.builds(CopyState, _text, _counts), st.sampled_from(mirrors.Stand), _text)),
+    ),
     messages.Alarm: st.builds(messages.Alarm, st.booleans(), _text, _text),
     messages.OpenLedger: st.builds(messages.OpenLedger, _rings, _text),
     messages.Recover: st.builds(messages.Recover, _rings, _nodes, _nodes, _text, _counts, _counts),
