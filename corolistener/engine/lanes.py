@@ -34,7 +34,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.lanes import LaneKind
-from corolistener.core.protocol.mirrors import ChangeMirror, Step
+from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
 from corolistener.engine.ports import Cancel, Effect
 from corolistener.ids import Instant, Ticket
 
@@ -178,7 +178,7 @@ class Lane:
             return self.deadline_ms + KILL_MS  # normally the core kills a slow service before this timeout
         if isinstance(action, FollowDatabase):
             return COPY_MS
-        if isinstance(action, ChangeMirror) and action.step in (Step.MAKE, Step.EXTEND):
+        if isinstance(action, ChangeMirror) and action.step in (MirrorStep.MAKE, MirrorStep.EXTEND):
             return WATCHED_MS
         if isinstance(action, BeatDisk):
             return BEAT_CALLS * action.within_ms

@@ -9,10 +9,10 @@ from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
 from corolistener.core.model.levels import MIRRORS_SINCE
-from corolistener.core.model.mirrors import Mirror, Side, Stage
+from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.mirrors import Stand, Step
+from corolistener.core.protocol.mirrors import MirrorStep, Stand
 from corolistener.ids import NodeId
 
 
@@ -20,7 +20,7 @@ def next_rows(s: MirrorsScope) -> Rows:
     """Return the next change of each mirror. They share one commit, because guests may be waiting for all of them."""
     changes = []
     for row in s.mirrors.rows.values():
-        if row.stage is Stage.REMOVING and _all_have_done(s, row, Step.DELETE):
+        if row.stage is MirrorStage.REMOVING and _all_have_done(s, row, MirrorStep.DELETE):
             changes.append(Extra(mirrors.KIND, row.name))
         elif changed := _recovered(s, row) or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row):
             changes.append(mirrors.stored(changed))
@@ -44,7 +44,7 @@ def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
         return None
     row = replace(row, recovery=s.replica.version.recovery)
     survivors = set(row.hosts) - sync.named(s.replica.ledger)
-    if len(survivors) != 1 or row.stage is Stage.CREATING:
+    if len(survivors) != 1 or row.stage is MirrorStage.CREATING:
         return row
     (survivor,) = survivors
     if row.excludes(survivor):
@@ -74,13 +74,13 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 
 def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    if row.stage is Stage.CREATING and all(knowledge.counts(s, row, node) for node in row.hosts):
-        return replace(row, stage=Stage.FILLING if row.source else Stage.READY)
-    if row.stage is not Stage.CLOSING:
+    if row.stage is MirrorStage.CREATING and all(knowledge.counts(s, row, node) for node in row.hosts):
+        return replace(row, stage=MirrorStage.FILLING if row.source else MirrorStage.READY)
+    if row.stage is not MirrorStage.CLOSING:
         return None
     if why := against_removal(s, row) or _not_closed(s, row):
-        return replace(row, stage=Stage.READY, why=why)
-    return replace(row, stage=Stage.REMOVING) if _all_have_done(s, row, Step.CLOSE) else None
+        return replace(row, stage=MirrorStage.READY, why=why)
+    return replace(row, stage=MirrorStage.REMOVING) if _all_have_done(s, row, MirrorStep.CLOSE) else None
 
 
 def against_removal(s: MirrorsScope, row: Mirror) -> str:
@@ -96,7 +96,7 @@ def against_removal(s: MirrorsScope, row: Mirror) -> str:
 def _not_closed(s: MirrorsScope, row: Mirror) -> str:
     for node in row.hosts:
         report = knowledge.report_of(s, row, node)
-        if report is not None and report.failed is Step.CLOSE:
+        if report is not None and report.failed is MirrorStep.CLOSE:
             return f"on {presence.called(s, node)}, {report.why}"
     return ""
 
@@ -110,7 +110,7 @@ def is_removed(s: MirrorsScope, node: NodeId) -> bool:
     return s.entry(node) is None and node not in s.replica.ledger.known
 
 
-def _all_have_done(s: MirrorsScope, row: Mirror, step: Step) -> bool:
+def _all_have_done(s: MirrorsScope, row: Mirror, step: MirrorStep) -> bool:
     reports = (knowledge.report_of(s, row, node) for node in _listed(s, row))
     return all(each is not None and each.done is step for each in reports)
 

@@ -4,7 +4,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors, needs
-from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost, Stage
+from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost, MirrorStage
 from corolistener.core.model.rows import Placed, same_term
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.mirrors import CopyReport, MirrorReport
@@ -50,7 +50,7 @@ def user_of(s: MirrorsScope, row: Mirror) -> Placed | None:
 def owners(s: MirrorsScope, row: Mirror) -> tuple[NodeId, ...]:
     """Return the hosts that may be primary."""
     user = user_of(s, row)
-    return (row.home,) if user is None or row.stage is not Stage.READY else user.holders
+    return (row.home,) if user is None or row.stage is not MirrorStage.READY else user.holders
 
 
 def report_of(s: MirrorsScope, row: Mirror, node: NodeId) -> CopyReport | None:
@@ -79,7 +79,7 @@ def counts(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def serves(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     """Return whether a VM could start on this member. Its owner may work through the peer's disk."""
-    if row.stage is not Stage.READY or node not in row.hosts:
+    if row.stage is not MirrorStage.READY or node not in row.hosts:
         return False
     return counts(s, row, node) or (node in owners(s, row) and state_of(s, row, node).writable)
 

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from enum import Enum
 
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, CopyState, Disk, Link, Mirror
-from corolistener.core.protocol.mirrors import CopyReport, Stand, Step
+from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
 from corolistener.ids import NodeId
 
 
-class Claim(Enum):
+class MirrorClaim(Enum):
     """Why this host should be primary."""
 
     NONE = "none"
@@ -36,7 +36,7 @@ class Facts:
     me: NodeId
     row: Mirror
     copy: CopyState
-    claim: Claim
+    claim: MirrorClaim
     spent: bool
     other: CopyReport | None
     other_here: bool
@@ -66,9 +66,9 @@ def needs_row(f: Facts) -> bool:
     if f.other is not None and not f.other_made:
         return True
     if f.copy.peer_good:
-        return f.claim is Claim.OWNS and f.copy.peer_primary and not f.other_here
+        return f.claim is MirrorClaim.OWNS and f.copy.peer_primary and not f.other_here
     other_waits = f.other is not None and not f.other.state.good
-    return f.claim in (Claim.OWNS, Claim.RUNS) or f.copy.connected or other_waits
+    return f.claim in (MirrorClaim.OWNS, MirrorClaim.RUNS) or f.copy.connected or other_waits
 
 
 def may_return(f: Facts) -> bool:
@@ -123,22 +123,22 @@ def is_exclusive(f: Facts) -> bool:
     return peer_is_secondary(f) or (f.permitted and f.copy.link is Link.ALONE)
 
 
-def promotion(f: Facts) -> Step | None:
+def promotion(f: Facts) -> MirrorStep | None:
     """Return the next step toward a primary on which a VM can start or arrive."""
-    if f.claim not in (Claim.OWNS, Claim.ARRIVES) or not f.made:
+    if f.claim not in (MirrorClaim.OWNS, MirrorClaim.ARRIVES) or not f.made:
         return None
     if f.copy.disk in (Disk.CONSISTENT, Disk.OUTDATED):
         return _forced(f)
     both_count = not f.row.sole and f.copy.peer_good
     if not f.copy.good or not (both_count or f.permitted):
         return None
-    if f.claim is Claim.ARRIVES or is_exclusive(f):
-        return None if f.copy.primary else Step.PROMOTE
+    if f.claim is MirrorClaim.ARRIVES or is_exclusive(f):
+        return None if f.copy.primary else MirrorStep.PROMOTE
     will_demote = f.other_here and f.copy.connected
-    return Step.DISCONNECT if f.permitted and not will_demote else None
+    return MirrorStep.DISCONNECT if f.permitted and not will_demote else None
 
 
-def _forced(f: Facts) -> Step | None:
+def _forced(f: Facts) -> MirrorStep | None:
     if not (f.row.accepted and f.permitted) or f.copy.connected:
         return None
-    return Step.FORCE if f.copy.link is Link.ALONE else Step.DISCONNECT
+    return MirrorStep.FORCE if f.copy.link is Link.ALONE else MirrorStep.DISCONNECT

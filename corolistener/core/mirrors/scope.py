@@ -5,12 +5,12 @@ from dataclasses import dataclass, field
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost
 from corolistener.core.model.rows import Placed, Version
-from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, Step
+from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, MirrorStep
 from corolistener.ids import Instant, NodeId
 
 
 @dataclass(frozen=True, slots=True)
-class Attempt:
+class StepAttempt:
     """The last of `count` attempts at one step, and its error."""
 
     count: int
@@ -31,13 +31,13 @@ class Tending:
     """
 
     asked: dict[str, ChangeMirror] = field(default_factory=dict)
-    attempts: dict[Step, Attempt] = field(default_factory=dict)
+    attempts: dict[MirrorStep, StepAttempt] = field(default_factory=dict)
     forbidden: bool = False
     spent: str = ""
     attached: tuple[int, int] | None = None
-    done: Step | None = None
+    done: MirrorStep | None = None
 
-    def is_doing(self, *steps: Step) -> bool:
+    def is_doing(self, *steps: MirrorStep) -> bool:
         return any(each.step in steps for each in self.asked.values())
 
 

@@ -6,22 +6,22 @@ from dataclasses import dataclass
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
 from corolistener.core.mirrors import knowledge, rules
-from corolistener.core.mirrors.rules import Claim, Facts
-from corolistener.core.mirrors.scope import Attempt, MirrorsScope, Tending
+from corolistener.core.mirrors.rules import Facts, MirrorClaim
+from corolistener.core.mirrors.scope import MirrorsScope, StepAttempt, Tending
 from corolistener.core.model.health import WHY_MOST
 from corolistener.core.model.levels import MIRRORS_SINCE
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.mirrors import ATTACHED, CopyState, Disk, Link, Mirror, Stage
+from corolistener.core.model.mirrors import ATTACHED, CopyState, Disk, Link, Mirror, MirrorStage
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, MirrorsSeen, Stand, Step
+from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, MirrorsSeen, MirrorStep, Stand
 from corolistener.core.protocol.outbox import Owner
 from corolistener.ids import Instant, Ticket
 
 RETRY_MS = 1000
 RETRY_MOST_MS = 15_000
-LAST_STEPS = {Stage.CLOSING: Step.CLOSE, Stage.REMOVING: Step.DELETE}
+LAST_STEPS = {MirrorStage.CLOSING: MirrorStep.CLOSE, MirrorStage.REMOVING: MirrorStep.DELETE}
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,7 +49,7 @@ def copy_of(s: MirrorsScope, row: Mirror) -> CopyState:
     return s.mirrors.copies.get(row.id) or CopyState(row.id)
 
 
-def facts(s: MirrorsScope, row: Mirror, claim: Claim) -> Facts:
+def facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
     """Gather the facts for the rules."""
     other = row.other(s.me)
     return Facts(
@@ -84,16 +84,16 @@ def proceed(s: MirrorsScope, uses: Uses, now: Instant) -> None:
         s.out.do(action)
 
 
-def _claim(s: MirrorsScope, row: Mirror, uses: Uses) -> Claim:
-    if s.me not in knowledge.owners(s, row) or row.stage not in (Stage.FILLING, Stage.READY):
-        return Claim.NONE
+def _claim(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClaim:
+    if s.me not in knowledge.owners(s, row) or row.stage not in (MirrorStage.FILLING, MirrorStage.READY):
+        return MirrorClaim.NONE
     user = knowledge.user_of(s, row)
     if user is not None and user.to == s.me and row.name not in uses.arrived:
-        return Claim.ARRIVES if user.live and copy_of(s, row).connected else Claim.NONE
+        return MirrorClaim.ARRIVES if user.live and copy_of(s, row).connected else MirrorClaim.NONE
     if row.name in uses.open and copy_of(s, row).primary:
-        return Claim.RUNS
+        return MirrorClaim.RUNS
     departs = user is not None and bool(user.to)
-    return Claim.NONE if departs or s.mode is Mode.LEAVING else Claim.OWNS
+    return MirrorClaim.NONE if departs or s.mode is Mode.LEAVING else MirrorClaim.OWNS
 
 
 def _note(s: MirrorsScope, f: Facts, tending: Tending) -> None:
@@ -110,7 +110,7 @@ def _note(s: MirrorsScope, f: Facts, tending: Tending) -> None:
 # -- steps
 
 
-def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant) -> Iterator[Step]:
+def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant) -> Iterator[MirrorStep]:
     """Yield the steps that would be right now, the most urgent first."""
     unused = f.copy.primary and f.row.name not in uses.open
     sure = knowledge.is_sure(s, f.row)
@@ -123,58 +123,58 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
             yield LAST_STEPS[f.row.stage]
     elif sure:
         cut_off = f.row.excludes(s.me) and not (f.made and f.copy.connected)
-        if unused and (f.claim is Claim.NONE or cut_off):
-            yield Step.DEMOTE
+        if unused and (f.claim is MirrorClaim.NONE or cut_off):
+            yield MirrorStep.DEMOTE
         yield from _volume(f, tending)
         yield from _role(s, f, now)
         yield from _size(f)
 
 
-def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[Step]:
+def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[MirrorStep]:
     """Yield what a leaving daemon still does. On a host that stays on, the copy goes on receiving writes."""
     copy = copy_of(s, row)
     if row.name in uses.open:
         return
     if copy.primary:
-        yield Step.DEMOTE
+        yield MirrorStep.DEMOTE
     elif uses.host_stops and copy.disk is not Disk.DOWN:
-        yield Step.DOWN
+        yield MirrorStep.DOWN
 
 
-def _permit(f: Facts, tending: Tending) -> Iterator[Step]:
+def _permit(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     if rules.stand(f) is Stand.HOLDS:
         if not f.copy.permit:
-            yield Step.PERMIT
+            yield MirrorStep.PERMIT
     elif f.copy.permit or (f.holds and not tending.forbidden):
-        yield Step.FORBID
+        yield MirrorStep.FORBID
 
 
-def _volume(f: Facts, tending: Tending) -> Iterator[Step]:
+def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     """A blank copy takes any data, so it is made only while the row names the other host. An attach may be a meeting."""
     side = f.row.side(f.me)
     if not f.made:
-        if f.row.stage is Stage.CREATING or (f.row.excludes(f.me) and not f.row.kept):
-            yield Step.MAKE
+        if f.row.stage is MirrorStage.CREATING or (f.row.excludes(f.me) and not f.row.kept):
+            yield MirrorStep.MAKE
     elif f.copy.disk is Disk.DOWN:
-        yield Step.ATTACH
+        yield MirrorStep.ATTACH
     elif f.copy.disk is Disk.DISKLESS and tending.attached != (side.serial, side.repairs):
         if f.copy.link is Link.ALONE or rules.may_connect(f):
-            yield Step.ATTACH
+            yield MirrorStep.ATTACH
         elif not f.copy.primary:
-            yield Step.DISCONNECT
+            yield MirrorStep.DISCONNECT
 
 
-def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[Step]:
+def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
     step = rules.promotion(f)
     if step is not None and _may_promote(s, f.row, now):
         yield step
     elif f.copy.link is Link.ALONE and f.copy.disk is not Disk.DOWN and rules.may_connect(f):
-        yield Step.CONNECT
-    if f.copy.primary and not f.copy.published and f.claim is not Claim.NONE and f.row.stage is Stage.READY:
-        yield Step.PROMOTE
+        yield MirrorStep.CONNECT
+    if f.copy.primary and not f.copy.published and f.claim is not MirrorClaim.NONE and f.row.stage is MirrorStage.READY:
+        yield MirrorStep.PROMOTE
     blank = f.copy.connected and f.copy.disk is Disk.INCONSISTENT and f.copy.peer_disk is Disk.INCONSISTENT
-    if blank and f.row.stage is Stage.CREATING and f.me == f.row.hosts[0]:
-        yield Step.INITIALISE
+    if blank and f.row.stage is MirrorStage.CREATING and f.me == f.row.hosts[0]:
+        yield MirrorStep.INITIALISE
 
 
 def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
@@ -184,18 +184,18 @@ def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:
     return placed and admission.may_run_vms(s, now) and admission.admitted(s, upto)
 
 
-def _size(f: Facts) -> Iterator[Step]:
+def _size(f: Facts) -> Iterator[MirrorStep]:
     if not f.made:
         return
     if f.copy.volume_size < f.row.size:
-        yield Step.EXTEND
+        yield MirrorStep.EXTEND
     elif f.copy.device_size < f.row.size and f.other is not None and f.other.state.volume_size >= f.row.size:
         whole = f.copy.good and f.copy.peer_good and not f.row.sole
         if whole and f.copy.primary and not f.copy.peer_primary:
-            yield Step.RESIZE
+            yield MirrorStep.RESIZE
 
 
-def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[Step], now: Instant) -> Iterator[ChangeMirror]:
+def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorStep], now: Instant) -> Iterator[ChangeMirror]:
     """Yield an action for the first step of each idle lane that does not wait for its retry."""
     if knowledge.is_sure(s, row):
         tending.attempts = {step: each for step, each in tending.attempts.items() if step in steps or now < each.again_at}
@@ -203,7 +203,7 @@ def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[Step], no
         attempt = tending.attempts.get(step)
         if step.lane in tending.asked or (attempt is not None and now < attempt.again_at):
             continue
-        if step is Step.PERMIT:
+        if step is MirrorStep.PERMIT:
             tending.forbidden = False
         tending.asked[step.lane] = ChangeMirror(s.out.ticket(Owner.MIRRORS), step, row)
         yield tending.asked[step.lane]
@@ -218,15 +218,15 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     del tending.asked[step.lane]
     count = tending.attempts[step].count + 1 if step in tending.attempts else 1
     why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
-    tending.attempts[step] = Attempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
+    tending.attempts[step] = StepAttempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
     s.mirrors.turn += 1
-    if step is Step.ATTACH:
+    if step is MirrorStep.ATTACH:
         tending.attached = (row.side(s.me).serial, row.side(s.me).repairs)
     if why:
         s.tell(f"mirror-{row.name}", NoteCode.MIRROR_FAILED, mirror=row.name, step=step.value, why=why)
         return True
     s.tell(f"mirror-{row.name}", NoteCode.MIRROR_STEP, mirror=row.name, step=step.value)
-    if step is Step.FORBID:
+    if step is MirrorStep.FORBID:
         tending.forbidden = True
     elif step in LAST_STEPS.values():
         tending.done = step
@@ -247,7 +247,7 @@ def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyRepo
         state=f.copy,
         stand=rules.stand(f) if knowledge.is_sure(s, f.row) else Stand.NONE,
         number=f.row.number,
-        promoting=tending.is_doing(Step.PROMOTE, Step.FORCE),
+        promoting=tending.is_doing(MirrorStep.PROMOTE, MirrorStep.FORCE),
         used=f.row.name in uses.open,
         done=tending.done,
         failed=failed,

@@ -21,7 +21,7 @@ SIZE_LEAST = 4 << 20
 SIZE_MOST = 64 << 40
 
 
-class Stage(OpenEnum):
+class MirrorStage(OpenEnum):
     """How far the life of a mirror has come."""
 
     CREATING = "creating"
@@ -63,7 +63,7 @@ class Mirror:
     size: int
     sides: tuple[Side, ...]
     home: NodeId
-    stage: Stage = Stage.CREATING
+    stage: MirrorStage = MirrorStage.CREATING
     sole: NodeId = NO_NODE
     number: str = ""
     recovery: int = 0
@@ -203,7 +203,7 @@ def stored(row: Mirror) -> Extra:
 @lru_cache(maxsize=4 * MIRRORS_MOST)
 def _read(text: str) -> Mirror:
     found = _known(Mirror, json.loads(text))
-    found["stage"] = Stage(found["stage"])
+    found["stage"] = MirrorStage(found["stage"])
     found["sides"] = tuple(Side(**_known(Side, each)) for each in found["sides"])
     return Mirror(**found)
 

@@ -6,7 +6,7 @@ from typing import assert_never
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import deciding, knowledge
 from corolistener.core.model import mirrors
-from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorHost, Side, Stage
+from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorHost, MirrorStage, Side
 from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
@@ -21,7 +21,7 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
         return Rows(extras=(mirrors.stored(_created(s, request)),))
     if row is None or (row.id != request.id and request.verb is not MirrorVerb.CREATE):
         raise Refusal("refused", f"there is no mirror {request.name}; `corolistener mirror list` shows all")
-    if row.stage in (Stage.CLOSING, Stage.REMOVING):
+    if row.stage in (MirrorStage.CLOSING, MirrorStage.REMOVING):
         if request.verb is MirrorVerb.REMOVE:
             return EMPTY
         raise Refusal("refused", f"{row.name} is being removed")
@@ -87,7 +87,7 @@ def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
 
 def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     """The same command brings a disk without a VM to its host. It never writes to a finished mirror."""
-    same_source = request.source == row.source or (row.stage is Stage.READY and not request.source)
+    same_source = request.source == row.source or (row.stage is MirrorStage.READY and not request.source)
     if request.size != row.size or not same_source or request.node not in row.hosts:
         raise Refusal("refused", f"{row.name} exists with another size, image or hosts; choose another name, or remove it")
     if users := s.mirrors.users.get(row.name):
@@ -104,9 +104,9 @@ def _is_off(s: OperatorsScope, node: NodeId) -> bool:
 
 
 def _filled(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
-    if row.stage is Stage.CREATING or row.home != node:
+    if row.stage is MirrorStage.CREATING or row.home != node:
         raise Refusal("refused", f"a command on {presence.called(s, row.home)} has taken {row.name} over")
-    return replace(row, stage=Stage.READY)
+    return replace(row, stage=MirrorStage.READY)
 
 
 def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
@@ -114,7 +114,7 @@ def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
         raise Refusal("refused", f"{row.name} has {row.size >> 20} MiB, and a mirror cannot shrink")
     if size == row.size:
         return row
-    if row.stage is not Stage.READY or not all(knowledge.counts(s, row, node) for node in row.hosts):
+    if row.stage is not MirrorStage.READY or not all(knowledge.counts(s, row, node) for node in row.hosts):
         raise Refusal("refused", f"{row.name} can grow only while both copies are current; see `corolistener mirror list`")
     for node in row.hosts:
         _with_room(s, node, size - knowledge.state_of(s, row, node).volume_size)
@@ -123,11 +123,11 @@ def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
 
 def _removed(s: OperatorsScope, row: Mirror) -> Mirror:
     """An unfinished mirror has never had a link, so no VM has used it."""
-    if row.stage is not Stage.READY:
-        return replace(row, stage=Stage.REMOVING)
+    if row.stage is not MirrorStage.READY:
+        return replace(row, stage=MirrorStage.REMOVING)
     if why := deciding.against_removal(s, row):
         raise Refusal("refused", f"{row.name} is not removed: {why}")
-    return replace(row, stage=Stage.CLOSING, why="")
+    return replace(row, stage=MirrorStage.CLOSING, why="")
 
 
 def _repaired(s: OperatorsScope, row: Mirror) -> Mirror:

@@ -15,7 +15,7 @@ class MirrorsSeen:
     copies: tuple[CopyState, ...] = ()
 
 
-class Step(Enum):
+class MirrorStep(Enum):
     """What can be done to a copy. Each step can be repeated, and does nothing that another step does."""
 
     PERMIT = "permit"
@@ -53,9 +53,9 @@ class Step(Enum):
     @property
     def lane(self) -> str:
         """A permit waits for no call of DRBD, and DRBD's calls do not wait for zeros."""
-        if self in (Step.PERMIT, Step.FORBID):
+        if self in (MirrorStep.PERMIT, MirrorStep.FORBID):
             return "permit"
-        return "extent" if self is Step.EXTEND else "mirror"
+        return "extent" if self is MirrorStep.EXTEND else "mirror"
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,7 @@ class ChangeMirror:
     """Do one step. Before DONE, the effect posts a listing that it has begun after the step, unless nothing has changed."""
 
     ticket: Ticket
-    step: Step
+    step: MirrorStep
     mirror: Mirror
 
 
@@ -92,8 +92,8 @@ class CopyReport:
     number: str = ""
     promoting: bool = False
     used: bool = False
-    done: Step | None = None
-    failed: Step | None = None
+    done: MirrorStep | None = None
+    failed: MirrorStep | None = None
     why: str = ""
 
     @property

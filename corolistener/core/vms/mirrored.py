@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import knowledge, rules, tending
-from corolistener.core.mirrors.rules import Claim
+from corolistener.core.mirrors.rules import MirrorClaim
 from corolistener.core.model import mirrors
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.lifecycle import Mode
@@ -12,7 +12,7 @@ from corolistener.core.model.mirrors import Mirror
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.protocol.mirrors import Step
+from corolistener.core.protocol.mirrors import MirrorStep
 from corolistener.core.vms.activation import MOVE_MS
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -55,12 +55,12 @@ def obstacle(s: VmsScope, placed: Placed) -> str:
 
 
 def _is_ready(s: VmsScope, row: Mirror, arrives: bool) -> bool:
-    f = tending.facts(s, row, Claim.OWNS)
+    f = tending.facts(s, row, MirrorClaim.OWNS)
     if not (f.copy.writable and f.copy.published) or s.me not in knowledge.owners(s, row):
         return False
     if row.excludes(s.me) and not f.copy.peer_good:
         return False
-    if row.id in s.mirrors.tending and s.mirrors.tending[row.id].is_doing(Step.DEMOTE):
+    if row.id in s.mirrors.tending and s.mirrors.tending[row.id].is_doing(MirrorStep.DEMOTE):
         return False
     return f.copy.connected if arrives else rules.is_exclusive(f)
 
@@ -75,7 +75,7 @@ def why_unready(s: VmsScope, row: Mirror, placed: Placed) -> str:
         return f"the mirror {row.name} is also a disk of {user.vm.name} on {presence.called(s, user.node)}"
     for host in row.hosts:
         report = knowledge.report_of(s, row, host)
-        if report is not None and report.failed in (Step.PROMOTE, Step.FORCE, Step.DEMOTE):
+        if report is not None and report.failed in (MirrorStep.PROMOTE, MirrorStep.FORCE, MirrorStep.DEMOTE):
             return f"{presence.called(s, host)} cannot {report.failed.value} the mirror {row.name}: {report.why}"
     return ""
 
