@@ -1,0 +1,48 @@
+"""The names of a mirror's parts in DRBD, in LVM and in the file system."""
+
+from pathlib import Path
+
+FIRST = 7400
+"""DRBD's minor and the TCP port of slot 0."""
+PREFIX = "mirror-"
+META_SUFFIX = ".meta"
+"""No name of a mirror has a dot, so no data volume has the name of another mirror's metadata."""
+RUN = Path("/run/corolistener-mirror")
+"""Not the unit's runtime directory: DRBD needs these files after the daemon has stopped."""
+
+
+def minor(slot: int) -> int:
+    return FIRST + slot
+
+
+def port(slot: int) -> int:
+    return FIRST + slot
+
+
+def device(slot: int) -> str:
+    return f"/dev/drbd{minor(slot)}"
+
+
+def resource(name: str) -> str:
+    return PREFIX + name
+
+
+def volume(name: str) -> str:
+    """Return the name of the logical volume that holds exactly the raw disk."""
+    return PREFIX + name
+
+
+def meta_volume(name: str) -> str:
+    return volume(name) + META_SUFFIX
+
+
+def volume_path(group: str, name: str) -> str:
+    return f"/dev/{group}/{volume(name)}"
+
+
+def meta_path(group: str, name: str) -> str:
+    return f"/dev/{group}/{meta_volume(name)}"
+
+
+def permit(name: str) -> Path:
+    return RUN / f"{resource(name)}.permit"
