@@ -23,6 +23,7 @@ BY_METAVAR = {
 BY_PLACE = {
     r"vm \w+ 1|vm set more|why vm 1|events --vm": "@vms",
     r"vm set --(nodes|prefer)": "@nodes",
+    r"mirror (?!create)\w+ 1": "@mirrors",
     r".* --directory": "@files",
     r"nodes (-F|--fields)": "id name type addr votes exp state",
 }

@@ -18,6 +18,7 @@ class MirrorCopy(TypedDict):
     size: Annotated[int, "The size of its device, in bytes."]
     percent: Annotated[int | None, "The progress of its resync or its zeroing. Null without such work."]
     left_s: Annotated[int | None, "The seconds that this work still needs. Null if unknown."]
+    renewals: Annotated[int, "Rises each time that the copy is ordered to be replaced or attached again."]
     step: Annotated[str, "The step that fails there, or an empty string."]
     why: Annotated[str, "The error of that step."]
 

@@ -18,10 +18,11 @@ from corolistener.core.model.levels import SETTINGS_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.model.view import Epoch, RingId
-from corolistener.core.operators import lost_majority
+from corolistener.core.operators import lost_majority, mirror_requests
 from corolistener.core.placement import contradictions, networks
 from corolistener.core.placement.layout import Layout
 from corolistener.core.protocol.messages import SettingsReport
+from corolistener.core.protocol.mirrors import MirrorRequest
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.core.state import State
 from corolistener.core.status import rules, tolerance
@@ -245,6 +246,10 @@ class Questions:
     def recovery(self, nodes: tuple[NodeId, ...], alive: tuple[NodeId, ...], now: Instant) -> lost_majority.Prospect:
         """Return what `recover --without` would do. `alive`: the nodes that answer on a link."""
         return lost_majority.prospect(self.state, nodes, alive, now)
+
+    def mirror_refusal(self, request: MirrorRequest) -> str:
+        """Return why the master would refuse a request about a mirror, or ''."""
+        return mirror_requests.refusal(self.state, request)
 
     def contradiction(self, request: PolicyRequest, also: Collection[VmName] = ()) -> str:
         """Return why no placement can satisfy this policy, if the VMs `also` get it too; '' if it can be satisfied."""

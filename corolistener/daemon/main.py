@@ -32,6 +32,7 @@ from corolistener.daemon.programs.services import Services
 from corolistener.daemon.requests import cman
 from corolistener.daemon.requests.drill import Drills
 from corolistener.daemon.requests.history import Past
+from corolistener.daemon.requests.mirrors import MirrorRequests
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.restart import restart
 from corolistener.daemon.requests.settings import SettingsRequests
@@ -200,6 +201,7 @@ def _serve(operators: Operators, sessions: Sessions, history: History) -> Callab
     self_check = SelfCheck(node, sessions)
     drills = Drills(operators)
     sessions.serve(drills)
+    sessions.serve(MirrorRequests(operators))
     return lambda: {
         **services.endless(),
         "notifications": notifications.run(),

@@ -16,6 +16,7 @@ from corolistener.core.protocol.requests import MaintenanceRequest, OperatorRequ
 from corolistener.daemon.control.sessions import Sessions
 from corolistener.daemon.process.waiting import StepCallbacks
 from corolistener.daemon.requests.drill import Drills
+from corolistener.daemon.requests.mirrors import MirrorRequests
 from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
 from corolistener.errors import EffectError
@@ -138,6 +139,7 @@ class Scene:
         self.sessions = sessions
         sessions.serve(self.operators)
         sessions.serve(Drills(self.operators))
+        sessions.serve(MirrorRequests(self.operators))
         RosterRequests(self.node, sessions, bytes, bool)  # type: ignore[arg-type]
 
     async def live(self) -> None:

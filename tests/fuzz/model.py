@@ -98,6 +98,10 @@ VALID: dict[str, tuple[dict[str, Any], ...]] = {
     "drill": ({"node": 2}, {"node": NOBODY, "step": "end", "token": "fuzz", "boot": ""}),
     "drill-result": ({"node": NOBODY, "means": "agent", "passed": True, "text": "fuzz"},),
     "drill-clear": ({"node": NOBODY},),
+    "mirror": (
+        {"action": "create", "name": "fuzz", "id": "0" * 16, "size": 1 << 30, "peer": NOBODY, "source": "/a", "dry_run": True},
+        {"action": "discard", "name": "fuzz", "id": "0" * 16, "node": NOBODY},
+    ),
     "checked": ({"settings": "/fuzz", "findings": [{"code": "check-failed", "subject": "a", "text": "b"}], "complete": True},),
     "settings-status": ({},),
     "settings-change": ({"text": "[fuzz]\n", "base": ""},),

@@ -6,6 +6,7 @@ from corolistener.answers.drill import Drilled
 from corolistener.answers.history import Event, Incident, Incidents, Report
 from corolistener.answers.losses import AnyLosses
 from corolistener.answers.members import Member, Versions
+from corolistener.answers.mirrors import MirroredDisk
 from corolistener.answers.programs import Program
 from corolistener.answers.status import Database, FileVersion, RolledBack, Status
 from corolistener.answers.typed import Annotated, NotRequired, TypedDict
@@ -190,6 +191,7 @@ OBJECTS: dict[str, type] = {
     "status": Status,
     "node": Carrier,
     "vm": Vm,
+    "mirror": MirroredDisk,
     "refusal": Refusal,
     "incident": Incident,
     "report": Report,
@@ -214,6 +216,7 @@ OUTPUTS: dict[str, tuple[type, str]] = {
     ),
     "vm list": (VmList, OBJECT),
     "vm show": (Vm, OBJECT),
+    "mirror list": (MirroredDisk, ARRAY),
     "balance": (Balance, f"{OBJECT} It needs --dry-run."),
     "plan": (Plan, OBJECT),
     "plan --any": (AnyLosses, OBJECT),

@@ -47,7 +47,7 @@ class Operation(Protocol):
     def done(self, daemon: Client, node: int) -> str: ...
 
 
-def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> None:
+def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action, default_s: float = LIMIT_S) -> None:
     """Add the options --wait, --no-wait and --timeout.
 
     `instead` lists the arguments that cannot be combined with these options. An example is --dry-run, which has nothing to wait
@@ -59,7 +59,7 @@ def arguments(parser: argparse.ArgumentParser, *instead: argparse.Action) -> Non
     at_once = parser.add_argument(
         "--no-wait", dest="wait", action="store_false", help="return as soon as the operation has started"
     )
-    timeout = limit(parser)
+    timeout = limit(parser, default_s)
     exclude(parser, at_once, wait, timeout)
     for each in instead:
         exclude(parser, each, wait, at_once, timeout)

@@ -21,6 +21,7 @@ LISTINGS = frozenset(
         "node list",
         "vm list",
         "vm show",
+        "mirror list",
         "config log",
         "incident list",
         "journal list",

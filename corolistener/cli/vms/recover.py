@@ -10,6 +10,7 @@ from corolistener.answers.changes import Committed, Recovery
 from corolistener.answers.status import Status
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, complain, some_nodes
+from corolistener.cli.mirror import losses
 from corolistener.errors import RequestRefused
 from corolistener.text import vm_text
 
@@ -62,7 +63,10 @@ def _without(args: argparse.Namespace) -> int:
         session.tell_panic(status := daemon.status())
         nodes = _ids(status, args.without)
         answer: Recovery = daemon.request("recover-without", {"nodes": nodes})
-    if not args.json:
+    if args.json:
+        for line in losses.of_recovery(status, answer["without"]):
+            complain(f"warning: {line}")
+    else:
         print(_prospect(status, answer), flush=True)
     if not args.dry_run:
         _confirm(args, _names(status, nodes))
@@ -107,6 +111,7 @@ def _prospect(status: Status, found: Recovery) -> str:
         lines.append(f"  it is certain that there are such changes on {_names(status, found['newer'])}")
     if status["database"] is not None:
         lines.append("  transactions that only they had; beyond the configured limit, `database promote` asks again")
+    lines += [f"  {line}" for line in losses.of_recovery(status, found["without"])]
     return "\n".join([*lines, "If one of them still runs, its VMs will run twice and destroy their disks."])
 
 

@@ -5,13 +5,32 @@ from typing import assert_never
 
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import deciding, knowledge
-from corolistener.core.model import mirrors
+from corolistener.core.model import arming, mirrors
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorHost, MirrorStage, Side
 from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol import open_requests
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
+from corolistener.core.protocol.outbox import Out
 from corolistener.ids import NodeId
+
+
+def refusal(s: OperatorsScope, request: MirrorRequest) -> str:
+    """Return why the request would be refused now, or ''. Any member can tell, and nothing is logged."""
+    level, what = open_requests.level_needed(request)
+    answer = open_requests.unreachable(0, s.quorate, s.elected.master)
+    if answer is None and s.group.level < level:
+        answer = open_requests.unknown_to_some(0, what)
+    if answer is not None:
+        return dict(answer.fields)["why"]
+    if s.replica.ledger.panic is not None:
+        return "{}: run {} first".format(*arming.halted(s.replica.ledger.panic))
+    try:
+        decided(replace(s, out=Out()), request)
+    except Refusal as refused:
+        return refused.why
+    return ""
 
 
 def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
@@ -88,10 +107,10 @@ def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
 def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     """The same command brings a disk without a VM to its host. It never writes to a finished mirror."""
     same_source = request.source == row.source or (row.stage is MirrorStage.READY and not request.source)
-    if request.size != row.size or not same_source or request.node not in row.hosts:
+    if request.size != row.size or not same_source or not {request.node, request.peer} <= {NO_NODE, *row.hosts}:
         raise Refusal("refused", f"{row.name} exists with another size, image or hosts; choose another name, or remove it")
     if users := s.mirrors.users.get(row.name):
-        raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; choose another name")
+        raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written")
     report = knowledge.report_of(s, row, row.home)
     free = _is_off(s, row.home) if report is None else not report.used
     if request.node != row.home and not free:

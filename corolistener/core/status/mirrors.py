@@ -51,6 +51,7 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "size": state.device_size,
         "percent": None if source else state.percent,
         "left_s": None if source else state.left_s,
+        "renewals": row.side(node).serial - 1 + row.side(node).repairs,
         "step": "" if said.failed is None else said.failed.value,
         "why": said.why,
     }

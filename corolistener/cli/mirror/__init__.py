@@ -1,0 +1,1 @@
+"""`corolistener mirror`: the life of a mirrored disk."""

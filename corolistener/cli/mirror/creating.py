@@ -1,0 +1,156 @@
+"""`mirror create`: makes a mirror, fills it, and waits for its link.
+
+No command overwrites a finished disk. A lock admits one command on this host. That command opens the device, which keeps
+the host primary and the minor taken. Only then does it verify that the committed row still awaits the image from this host.
+"""
+
+import argparse
+import contextlib
+import fcntl
+import os
+import secrets
+import time
+from collections.abc import Iterator
+
+from corolistener.answers.mirrors import MirroredDisk
+from corolistener.cli.common import session
+from corolistener.cli.mirror import changing, images, sizes
+from corolistener.cli.mirror.following import REPEAT, STALL_S, Follower, HostFails, Late, copy_on
+from corolistener.errors import RequestRefused
+
+
+def create(args: argparse.Namespace, follower: Follower) -> str:
+    """Return the last line. Raises RequestRefused."""
+    own_id = secrets.token_hex(8)
+    wanted = {"size": args.size, "source": args.source or ""}
+    if args.peer is not None:
+        wanted["peer"] = session.node_id(args.config, args.peer)
+    follower.ask("create", own_id, dry_run=True, **wanted)
+    before = follower.find()
+    finished = before is not None and before["stage"] == "ready"
+    if args.source and not finished:
+        images.examined(args.source, args.format, args.size)
+    if args.dry_run and finished:
+        return f"{args.name} exists already, and nothing would be written"
+    if args.dry_run:
+        return f"{args.name} would be made with {sizes.typed(args.size)}, from {args.source or 'zeros'}"
+    with _lock(session.run_directory(args.config), args.name) as lock:
+        follower.ask("create", own_id, **wanted)
+        mirror = follower.stored(lambda found: found["owner"] == follower.me)
+        if not args.wait:
+            return f"{mirror['path']} will be ready on {follower.called(follower.me)}"
+        return _finish(args, follower, mirror, mirror["id"] == own_id, lock)
+
+
+@contextlib.contextmanager
+def _lock(directory: str, name: str) -> Iterator[int]:
+    path = f"{directory}/mirror-create-{name}.lock"
+    with contextlib.ExitStack() as stack:
+        try:
+            lock = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
+            stack.callback(os.close, lock)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise RequestRefused("busy", f"another command on this host is creating {name}; wait for it, or end it") from None
+        except OSError as error:
+            raise RequestRefused("failed", f"{path}: {error.strerror}") from None
+        yield lock
+
+
+def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, begun_here: bool, lock: int) -> str:
+    untouched = not begun_here and mirror["stage"] == "ready"
+    try:
+        _await_copies(follower, mirror["id"])
+    except HostFails as failure:
+        if not begun_here:
+            raise
+        raise RequestRefused("failed", f"{failure}; {_undo(follower, mirror)}") from None
+    mirror = _await_device(follower, mirror["id"])
+    if mirror["stage"] == "filling":
+        _fill(args, follower, mirror, begun_here, lock)
+        follower.ask("filled", mirror["id"])
+        follower.stored(lambda found: found["stage"] != "filling")
+        _await_device(follower, mirror["id"])
+    ready = f"{mirror['path']} is ready on {follower.called(follower.me)}"
+    if untouched:
+        return f"{ready}: it existed already, and nothing was written"
+    return f"{ready}: {sizes.typed(mirror['size'])}, with copies on {follower.hosts(mirror)}"
+
+
+def _owned(follower: Follower, mirror_id: str) -> Iterator[MirroredDisk]:
+    for mirror in follower.states(mirror_id):
+        if mirror["owner"] != follower.me:
+            raise RequestRefused("overtaken", f"a command on {follower.called(mirror['owner'])} has taken {follower.name} over")
+        yield mirror
+
+
+def _await_copies(follower: Follower, mirror_id: str) -> None:
+    for mirror in _owned(follower, mirror_id):
+        if mirror["stage"] != "creating":
+            return
+        follower.check_hosts(mirror["copies"])
+        follower.check_link(mirror)
+        follower.show_slowest(f"making {follower.name} on {follower.hosts(mirror)}", mirror)
+
+
+def _undo(follower: Follower, mirror: MirroredDisk) -> str:
+    try:
+        follower.ask("remove", mirror["id"])
+        changing.await_removal(follower, mirror)
+    except (RequestRefused, Late):
+        return f"`corolistener mirror remove {follower.name}` removes what is left"
+    return "nothing was changed"
+
+
+def _await_device(follower: Follower, mirror_id: str) -> MirroredDisk:
+    """Wait until this host can write the image or, if the mirror is finished, has the link."""
+    for mirror in _owned(follower, mirror_id):
+        mine = copy_on(mirror, follower.me)
+        usable = mine["primary"] if mirror["stage"] == "filling" else mine["published"]
+        if usable and mirror["committed"]:
+            break
+        follower.check_hosts(each for each in mirror["copies"] if follower.is_member(each["node"]))
+        if follower.lasts("secondary", not mine["resyncing"], STALL_S):
+            raise RequestRefused("failed", f"this host cannot use {follower.name}; see `corolistener status`, then {REPEAT}")
+        if mine["resyncing"]:
+            follower.show_slowest(f"this host's copy of {follower.name} is catching up", mirror)
+    return follower.same(mirror_id)
+
+
+def _fill(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, zeroed: bool, lock: int) -> None:
+    """Write and flush the image. It is examined again, because the zeroing may have taken hours."""
+    path = f"/dev/drbd{7400 + mirror['slot']}"
+    remedy = f"{follower.name} is unfinished: {REPEAT}, or run `corolistener mirror remove {follower.name}`"
+    try:
+        image = images.examined(mirror["source"], args.format, mirror["size"])
+        with open(path, "r+b", buffering=0) as device:
+            states = _unfinished(follower, mirror["id"])
+            next(each for each in states if each["committed"])
+            with images.writing(image, path, zeroed, (lock, device.fileno())) as writing:
+                _await_writing(follower, states, writing)
+            os.fsync(device)  # qemu-img does not report a failure of its last flush
+    except OSError as error:
+        raise RequestRefused("failed", f"{error.filename or path}: {error.strerror}; {remedy}") from None
+    except images.Unusable as error:
+        raise RequestRefused("failed", f"{error}; {remedy}") from None
+
+
+def _unfinished(follower: Follower, mirror_id: str) -> Iterator[MirroredDisk]:
+    for mirror in _owned(follower, mirror_id):
+        if mirror["stage"] != "filling":
+            raise RequestRefused("overtaken", f"another command has finished {follower.name}")
+        yield mirror
+
+
+def _await_writing(follower: Follower, states: Iterator[MirroredDisk], writing: images.Writing) -> None:
+    began = time.monotonic()
+    for mirror in states:
+        left_s = None
+        if writing.percent:
+            left_s = round((time.monotonic() - began) * (100 - writing.percent) / writing.percent)
+        if copy_on(mirror, follower.me)["frozen"]:
+            follower.show(f"writes to {follower.name} wait; `corolistener status` shows why")
+        else:
+            follower.show(f"writing {mirror['source']}", int(writing.percent) or None, left_s)
+        if writing.is_done():
+            return

@@ -1,0 +1,45 @@
+"""What the two commands that override safety rule 52 would lose."""
+
+from collections.abc import Collection, Iterator
+
+from corolistener.answers.mirrors import MirroredDisk
+from corolistener.answers.status import Status
+from corolistener.core.protocol import commands
+from corolistener.text import vm_text
+
+
+def of_discard(mirror: MirroredDisk, node: int, names: dict[int, str]) -> list[str]:
+    """Return which copy `mirror discard` destroys, and what that means for acknowledged writes."""
+    staying, going = sorted(mirror["copies"], key=lambda each: each["node"] == node)
+    loser = vm_text.called(names, node)
+    winner = vm_text.called(names, staying["node"])
+    if going["state"] == "kept":
+        loss = f"acknowledged writes MAY BE LOST: all that only {loser} had at `recover --without`"
+    elif mirror["sole"] == node:
+        loss = f"acknowledged writes ARE LOST: all since the copy on {winner} fell behind"
+    elif staying["disk"] == "up-to-date":
+        loss = f"no acknowledged write is lost: the copy on {winner} is current"
+    else:
+        loss = f"acknowledged writes MAY BE LOST: the copy on {winner} is not known to be current"
+    return [f"this destroys the copy of {mirror['name']} on {loser}, and replaces it by that on {winner}", loss]
+
+
+def of_recovery(status: Status, without: Collection[int]) -> Iterator[str]:
+    """Yield a line for each mirror that has a copy on these nodes. The cases are those of core/mirrors/deciding."""
+    names = vm_text.names_of(status["nodes"])
+    for mirror in status.get("mirrors", ()):
+        staying, going = sorted(mirror["copies"], key=lambda each: each["node"] in without)
+        if going["node"] not in without or mirror["stage"] in ("creating", "removing"):
+            continue
+        name = mirror["name"]
+        lost = vm_text.called(names, going["node"])
+        survivor = vm_text.called(names, staying["node"])
+        discard = f"`corolistener mirror discard {name} --on {commands.node_word(going['node'], names)}`"
+        if staying["node"] in without:
+            yield f"the mirror {name} stays down: its copies are on {survivor} and {lost}"
+        elif staying["disk"] in ("inconsistent", "diskless"):
+            yield f"the mirror {name} stays down until {lost} returns: the copy on {survivor} is unusable"
+        elif mirror["sole"] == going["node"]:
+            yield f"the mirror {name} stays down: the copy on {survivor} is stale; wait for {lost}, or lose writes by {discard}"
+        else:
+            yield f"the mirror {name} may lose writes that only {lost} has; that copy is kept until {discard}"

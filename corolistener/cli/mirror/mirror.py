@@ -1,0 +1,120 @@
+"""Create, list, grow, remove and repair disks that two hosts mirror with DRBD."""
+
+import argparse
+import json
+import os
+from typing import Any
+
+from corolistener.cli.common import session, waiting
+from corolistener.cli.common.parser import EX_USAGE, Parser, complain
+from corolistener.cli.common.printing import print_lines
+from corolistener.cli.mirror import changing, creating, images, sizes
+from corolistener.cli.mirror.following import REPEAT, Follower, Late
+from corolistener.core.model.mirrors import DIRECTORY, NAME
+from corolistener.text import render
+from corolistener.wire.control.arguments import shown
+from corolistener.wire.control.mirrors import NAME_RULE
+
+CHANGES = {
+    "create": creating.create,
+    "grow": changing.grow,
+    "remove": changing.remove,
+    "repair": changing.repair,
+    "discard": changing.discard,
+}
+LIMIT_S = 7 * 86400.0
+"""A large disk takes days. A command notices by itself that its work cannot go on."""
+
+
+def arguments(parser: Parser) -> None:
+    """Add the subcommands of `mirror`."""
+    verbs = parser.add_subparsers(dest="action", metavar="|".join(("list", *CHANGES)), required=True)
+    listed = verbs.add_parser("list", help="list the mirrors with the state of each copy")
+    listed.add_argument("name", metavar="MIRROR", type=_name, nargs="?", help="list only this one")
+    shape = listed.add_mutually_exclusive_group()
+    shape.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    shape.add_argument("--names", action="store_true", help="print only the names, one per line")
+    create = _change(verbs, "create", f"make a disk with a copy on this host and on another, in {DIRECTORY}")
+    create.add_argument("size", metavar="SIZE", type=sizes.parsed, help="such as 512M, 20G or 1.5T")
+    create.add_argument("--from", dest="source", metavar="FILE", type=os.path.abspath, help="write this image to the disk")
+    create.add_argument(
+        "--format", choices=images.FORMATS, help="the image's format (default: detect it, if that is safe)"
+    )
+    create.add_argument("--with", dest="peer", metavar="NODE", help="the other host (default: the only one that can)")
+    grow = _change(verbs, "grow", "enlarge a mirror, also while its VM runs")
+    grow.add_argument("size", metavar="SIZE", type=sizes.parsed, help="the new total size, such as 30G")
+    remove = _change(verbs, "remove", "destroy a mirror that no VM names, on both hosts")
+    _change(verbs, "repair", "bring a copy back after its disk has failed")
+    discard = _change(verbs, "discard", "destroy one copy, and replace it by the other; this can lose writes")
+    discard.add_argument("--on", metavar="NODE", required=True, help="the host whose copy is destroyed")
+    for each in (remove, discard):
+        each.add_argument("--yes", action="store_true", help="do not ask for confirmation")
+
+
+def _change(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
+    parser: argparse.ArgumentParser = verbs.add_parser(action, help=text, description=text)
+    parser.add_argument("name", metavar="MIRROR", type=_name, help="the name of the mirror")
+    dry = parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
+    waiting.arguments(parser, dry, default_s=LIMIT_S)
+    parser.set_defaults(source=None, format=None)
+    return parser
+
+
+def _name(text: str) -> str:
+    name = text.removeprefix(f"{DIRECTORY}/")
+    if not NAME.fullmatch(name):
+        raise argparse.ArgumentTypeError(f"expected {NAME_RULE}, found {shown(text)}")
+    return name
+
+
+def run(args: argparse.Namespace) -> int:
+    """Run the subcommand and return its exit status."""
+    if args.action == "list":
+        return _list(args)
+    if args.format and not args.source:
+        complain("--format needs --from")
+        return EX_USAGE
+    if args.source and not args.wait:
+        complain("--from cannot be combined with --no-wait, because this command writes the image")
+        return EX_USAGE
+    with session.admin(args.config) as daemon:
+        follower = Follower(daemon, args.name, args.timeout)
+        session.tell_panic(follower.status)
+        return _follow(args, follower)
+
+
+def _follow(args: argparse.Namespace, follower: Follower) -> int:
+    rest = f"{REPEAT} to write the image" if args.source else f"the work continues: {REPEAT} to follow it"
+    try:
+        try:
+            follower.progress.tell(waiting.Seen(CHANGES[args.action](args, follower), 0))
+        finally:
+            follower.progress.end()
+    except Late:
+        complain(f"not done after {args.timeout:g} s: {follower.doing}; {rest}")
+        return waiting.EX_NOT_YET
+    except KeyboardInterrupt:
+        if follower.has_waited:
+            complain(f"interrupted: {follower.doing}; {rest}")
+        raise
+    return 0
+
+
+def _list(args: argparse.Namespace) -> int:
+    with session.reader(args.config) as daemon:
+        follower = Follower(daemon, args.name or "")
+    session.tell_state(follower.status, args.json or args.names)
+    mirrors = [follower.existing()] if args.name else follower.status.get("mirrors", [])
+    if args.json:
+        print(json.dumps(mirrors, indent=2))
+    elif args.names:
+        print("".join(f"{each['name']}\n" for each in mirrors), end="")
+    elif not mirrors:
+        print("there are no mirrors; `corolistener mirror create` makes one")
+    else:
+        rows = [("mirror", "size", "stage", "vm", "copies")]
+        for each in mirrors:
+            copies = ", ".join(f"{follower.called(copy['node'])} {copy['state']}" for copy in each["copies"])
+            rows.append((each["name"], sizes.typed(each["size"]), each["stage"], ",".join(each["vms"]) or "-", copies))
+        print_lines(render.table(rows))
+    return 0

@@ -1,0 +1,54 @@
+"""Parses the control verb `mirror`."""
+
+import re
+
+from corolistener.core.model.mirrors import NAME, SIZE_LEAST, SIZE_MOST, SIZE_UNIT
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
+from corolistener.errors import RequestRefused
+from corolistener.ids import NodeId
+from corolistener.wire.control.arguments import Frame, choice_in, node_in, number_in, shown
+
+NAME_RULE = "1 to 48 letters, digits, - and _, beginning with a letter or digit"
+ID = re.compile(r"[0-9a-f]{16}")
+SOURCE_MOST = 500
+"""The bytes of an image's path. The ledger and each status contain it."""
+
+
+def request_in(args: Frame, me: NodeId) -> MirrorRequest:
+    """Return the request that was made on the node `me`. Raises RequestRefused `bad-request`."""
+    verb = MirrorVerb(choice_in(args, "action", [each.value for each in MirrorVerb]))
+    name = _matching(args, "name", NAME, NAME_RULE)
+    mirror_id = _matching(args, "id", ID, "16 hexadecimal digits in lower case")
+    match verb:
+        case MirrorVerb.CREATE:
+            return MirrorRequest(verb, name, mirror_id, _size(args), me, node_in(args, "peer", optional=True), _source(args))
+        case MirrorVerb.FILLED:
+            return MirrorRequest(verb, name, mirror_id, node=me)
+        case MirrorVerb.GROW:
+            return MirrorRequest(verb, name, mirror_id, _size(args))
+        case MirrorVerb.DISCARD:
+            return MirrorRequest(verb, name, mirror_id, node=node_in(args, "node"))
+        case MirrorVerb.REMOVE | MirrorVerb.REPAIR:
+            return MirrorRequest(verb, name, mirror_id)
+
+
+def _matching(args: Frame, key: str, pattern: re.Pattern[str], rule: str) -> str:
+    value = args.get(key)
+    if not isinstance(value, str) or not pattern.fullmatch(value):
+        raise RequestRefused("bad-request", f"{key}: expected {rule}, found {shown(value)}")
+    return value
+
+
+def _size(args: Frame) -> int:
+    size = number_in(args, "size", SIZE_LEAST, SIZE_MOST)
+    if size % SIZE_UNIT:
+        raise RequestRefused("bad-request", f"size: expected a multiple of {SIZE_UNIT}, found {size}")
+    return size
+
+
+def _source(args: Frame) -> str:
+    path = args.get("source", "")
+    if not isinstance(path, str) or not path.isprintable() or path[:1] not in ("", "/") or len(path.encode()) > SOURCE_MOST:
+        rule = f"a printable absolute path of at most {SOURCE_MOST} bytes"
+        raise RequestRefused("bad-request", f"source: expected {rule}, found {shown(path)}")
+    return path
