@@ -38,7 +38,7 @@ from corolistener.core.status.roster import Roster, leaving, roster_of, vms_in_t
 from corolistener.core.status.situation import Failure, Situation, boot_of, harmful, situation_of, vms_lost_with
 from corolistener.core.status.vm_changes import Sources, sources_of
 from corolistener.core.status.vms import Selection, vms_of
-from corolistener.core.vms import start_check
+from corolistener.core.vms import mirrored, start_check
 from corolistener.core.vms.watchdog import feeding, needs, retiming
 from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.core.xapi import room as xapi_room
@@ -163,6 +163,10 @@ class Questions:
         - `sharing`: the VMs that share a disk with this VM.
         """
         return start_check.reason_not_to_start(self.state, name, now, uuid, sharing)
+
+    def promotes(self, name: VmName) -> bool:
+        """Return whether a mirror of this VM is not ready on this node, but should be soon."""
+        return mirrored.promotes(self.state, name)
 
     def overcommits(self, name: VmName, uuid: str = "") -> str:
         """Return why `[vms] tolerate` forbids a user to start this VM with libvirt, or ''. The answer takes a search."""

@@ -3,7 +3,7 @@
 Standard input is a socket. A request is JSON: the storage's path, some disks of VMs on it, each with whether its VM writes to
 it, and the last known mount point. The answer is why the storage has failed (or ""), the mount point, and the free
 share of its space. Before it, PROGRESS is sent after each answer of the storage.
-For Ceph, the request has the storage's name, and the monitors instead of disks.
+For Ceph, the request has the storage's name, and the monitors instead of disks. For mirrors, it has BACKING and their volumes.
 
 With paths as arguments, the program flushes them instead (effects/vm/late_writes).
 """
@@ -42,6 +42,7 @@ PROGRESS = b"."
 NFS = ("nfs", "nfs4")
 NO_SERVER, CONNECT_S = "no monitor answers", 5.0
 NO_DEVICE = "there is no such device"
+BACKING = "backing"
 ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 """Errors of a storage that works: root is squashed, the file system has no O_DIRECT, or the file has a lease."""
 MAPPED = re.compile(r"/dev/mapper/((?:[^-/]|--)++)-((?:[^-/]|--)+)")
@@ -246,6 +247,9 @@ class Probe:
 
     def test(self, path: str, disks: list[tuple[str, bool]]) -> str:
         """Return why the storage has failed, or ''."""
+        if path == BACKING:
+            self._backing([each for each, _ in disks])
+            return ""
         try:
             if not path.startswith("/"):
                 return "" if _accepts([each for each, _ in disks]) else NO_SERVER
@@ -258,6 +262,13 @@ class Probe:
         except OSError as error:
             return f"{error.filename}: " * (error.filename not in (None, path)) + (error.strerror or str(error))
         return ""
+
+    def _backing(self, volumes: list[str]) -> None:
+        """Only a hang counts: after an error, DRBD goes on with the other host's disk."""
+        for each in volumes:
+            with contextlib.suppress(OSError):
+                _read(each)
+            self._answered()
 
     def _mount_point(self, path: str) -> str:
         """Return the mount point of a directory. Raises Failed if a mount below that point is missing."""

@@ -14,6 +14,7 @@ from corolistener.cli.checks.patience import local_s
 from corolistener.cli.common import modules, session
 from corolistener.client import ClientError, connect_to_read
 from corolistener.core.model import findings as codes
+from corolistener.core.model import mirrors
 from corolistener.effects.ledger.definitions import Definitions
 from corolistener.effects.vm.settings import has_libvirt, kind_of
 from corolistener.effects.vm.storages import POOL, Disk, storage_of, written_disks
@@ -68,7 +69,8 @@ def _definitions(found: Found) -> Iterator[Finding]:
     settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
     vms, texts = {vm["name"]: vm for vm in told["vms"]}, _texts(found, told["vms"])
     try:
-        audits = audited(str(settings.vms.uri), texts, settings.vms.volume_groups()) if texts else {}
+        mirrored = [mirrors.DIRECTORY] if mirrors.DIRECTORY in settings.vms.shared_storage else []
+        audits = audited(str(settings.vms.uri), texts, [*settings.vms.volume_groups(), *mirrored]) if texts else {}
     except Fault:  # another check reports that libvirt does not answer
         return
     for name, audit in audits.items():

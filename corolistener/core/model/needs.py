@@ -69,9 +69,14 @@ OTHER_REASON = "see libvirt's log on that node"
 def stored(needs: Iterable[str], cpu: str = "", loses: Iterable[str] = ()) -> Later:
     """Encode a VM's requirements (`needs`) for `Vm.later`. `cpu`: the instance's CPU, as `MODEL -DISABLED +REQUIRED ...`."""
     cut = {each[:LENGTH_MOST] if _kind(each) == OWN else each for each in needs}  # these protect data: never ignore them
-    found = sorted((each for each in cut if len(each) <= LENGTH_MOST), key=lambda each: (_kind(each) != OWN, each))
+    found = sorted((each for each in cut if len(each) <= LENGTH_MOST), key=lambda each: (not _protects_data(each), each))
+    kept = [each for place, each in enumerate(found) if place < NEEDS_MOST or each.startswith(MIRROR)]
     optional = {CPU_KEY: [cpu] if cpu else [], LOSES_KEY: sorted({each[:LENGTH_MOST] for each in loses})[:NEEDS_MOST]}
-    return (*((key, json.dumps(each)) for key, each in optional.items() if each), (KEY, json.dumps(sorted(found[:NEEDS_MOST]))))
+    return (*((key, json.dumps(each)) for key, each in optional.items() if each), (KEY, json.dumps(sorted(kept))))
+
+
+def _protects_data(need: str) -> bool:
+    return _kind(need) == OWN or need.startswith(MIRROR)
 
 
 def updated(old: Later, reported: Later) -> Later:

@@ -16,7 +16,7 @@ from corolistener.core.protocol.mirrors import MirrorStep
 from corolistener.core.vms.activation import MOVE_MS
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import Instant
+from corolistener.ids import Instant, VmName
 
 LEAVE_MS = 10_000
 """How long a farewell waits for the mirrors to be released."""
@@ -52,6 +52,14 @@ def obstacle(s: VmsScope, placed: Placed) -> str:
         if s.me in row.hosts and not _is_ready(s, row, arrives=bool(placed.to)):
             return why_unready(s, row, placed) or f"the mirror {row.name} is being promoted"
     return ""
+
+
+def promotes(s: VmsScope, name: VmName) -> bool:
+    """Return whether a VM that belongs on this node waits for a mirror, and no lasting reason is known."""
+    placed = s.replica.ledger.placements.get(name)
+    if placed is None or s.me != (placed.to or placed.node):
+        return False
+    return bool(obstacle(s, placed)) and not why_stalled(s, placed)
 
 
 def _is_ready(s: VmsScope, row: Mirror, arrives: bool) -> bool:

@@ -152,6 +152,7 @@ class VmEffects:
             migrate_network=vms.migrate_network or "",
             volume_groups=vms.volume_groups(),
             locks=self.settings.paths.run,
+            mirror_group=vms.mirror_group or "",
         )
         self._addresses = GuestAddresses(made.uri, self._observe)
         hypervisor = Hypervisor(made, self.me, self._observe, self._say, self.definitions.text, self.definitions.keep)

@@ -81,6 +81,8 @@ MAY_S = 1.0
 that allows the start may still be in flight."""
 ACTIVATION_S = 4.0
 """Replaces MAY_S if volumes must be activated first, or a deleted VM must free its name. A client waits 5 s."""
+PROMOTION_ROUNDS = 8
+"""How often it first waits ACTIVATION_S for the promotion of a mirror. A progress report follows each round."""
 FOUND_MOST = 200
 MOVES, MOVES_MOST = 100, 1000
 """The default and the highest limit of migrations for one `balance`."""
@@ -182,11 +184,20 @@ class Operators:
         activates = self.node.config.vms.activation and request.session.peer.uid == 0
         if activates:
             self.node.take([StartAsked(name, uuid)])
+        if request.session.peer.uid == 0:
+            await self._await_promotion(name, request.progress)
         row = self.node.core.placements()[1].get(name)
         replaces = row is not None and row.node == self.node.config.me and not row.vm.is_same(uuid)
         limit_s = ACTIVATION_S if activates or replaces else MAY_S
         why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
         return {"may": not why, "why": why}
+
+    async def _await_promotion(self, name: VmName, progress: Progress) -> None:
+        for _ in range(PROMOTION_ROUNDS):
+            if not self.node.core.promotes(name):
+                return
+            await until(self.node.stepped, lambda: not self.node.core.promotes(name), ACTIVATION_S)
+            progress({"code": "waiting"})
 
     @verb("xapi")
     async def _xapi(self, request: Request) -> XapiReply:

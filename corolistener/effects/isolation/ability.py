@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
 
+from corolistener.core.model import mirrors
 from corolistener.effects.isolation import block, freezer
 from corolistener.errors import EffectError
 from corolistener.host import storage_probe
@@ -52,6 +53,8 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
     tried = frozenset[Share]()
     why = "it has no shared storage"
     for storage, path in storages.items():
+        if storage == mirrors.DIRECTORY:
+            continue  # the freezer is enough (safety rule 52)
         try:
             share = await detached(partial(share_of, path))
             if share != before.shares.get(storage):
@@ -66,14 +69,15 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
             why = str(error)
         except OSError as error:
             why = error.strerror or str(error)
-    if not shares:
+    if not shares and mirrors.DIRECTORY not in storages:
         return Ability(obstacle=why, unsafe=unsafe, tried=tried)
     addresses = {each.server.address for each in shares.values()}
     heartbeat = None
     obstacle = ""
     try:
         heartbeat = await _heartbeat(before, disk, addresses)
-        await detached(block.refuse_earlier_rules)
+        if shares:
+            await detached(block.refuse_earlier_rules)
         await detached(partial(_examine_processes, uuids, addresses))
     except OSError as error:
         obstacle = error.strerror or str(error)

@@ -16,6 +16,7 @@ from typing import TypeVar
 
 import msgspec
 
+from corolistener.core.model import mirrors
 from corolistener.core.protocol.actions import EndIsolation, Isolate, IsolationAction, PingHost, ReportRestart
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.isolated import IsolatedVms
@@ -126,7 +127,8 @@ class IsolationEffect:
 
     def _isolate(self, vms: IsolatedVms) -> None:
         if self.record is None:
-            record = Record(vms, frozenset(map(self._server_of, vms.storages)))
+            shares = set(vms.storages) - {mirrors.DIRECTORY}
+            record = Record(vms, frozenset(map(self._server_of, shares)))
             _store(self._record_file, record)
             self.record = record
         servers = self.record.servers
@@ -144,7 +146,8 @@ class IsolationEffect:
     def _end(self) -> None:
         if (record := self.record) is None:
             return
-        self._recovery.allow()
+        if record.vms.storages != (mirrors.DIRECTORY,):
+            self._recovery.allow()
         for server in record.servers:
             block.remove(server)
         threads.started(partial(reconnection.reconnect, record.servers))

@@ -4,12 +4,14 @@ SIGSTOP would not stop the guest's processors while QEMU's main thread waits for
 """
 
 import contextlib
+import glob
 import os
 import re
 import stat
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
+from corolistener.core.model import mirrors
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.host import storage_probe
 from corolistener.host.mounts.tables import printable
@@ -64,11 +66,17 @@ def _runs(pid: int, thread: str) -> bool:
 
 def refuse_other_writes(pid: int, addresses: Collection[str]) -> None:
     """Raise OSError if the process writes to a device or to another server, for example through a link on the share."""
-    for path in set(_written(pid)):
+    for path in set(_written(pid)) - _mirrors():
         mount = storage_probe.mount_of(path)
         blocked = mount.kind in storage_probe.NFS and any(f"addr={each}" in mount.options for each in addresses)
         if (mount.remote and not blocked) or (storage_probe.names_devices(path) and Path(path).is_block_device()):
             raise OSError(f"QEMU (pid {pid}) writes to {printable(path)}, which cannot be blocked")
+
+
+def _mirrors() -> set[str]:
+    """Return the devices of the mirrors that a VM can have open. Their writes need no block (safety rule 52)."""
+    devices = map(os.path.realpath, glob.glob(f"{mirrors.DIRECTORY}/*"))
+    return {each for each in devices if each.startswith("/dev/drbd")}
 
 
 def _written(pid: int) -> Iterator[str]:

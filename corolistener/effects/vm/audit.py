@@ -142,9 +142,9 @@ def _missing(connection: Connection, top: ElementTree.Element, groups: Collectio
         path, pool = source.get("file") or source.get("dev"), source.get("pool")
         if source.get("startupPolicy") == "optional":
             continue
-        if path and os.path.dirname(path) not in groups and _is_absent(path):
+        if path and os.path.dirname(os.path.normpath(path)) not in groups and _is_absent(path):
             yield f"disk {path}"
-        elif pool and (lack := _lack(connection, pool, source.get("volume", ""))):
+        elif pool and (lack := _lack(connection, pool, source.get("volume", ""), groups)):
             yield lack
 
 
@@ -156,14 +156,15 @@ def _is_absent(path: str) -> bool:
     return False
 
 
-def _lack(connection: Connection, name: str, volume: str) -> str:
+def _lack(connection: Connection, name: str, volume: str, groups: Collection[str]) -> str:
     """Return what is missing of a pool and its volume, or ''. libvirt's list may be old, and a start refreshes it."""
     lack = f"active pool {name}"
     with contextlib.suppress(libvirt.libvirtError):
         if (pool := connection.storagePoolLookupByName(name)).isActive():
             lack = f"volume {volume} in pool {name}"
             top = ElementTree.fromstring(pool.XMLDesc())
-            if top.get("type") in FILE_POOLS and _is_absent(os.path.join(top.findtext("target/path", ""), volume)):
+            directory = top.findtext("target/path", "")
+            if top.get("type") in FILE_POOLS and directory not in groups and _is_absent(os.path.join(directory, volume)):
                 pool.storageVolLookupByName(volume)
             return ""
     return lack

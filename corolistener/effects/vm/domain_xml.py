@@ -171,7 +171,7 @@ def disk_of(target: str, kind: str, source: Element) -> Disk:
         case "network":
             return Disk(target, source.get("protocol", kind), source.get("name", ""))
         case "volume":
-            return Disk(target, kind, source.get("pool", ""))
+            return Disk(target, kind, source.get("pool", ""), source.get("volume", ""))
         case _:
             return Disk(
                 target, kind, next((source.get(key, "") for key in ("file", "dev", "dir", "path") if source.get(key)), "")

@@ -7,8 +7,8 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.core.model import origin, preferences
-from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, TPM_STATE, VOLUME, extended, stored
+from corolistener.core.model import mirrors, origin, preferences
+from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, MIRROR, TPM_STATE, VOLUME, extended, stored
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
@@ -22,7 +22,7 @@ from corolistener.effects.vm.domain_xml import Content, astray, canonical, conte
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.meanings import GONE, Job, Meaning, meaning_of
 from corolistener.effects.vm.settings import QEMU, Manage, VmSettings
-from corolistener.effects.vm.storages import POOL, Disk, storage_of
+from corolistener.effects.vm.storages import POOL, Disk, mirror_of, storage_of
 from corolistener.host.hypervisor.baseline import UNRECORDED, Stamp, stamp_of
 from corolistener.host.storage_probe import names_devices
 from corolistener.ids import NodeId, VmName
@@ -42,6 +42,15 @@ class Rules:
     me: NodeId
     pools: Mapping[str, str]
     driver: Qemu = field(default_factory=Qemu)
+
+    def mirror_of(self, disk: Disk) -> str:
+        """Return the name of the mirror that a disk is, or ''."""
+        return mirror_of(disk, self.pools) if self.settings.mirror_group else ""
+
+    def share_of(self, disk: Disk) -> str | None:
+        """Like `storage_of`, without the mirrors. No host would promote one for a medium, or under another name."""
+        found = storage_of(disk, self.settings.shared_storage, self.pools)
+        return None if self.settings.mirror_group and found == mirrors.DIRECTORY else found
 
 
 @dataclass(frozen=True, slots=True)
@@ -330,11 +339,17 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     """Return the VM's description for the placement planner, and the reason why the VM is unmanaged ("" for a managed VM)."""
     policy = written.policy
     disks = tuple(dict.fromkeys((*written.disks, *live.disks, *written.directories, *live.directories)))
-    lies = {disk: storage_of(disk, rules.settings.shared_storage, rules.pools) for disk in disks}
+    mirrored = {disk: MIRROR + mirror for disk in disks if (mirror := rules.mirror_of(disk))}
+    lies = {disk: mirrors.DIRECTORY if disk in mirrored else rules.share_of(disk) for disk in disks}
     unshared = [str(disk) for disk, storage in lies.items() if storage is None]
     local = next(iter(unshared), "") or written.bound or live.bound
     state = [_storage_of_state(place, rules) for place in _state(written, live).values()]
-    needs = (*written.needs, *_own_state(written, live, rules), *_own_disks(unshared, astray(written, live)))
+    needs = (
+        *written.needs,
+        *mirrored.values(),
+        *_own_state(written, live, rules),
+        *_own_disks(unshared, astray(written, live)),
+    )
     vm = Vm(
         name=name,
         memory_kib=max(live.memory_kib, written.memory_kib),  # the next start uses the definition
@@ -356,7 +371,7 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
 
 def _loses(written: Content, rules: Rules) -> list[str]:
     """Return the media outside the shared storage, and the addresses of consoles."""
-    local = (each for each in written.media if storage_of(each, rules.settings.shared_storage, rules.pools) is None)
+    local = (each for each in written.media if rules.share_of(each) is None)
     return [MEDIUM + each.place for each in local if each.place] + [CONSOLE + each for each in written.consoles]
 
 
@@ -372,7 +387,7 @@ def _state(written: Content, live: Content) -> dict[Kind, Place]:
 
 def _storage_of_state(place: Place, rules: Rules) -> str | None:
     disk = Disk("", "block" if names_devices(place.path) else "file", place.path)
-    return storage_of(disk, rules.settings.shared_storage, rules.pools)
+    return rules.share_of(disk)
 
 
 def _own_state(written: Content, live: Content, rules: Rules) -> list[str]:

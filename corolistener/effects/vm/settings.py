@@ -93,6 +93,7 @@ class VmSettings:
     - `migrate_network`: the network in which this node receives the memory of migrations, or ''.
     - `volume_groups`: the shared storages that the storage hook activates and watches (effects/vm/volumes).
     - `locks`: the directory of the lock files that bound the number of hanging tests of a storage; '' for no bound.
+    - `mirror_group`: the volume group of this node's mirrors, or ''.
     """
 
     uri: str = "qemu:///system"
@@ -106,6 +107,7 @@ class VmSettings:
     locks: str = ""
     migrate_network: str = ""
     memory_overcommit_percent: int = 100
+    mirror_group: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,9 +15,11 @@ from functools import lru_cache, partial
 from pathlib import Path
 from xml.etree import ElementTree
 
+from corolistener.core.model import mirrors, needs
 from corolistener.core.model.health import WHY_MOST, StorageFailure
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import Event, StoragesChanged
+from corolistener.effects.mirror import names
 from corolistener.effects.vm.devices.mounts import Mount
 from corolistener.effects.vm.domain_xml import content, disk_of
 from corolistener.effects.vm.settings import VmSettings
@@ -42,6 +44,8 @@ HANGS = f"it hangs: no answer within {HANG_S:g} s"
 WAITING = (HANGS, storage_probe.NO_SERVER)
 """The failures in which requests wait."""
 CEPH, MONITOR_PORTS = "rbd", ("6789", "3300")
+NO_MIRRORS = (mirrors.DIRECTORY, storage_probe.NO_DEVICE)
+"""The finding of a node without `mirror_group`. It does not reach that storage, but nothing has failed."""
 
 Disks = list[tuple[str, bool]]
 """Paths of disks, each with whether its VM writes to it."""
@@ -193,7 +197,7 @@ class StorageWatch:
         worker, last, inputs, disks = Worker(lock, partial(self._record, storage, "")), None, object(), Disks()
         with contextlib.closing(worker), contextlib.closing(Mount()) as mount:
             while True:
-                if path := storage if storage.startswith(("/", CEPH)) else self.pools.get(storage):
+                if path := self._path_of(storage):
                     if inputs is not self.rows:
                         disks, inputs = await detached(partial(self._disks, storage, self.rows))
                     why = await worker.test(path, disks) if disks or path.startswith("/") else ""
@@ -212,6 +216,11 @@ class StorageWatch:
                     with contextlib.suppress(TimeoutError):
                         async with asyncio.timeout(EVERY_S):
                             await self._asked.wait()  # `reached` awaits the first test of a pool whose path is new
+
+    def _path_of(self, storage: str) -> str | None:
+        """Return what the worker tests. It must not open a mirror (safety rule 52)."""
+        path = storage if storage.startswith(("/", CEPH)) else self.pools.get(storage)
+        return storage_probe.BACKING if path == mirrors.DIRECTORY and self._settings.mirror_group else path
 
     def _record(self, storage: str, why: str) -> None:
         why = printable(why)[:WHY_MOST]
@@ -234,12 +243,16 @@ class StorageWatch:
             self._report()
 
     def _report(self) -> None:
-        failed = (StorageFailure(name, text, text in WAITING) for name, text in sorted(self._found.items()) if text)
+        found = sorted(self._found.items() - {NO_MIRRORS})
+        failed = (StorageFailure(name, text, text in WAITING) for name, text in found if text)
         self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow)), tuple(sorted(self._full))))
 
     def _disks(self, storage: str, rows: Mapping[str, Placed]) -> tuple[Disks, object]:
         """Return some disks on this storage, first those of this node's VMs. Also return `rows`, or None to be called again."""
         using = sorted((row for row in rows.values() if storage in row.vm.storages), key=lambda row: row.node != self._me)
+        if self._path_of(storage) == storage_probe.BACKING:
+            used = [name for row in using for name in sorted(needs.mirrors_of(row.vm))]
+            return [(names.volume_path(self._settings.mirror_group, name), True) for name in used[:DISKS_MOST]], rows
         found, complete = Disks(), True
         for row in [row for row in using if row.vm.definition][:DISKS_MOST]:
             try:

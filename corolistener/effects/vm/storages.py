@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 from xml.etree import ElementTree
 
+from corolistener.core.model import mirrors
 from corolistener.core.model.config import UNTIL_BOOT
 from corolistener.effects.vm.settings import Kind
 from corolistener.host.hypervisor import libvirt_conf
@@ -29,11 +30,13 @@ class Disk(NamedTuple):
     - `target`: the disk's name in the VM.
     - `kind`: libvirt's disk type (file, block, dir, volume), or a network protocol (rbd, iscsi).
     - `place`: a path, POOL/IMAGE for rbd, or the pool name for a volume.
+    - `volume`: the name of a volume in its pool.
     """
 
     target: str
     kind: str
     place: str
+    volume: str = ""
 
     def __str__(self) -> str:
         return " ".join(each for each in (f"{self.target}:", self.kind if self.kind in NAMED else "", self.place) if each)
@@ -48,6 +51,18 @@ def storage_of(disk: Disk, declared: Collection[str], pools: Mapping[str, str]) 
         paths = ((each, pools.get(each, each)) for each in declared)
         found = [each for each, path in paths if path.startswith("/") and _by_another_name(disk, path)]
     return max(found, key=lambda each: (len(pools.get(each, each)), each)) if found else None
+
+
+def mirror_of(disk: Disk, pools: Mapping[str, str]) -> str:
+    """Return the name of the mirror that a disk is, or ''. No link is followed, because only a primary has the mirror's."""
+    if disk.kind == "volume":
+        path = os.path.join(pools.get(POOL + disk.place, ""), disk.volume)
+    elif disk.kind in ("file", "block"):
+        path = disk.place
+    else:
+        return ""
+    directory, name = os.path.split(os.path.normpath(path))
+    return name if directory == mirrors.DIRECTORY and mirrors.NAME.fullmatch(name) else ""
 
 
 def _by_another_name(disk: Disk, path: str) -> bool:
@@ -121,6 +136,8 @@ def _has_manager(kind: Kind) -> bool:
 
 
 def _locks(kind: Kind, place: str) -> bool:
+    if place == mirrors.DIRECTORY:
+        return False
     if names_devices(place):
         return Path(LVMLOCKD).exists()  # QEMU locks the device node, which is local
     if not kind.locks:

@@ -1,13 +1,17 @@
-"""The cause of a pause, on libvirt's test hypervisor."""
+"""The cause of a pause and the needs for mirrors, on libvirt's test hypervisor."""
 
 import contextlib
 
 import libvirt
+import pytest
 
+from corolistener.core.model import needs
 from corolistener.core.model.reports import Pause
 from corolistener.effects.vm.domain_xml import Content
 from corolistener.effects.vm.drivers.qemu import Qemu
-from corolistener.effects.vm.inspection import paused
+from corolistener.effects.vm.inspection import Rules, paused, read
+from corolistener.effects.vm.reports.sights import written_paths
+from corolistener.effects.vm.settings import VmSettings
 
 XML = "<domain type='test'><name>saved</name><memory>1024</memory><os><type>hvm</type></os></domain>"
 
@@ -22,3 +26,41 @@ def test_a_pause_that_has_ended_during_the_read_is_no_failure():
             assert paused(domain, *read_before, Content(""), Qemu()) is Pause.OTHER
         finally:
             domain.destroy()
+
+
+def with_disk(kind, source, group="vg0"):
+    disk = f"<devices><disk type='{kind}'><source {source}/><target dev='vda'/></disk></devices>"
+    rules = Rules(VmSettings(shared_storage=("/dev/mirror",), mirror_group=group), 1, {"pool:own": "/dev/mirror"})
+    with contextlib.closing(libvirt.open("test:///default")) as connection:
+        domain = connection.createXML(XML.replace("</os>", f"</os>{disk}"))
+        try:
+            return read(domain, rules, "saved")
+        finally:
+            domain.destroy()
+
+
+@pytest.mark.parametrize(
+    ("kind", "source"),
+    [("block", "dev='/dev/mirror/web'"), ("file", "file='/dev//mirror/web'"), ("volume", "pool='own' volume='web'")],
+)
+def test_a_mirror_is_needed_and_never_flushed(kind, source):
+    found = with_disk(kind, source)
+    assert found.observed.vm.storages == {"/dev/mirror"}
+    assert needs.mirrors_of(found.observed.vm) == {"web"}
+    assert written_paths(found, {}) == []
+
+
+def test_a_mirror_under_another_name_is_local(tmp_path):
+    (tmp_path / "link").symlink_to("/dev/mirror/web")
+    assert "not on shared storage" in with_disk("block", f"dev='{tmp_path}/link'").why
+
+
+def test_a_shared_volume_group_may_be_called_mirror():
+    found = with_disk("block", "dev='/dev/mirror/web'", group="")
+    assert not needs.mirrors_of(found.observed.vm)
+    assert "/dev/mirror/web" in written_paths(found, {})
+
+
+def test_no_limit_drops_a_mirror():
+    many = [f"{kind} {number}" for kind in ("bridge", "its", "mirror") for number in range(needs.NEEDS_MOST + 1)]
+    assert dict(needs.stored(many))[needs.KEY].count(needs.MIRROR) == needs.NEEDS_MOST + 1

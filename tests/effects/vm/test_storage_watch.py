@@ -66,6 +66,7 @@ def test_a_device_that_hangs_is_awaited_by_one_process(tmp_path: Path, monkeypat
         assert await worker.test(device, []) == ""
         shared.set(disk.Manner.FAILS, Node())
         assert await worker.test(device, []) == "Input/output error"
+        assert await worker.test(storage_probe.BACKING, [(device, True), ("/dev/vg0/absent", True)]) == ""
         shared.set(disk.Manner.HANGS, Node())
         with monkeypatch.context() as patch:
             patch.setattr(storage_watch, "HANG_S", 1)

@@ -39,7 +39,10 @@ class Recipe(Rack):
 
     def typed(self, node: Computer, beginning: str, given: str = "") -> str:
         """Type one of the page's commands, and return its output."""
-        command = self.command(beginning)
+        return self.run(node, self.command(beginning), given)
+
+    def run(self, node: Computer, command: str, given: str = "") -> str:
+        """Type a command, and show and return its output."""
         said = node.sh(f"cd /root; {{ {command}; }} <<END\n{given}\nEND")
         print(f"{node.name}# {command}\n{said}", file=sys.stderr, flush=True)
         return said

@@ -16,13 +16,11 @@ class Drive(NamedTuple):
     """A disk to which the VM writes.
 
     - `alias`: its name in libvirt's events.
-    - `volume`: its name in its pool, if the disk is given that way.
     - `ports`: the TCP ports of its servers, as ranges, if QEMU itself connects to them.
     """
 
     disk: Disk
     alias: str
-    volume: str = ""
     ports: tuple[tuple[int, int], ...] = ()
 
 
@@ -60,7 +58,7 @@ def _drives(top: Element) -> Iterator[Drive]:
         if source is None or each.find("readonly") is not None or each.get("device") in ("cdrom", "floppy"):
             continue
         disk = disk_of(_attribute(each, "target", "dev"), each.get("type", "file"), source)
-        yield Drive(disk, _attribute(each, "alias", "name"), source.get("volume", ""), _server_ports(source))
+        yield Drive(disk, _attribute(each, "alias", "name"), _server_ports(source))
 
 
 def _server_ports(source: Element) -> tuple[tuple[int, int], ...]:

@@ -35,6 +35,7 @@ ANSWERED = (errno.EACCES, errno.EPERM, errno.EINVAL, errno.EAGAIN)
 AT_FDCWD, DONT_SYNC, TYPE_AND_INODE = -100, 0x4000, 0x101
 STATX = struct.Struct("=28xH2xQ88xQQ112x")
 """struct statx: the mode, the inode, the number of a device node, and the number of the file system."""
+DRBD = "/dev/drbd"
 ESTABLISHED, CONNECTING, RESENT_MOST = "01", "02", 3
 
 Findings = dict[str, tuple[str, str]]
@@ -209,6 +210,8 @@ class Examination:
         disks = {known: disk for disk, known in named.items()}
         for number, known in opened.items():
             disk = disks[known] if known in disks else next(iter(replaced), "")
+            if known not in disks and self._links[number].startswith(DRBD):
+                continue  # it may be a frozen mirror
             if disk and (why := self._death(number, known)) and self._restartable():
                 return {disk: (Verdict.DEAD, f"the VM has a stale file open ({why}); its path works")}
         return {}

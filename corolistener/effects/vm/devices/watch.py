@@ -256,10 +256,14 @@ def _storage(rules: Rules, drive: Drive) -> str:
 
 
 def _places(rules: Rules, drives: tuple[Drive, ...]) -> tuple[dict[str, str], list[str], dict[str, object]]:
-    """Return the arguments `paths`, `guessed` and `servers` of an examination. Most pools name a volume's file like it."""
+    """Return the arguments `paths`, `guessed` and `servers` of an examination. Most pools name a volume's file like it.
+
+    Mirrors are left out, because a read of a frozen one would prevent its demotion (safety rule 52).
+    """
+    drives = tuple(each for each in drives if not rules.mirror_of(each.disk))
     paths = {each.disk.target: each.disk.place for each in drives if each.disk.kind in ("file", "block")}
-    pools = {each: rules.pools.get(POOL + each.disk.place) for each in drives if each.volume}
-    guessed = {each.disk.target: f"{pool}/{each.volume}" for each, pool in pools.items() if pool}
+    pools = {each: rules.pools.get(POOL + each.disk.place) for each in drives if each.disk.volume}
+    guessed = {each.disk.target: f"{pool}/{each.disk.volume}" for each, pool in pools.items() if pool}
     return paths | guessed, list(guessed), {each.disk.target: each.ports for each in drives if each.ports}
 
 

@@ -1,10 +1,14 @@
 """Lists and compares the states of VMs that were read from libvirt. Nothing here calls libvirt."""
 
+import os
 from collections.abc import Callable, Iterable, Mapping
 
+from corolistener.core.model import mirrors
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.events import Defined, DefinitionSeen, Event, Listed, ObservedInstance
 from corolistener.effects.vm.inspection import Inspection
+from corolistener.host.mounts.tables import contains
 from corolistener.ids import VmName
 
 
@@ -62,11 +66,17 @@ def suspended_in(sights: Mapping[VmName, Inspection]) -> dict[VmName, tuple[str,
 
 
 def written_paths(inspected: Inspection, pools: Mapping[str, str]) -> list[str]:
-    """Return the paths of an instance's shared storages, and of the disks to which it writes; none without such a storage."""
+    """Return the paths of an instance's shared storages, and of the disks to which it writes; none without such a storage.
+
+    Mirrors are left out: a takeover keeps their late writes away (safety rule 52).
+    """
     if inspected.observed is None or inspected.parsed is None or not inspected.observed.vm.storages:
         return []
     storages = sorted(pools.get(each, each) for each in inspected.observed.vm.storages)
-    return [each for each in (*storages, *sorted(inspected.parsed.live.data)) if each.startswith("/")]
+    paths = [each for each in (*storages, *sorted(inspected.parsed.live.data)) if each.startswith("/")]
+    if mirrors_of(inspected.observed.vm):
+        return [each for each in paths if not contains(mirrors.DIRECTORY, os.path.normpath(each))]
+    return paths
 
 
 def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
