@@ -37,9 +37,7 @@ def arguments(parser: Parser) -> None:
     create = _change(verbs, "create", f"make a disk with a copy on this host and on another, in {DIRECTORY}")
     create.add_argument("size", metavar="SIZE", type=sizes.parsed, help="such as 512M, 20G or 1.5T")
     create.add_argument("--from", dest="source", metavar="FILE", type=os.path.abspath, help="write this image to the disk")
-    create.add_argument(
-        "--format", choices=images.FORMATS, help="the image's format (default: detect it, if that is safe)"
-    )
+    create.add_argument("--format", choices=images.FORMATS, help="the image's format (default: detect it, if that is safe)")
     create.add_argument("--with", dest="peer", metavar="NODE", help="the other host (default: the only one that can)")
     grow = _change(verbs, "grow", "enlarge a mirror, also while its VM runs")
     grow.add_argument("size", metavar="SIZE", type=sizes.parsed, help="the new total size, such as 30G")

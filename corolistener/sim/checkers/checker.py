@@ -38,6 +38,7 @@ from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.checkers.vms.cold_start import StartChecker
 from corolistener.sim.checkers.vms.disarmed import DisarmChecker
 from corolistener.sim.checkers.vms.harm import HarmChecker
+from corolistener.sim.checkers.vms.mirrors import MirrorChecker
 from corolistener.sim.checkers.vms.pauses import Pauses
 from corolistener.sim.checkers.vms.promises import Promises
 from corolistener.sim.checkers.vms.storage import StorageChecker
@@ -73,6 +74,7 @@ RULES: tuple[type[Rule], ...] = (
     DiskChecker,
     Pauses,
     StorageChecker,
+    MirrorChecker,
     TransferChecker,
     VmChecker,
     DisarmChecker,

@@ -71,7 +71,7 @@ class GuestHost(StorageClient):
         """Complete a guest's shutdown by removing its instance. A guest that is held up goes on with it later."""
         if self.instances.get(name) is not instance:
             return
-        if instance.running and not self.frozen and self.cut(instance.vm) != "hangs":
+        if instance.running and not self.frozen and not self.hangs(instance.vm):
             instance.finished = True
             self.end_by_hand(name, by_user=not instance.ending)
         else:
@@ -91,7 +91,7 @@ class GuestHost(StorageClient):
 
     def end_by_hand(self, name: VmName, by_user: bool = True, late_ms: int | None = None) -> None:
         """Terminate a VM as its user would, or by a crash if `by_user` is False. `late_ms` delays the event with the cause."""
-        if name in self.writing and name in self.instances:
+        if self.is_writing(name) and name in self.instances:
             self.linger(name, partial(self.end_by_hand, name, by_user, late_ms))
         elif (instance := self.instances.pop(name, None)) is not None:
             self._halt(instance)

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from functools import partial
 
-from corolistener.core.model.needs import volumes_of
+from corolistener.core.model.needs import mirrors_of, volumes_of
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
@@ -66,26 +66,40 @@ class Hypervisor(GuestHost):
         self.broken = {storage: state} if state else {}
         self.storages.discard(storage) if state else self.storages.add(storage)
         self.writing = self.writing if state == "hangs" else set()
-        for name in sorted(self.lingering.keys() - self.writing):
-            self.lingering.pop(name)()
+        self._end_lingering()
         for _, instance in sorted(self.instances.items()):
             self.stumble(instance)
         self.go_on()
+
+    def set_mirrors(self, published: set[str], hung: set[str], awaited: set[str]) -> None:
+        """Follow the state of this machine's mirrors."""
+        thawed = self.hung_mirrors - hung
+        self.mirrors = published
+        self.hung_mirrors = hung
+        self.awaited_mirrors = awaited
+        if thawed:
+            self._end_lingering()
+            self.go_on()
+
+    def _end_lingering(self) -> None:
+        for name in sorted(self.lingering):
+            if not self.is_writing(name):
+                self.lingering.pop(name)()
 
     def _waits(self, job: Job) -> bool:
         """Return whether this job hangs. A VM with a pending write is paused by a suspend, but the call does not return."""
         action, name = job.action, name_of(job.action)
         if self.frozen or kind_of(action) in self.faults or self.is_isolated(name):
             return True
-        instance = self.instances.get(name) if self.broken else None
+        instance = self.instances.get(name) if self.broken or self.hung_mirrors else None
         if isinstance(action, SuspendVm) and name in self.lingering:
             return True
-        if isinstance(action, SuspendVm) and name in self.writing and instance is not None:
+        if isinstance(action, SuspendVm) and self.is_writing(name) and instance is not None:
             self._suspend(name, instance)
             self.changed(name)
             return True
         vm = action.vm if isinstance(action, StartVm) else instance.vm if instance is not None else None
-        return isinstance(action, StartVm | MigrateVm) and vm is not None and self.cut(vm) == "hangs"
+        return isinstance(action, StartVm | MigrateVm) and vm is not None and self.hangs(vm)
 
     # Requests
 
@@ -97,7 +111,7 @@ class Hypervisor(GuestHost):
         if isinstance(action, ShutDownVm) and action.name in self.instances:
             self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
         jobs = self.jobs.setdefault(name_of(action), deque())
-        busy = jobs and (jobs[0].begun or jobs[0].arrives or bool(self.broken))
+        busy = jobs and (jobs[0].begun or jobs[0].arrives or bool(self.broken or self.hung_mirrors))
         if busy and isinstance(jobs[0].action, MigrateVm) and isinstance(action, SuspendVm | StopVm):
             self._end_migration(jobs.popleft(), "canceled by client")
         jobs.append(Job(action, answer))
@@ -215,7 +229,7 @@ class Hypervisor(GuestHost):
                     return Outcome(Result.LATER if why == LOCKED else Result.FAILED, why)
             case SuspendVm():
                 self._suspend(name, instance)
-            case StopVm() if name in self.writing:
+            case StopVm() if self.is_writing(name):
                 self._kill_writer(action, instance)
                 return Outcome(Result.FAILED, "its process does not end")
             case StopVm():
@@ -293,7 +307,7 @@ class Hypervisor(GuestHost):
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
         if instance is None or not instance.running or other is None or action.name in other.instances or other.frozen:
             return False
-        if not instance.vm.storages <= other.storages:
+        if not instance.vm.storages <= other.storages or not mirrors_of(instance.vm) <= other.mirrors:
             return False
         if not volumes_of(instance.vm) <= other.volumes or not self.belongings.hand_over(action.uuid, action.copy):
             return False

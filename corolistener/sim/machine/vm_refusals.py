@@ -1,6 +1,6 @@
 """The starts that a simulated hypervisor refuses."""
 
-from corolistener.core.model.needs import volumes_of
+from corolistener.core.model.needs import mirrors_of, volumes_of
 from corolistener.core.model.vm import Vm
 from corolistener.sim.machine.instances import LET_GO
 from corolistener.sim.machine.vm_storage import StorageClient
@@ -14,6 +14,8 @@ def start_refusal(host: StorageClient, vm: Vm) -> str:
         return f"it would not be ours: {LET_GO}"
     if not volumes_of(vm) <= host.volumes:
         return f"cannot access {min(volumes_of(vm) - host.volumes)}"
+    if not mirrors_of(vm) <= host.mirrors:
+        return f"cannot access the mirror {min(mirrors_of(vm) - host.mirrors)}"
     if host.defined.get(vm.name, vm.uuid) != vm.uuid:
         return "another VM of this name is defined here"
     if any(each.vm.uuid == vm.uuid != "" and each.vm.name != vm.name for each in host.instances.values()):

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.isolated import IsolatedVms
 from corolistener.ids import VmName
@@ -19,6 +20,9 @@ class StorageClient(EventSource):
         self.locked: Callable[[Vm], bool] = lambda vm: False
         self.storages: set[str] = set()  # the storages that this machine can access
         self.volumes: set[str] = set()  # the active volumes
+        self.mirrors: set[str] = set()  # the mirrors that have a link
+        self.hung_mirrors: set[str] = set()
+        self.awaited_mirrors: set[str] = set()  # those for which a write waits
         self.belongings = LocalBelongings()
         self.switched: Callable[[Instance], None] = lambda instance: None
         """Is called before a guest begins or ceases to execute."""
@@ -44,6 +48,15 @@ class StorageClient(EventSource):
         """Return whether the VM has a frozen instance here."""
         instance = self.instances.get(name)
         return self.isolated is not None and instance is not None and instance.vm.uuid in dict(self.isolated.generations)
+
+    def is_writing(self, name: VmName) -> bool:
+        """Return whether the VM's process waits for a write, to a storage or to a mirror."""
+        instance = self.instances.get(name) if self.awaited_mirrors else None
+        return name in self.writing or (instance is not None and bool(self.awaited_mirrors & mirrors_of(instance.vm)))
+
+    def hangs(self, vm: Vm) -> bool:
+        """Return whether a storage or a mirror of the VM hangs."""
+        return self.cut(vm) == "hangs" or bool(self.hung_mirrors and self.hung_mirrors & mirrors_of(vm))
 
     def cut(self, vm: Vm) -> str:
         """Return how a storage of the VM has failed, or ''."""

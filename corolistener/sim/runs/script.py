@@ -28,8 +28,9 @@ from corolistener.sim.faults import registry
 from corolistener.sim.faults.votes import without
 from corolistener.sim.runs import cluster, seeds
 from corolistener.sim.runs.script_faults import FaultVerbs
+from corolistener.sim.runs.script_mirrors import MirrorVerbs
 from corolistener.sim.runs.script_settings import SettingsVerbs
-from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, VmVerbs, shown_vm
+from corolistener.sim.runs.script_vms import HIDDEN_OF_VMS, shown_vm
 from corolistener.sim.runs.script_xapi import XapiVerbs
 from corolistener.sim.world import corosync_lane, vocabulary
 from corolistener.sim.world.options import Options
@@ -136,7 +137,7 @@ def told(story: Story) -> str:
     return "\n\n".join(parts) + "\n"
 
 
-class Teller(VmVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
+class Teller(MirrorVerbs, FaultVerbs, XapiVerbs, SettingsVerbs):
     """Executes the commands of a story (scenario file). `play` returns the nodes' log entries and actions. `path` is the file
     name for error messages."""
 

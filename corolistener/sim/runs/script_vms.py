@@ -40,6 +40,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import StartAsked
 from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.protocol.mirrors import ChangeMirror
 from corolistener.core.protocol.requests import (
     BalanceRequest,
     CancelRequest,
@@ -101,6 +102,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             | PingVms()
             | PingHost()
             | SetVolumes()
+            | ChangeMirror()
             | SteerMigration()
             | SaveCopy()
             | FetchCopy()

@@ -15,7 +15,7 @@ from corolistener.ids import NodeId
 from corolistener.sim.checkers import checker
 from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import QuorumOptions
-from corolistener.sim.faults import daemon, database, duties, nodelist, service
+from corolistener.sim.faults import daemon, database, duties, mirrors, nodelist, service
 from corolistener.sim.faults.conditions import CONDITIONS
 from corolistener.sim.faults.fault import Fault
 from corolistener.sim.faults.identity import IDENTITY_FAULTS
@@ -405,6 +405,7 @@ def settle(world: World, absent: Sequence[NodeId] = ()) -> None:
             world.start_daemon(node)
         if world.heap.now - asked >= nodelist.AGAIN_MS:
             asked = world.heap.now
+            mirrors.repair(world)
             for node in nodelist.outside(world):
                 if node not in absent:
                     nodelist.join(world, node)

@@ -20,7 +20,8 @@ from corolistener.core.model.config import (
     VmConfig,
     VoluntaryConfig,
 )
-from corolistener.core.model.needs import stored
+from corolistener.core.model.mirrors import DIRECTORY
+from corolistener.core.model.needs import MIRROR, stored
 from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.requests import Policy
 from corolistener.ids import NodeId, VmName
@@ -53,6 +54,8 @@ class VmOptions:
     - `isolation_ms`: the watchdog's timeout while a node can isolate its VMs; 0 if no node does.
     - `disk_elsewhere`: True if the heartbeat disk is not on the NFS server of the storage.
     - `hold_ms`: as in `VmConfig`.
+    - `mirrors`: the hosts that have a volume group for mirrors. `mirror_link`: True if DRBD does not use the ring's network.
+    - `resync_ms`: how long a resync takes; in a random run, at most.
     """
 
     watchdog_ms: int = 10_000
@@ -88,9 +91,13 @@ class VmOptions:
     refuses_overcommit: bool = True
     voluntary: VoluntaryConfig = field(default_factory=VoluntaryConfig)
     memory_overcommit_percent: int = 100
+    mirrors: tuple[NodeId, ...] = ()
+    mirror_link: bool = False
+    resync_ms: int = 3000
 
     def applied(self, vms: VmConfig) -> VmConfig:
         """Return `vms` with the settings that are the same on all nodes."""
+        unlocked = frozenset() if self.locks else self.storages
         return replace(
             vms,
             migration=MigrationConfig(watched=self.progress),
@@ -100,7 +107,7 @@ class VmOptions:
             shutdown_ms=self.shutdown_ms,
             storage_ms=self.storage_ms,
             disk_storage=self.disk_storage,
-            unlocked=frozenset() if self.locks else self.storages,
+            unlocked=unlocked | {DIRECTORY} if self.mirrors else unlocked,
             lock_ms=tuple((each, self.lock_ms) for each in sorted(self.storages) if self.lock_ms),
             releases=self.releases,
             witness_hold_ms=self.witness_hold_ms,
@@ -118,8 +125,11 @@ class VmOptions:
     def memory_of(self, node: NodeId) -> int:
         return dict(self.memories).get(node, self.memory_kib)
 
+    def storages_of(self, node: NodeId) -> frozenset[str]:
+        return self.storages | {DIRECTORY} if node in self.mirrors else self.storages
+
     def capacity_of(self, node: NodeId) -> Capacity:
-        capacity = Capacity(node, self.memory_of(node), self.cpus, self.storages, vm_limit=self.vm_limit)
+        capacity = Capacity(node, self.memory_of(node), self.cpus, self.storages_of(node), vm_limit=self.vm_limit)
         return replace(capacity, memory_overcommit_percent=self.memory_overcommit_percent)
 
     def promised_by(self, node: NodeId) -> int:
@@ -156,7 +166,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
     [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere] [hold=60s|off]
-    [shutdown-timeout=60s]`
+    [shutdown-timeout=60s] [mirrors[=n1,n2]] [mirror-link] [resync=3s]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -195,7 +205,16 @@ def read_options(words: Sequence[str]) -> VmOptions:
         disk_storage=STORAGE * ("disk-on-storage" in named),
         storages=usual.storages | {OTHER_STORAGE} if "two-storages" in named else usual.storages,
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
+        mirrors=_mirror_hosts(named.get("mirrors")),
+        mirror_link="mirror-link" in named,
+        resync_ms=span_ms(named.get("resync", "off")) or usual.resync_ms,
     )
+
+
+def _mirror_hosts(text: str | None) -> tuple[NodeId, ...]:
+    if text is None:
+        return ()
+    return tuple(NodeId(int(each.removeprefix("n"))) for each in listed(text or "n1,n2"))
 
 
 def _hold_ms(text: str | None) -> int | None:
@@ -212,7 +231,7 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
     """Parse the options of a VM. Raises ValueError.
 
     `[memory=4G] [cpus=N] [priority=N] [order=N] [together=G,...] [apart=G,...] [nodes=n1,...] [uuid=WORD]
-    [needs=bridge:vmbr1,...] [storage=other] [prefer=n1:100,...] [failback=yes]`
+    [needs=bridge:vmbr1,...] [storage=other] [prefer=n1:100,...] [failback=yes] [mirrors=NAME,...]`
     """
     options = dict(word.split("=", 1) for word in words)
 
@@ -220,14 +239,15 @@ def read_vm(name: VmName, words: Sequence[str]) -> Vm:
         return frozenset(listed(options.get(key, "")))
 
     policy = read_policy(words)
-    needs = stored(each.replace(":", " ") for each in names("needs")) if "needs" in options else ()
+    needed = [each.replace(":", " ") for each in names("needs")] + [MIRROR + each for each in names("mirrors")]
+    needs = stored(needed) if needed or "needs" in options else ()
     return Vm(
         name,
         gib_kib(options.get("memory", "4G")),
         int(options.get("cpus", 1)),
         priority=int(options.get("priority", 0)),
         start_order=int(options.get("order", 0)),
-        storages=frozenset({options.get("storage", STORAGE)}),
+        storages=frozenset({options.get("storage", DIRECTORY if names("mirrors") else STORAGE)}),
         together=names("together"),
         apart=names("apart"),
         nodes=policy.nodes or None,

@@ -10,7 +10,7 @@ from functools import partial
 
 from corolistener.core.model.config import Config, VmConfig
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.needs import LAST_DISKS, has_drifted, own, volumes_of
+from corolistener.core.model.needs import LAST_DISKS, has_drifted, mirrors_of, own, volumes_of
 from corolistener.core.model.rows import Ledger
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
@@ -52,6 +52,7 @@ from corolistener.core.protocol.events import (
     WatchdogArmed,
 )
 from corolistener.core.protocol.lanes import LaneKind
+from corolistener.core.protocol.mirrors import ChangeMirror
 from corolistener.core.protocol.requests import (
     FenceRequest,
     MaintenanceRequest,
@@ -74,6 +75,7 @@ from corolistener.sim.machine.watchdog import Watchdog
 from corolistener.sim.world import accounts, settings
 from corolistener.sim.world.belongings import Belongings
 from corolistener.sim.world.isolations import Isolator
+from corolistener.sim.world.mirrors import Mirrors
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import STORAGE, VmOptions
 from corolistener.sim.world.settings import Said
@@ -81,7 +83,7 @@ from corolistener.sim.world.storage import Path
 from corolistener.sim.world.users import Down, Rest, Users
 from corolistener.sim.world.volumes import Volumes
 
-VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "belongings", "volumes", "isolation", "fence", "watchdog")
+VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "belongings", "volumes", "mirror", "isolation", "fence", "watchdog")
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
 KNOWN_MS, LOOK_MS = 4000, 200
@@ -110,6 +112,7 @@ class VmWorld:
         self.belongings = Belongings(world, lambda node: self.nodes[node].hypervisor)
         self.pings = Pings(world.heap, self.executions)
         self.nodes = {node: self._node(node) for node in world.machines}
+        self.mirrors = Mirrors(world, options, {node: at.hypervisor for node, at in self.nodes.items()}, self.users)
         self.off_since: dict[NodeId, int] = {}
         self.said_off: dict[NodeId, int] = {}
         self.maintenance: set[NodeId] = set()
@@ -132,7 +135,7 @@ class VmWorld:
         world = self.world
         reach = partial(self._reach, node)
         hypervisor = Hypervisor(node, world.heap, world.chance, self.executions, world.machines[node].hung, reach)
-        hypervisor.storages |= self.options.storages
+        hypervisor.storages |= self.options.storages_of(node)
         hypervisor.guests = self.users.guests if self.options.progress else None
         hypervisor.buttons = self.users.buttons
         hypervisor.locked = partial(self._locked, node)
@@ -204,6 +207,7 @@ class VmWorld:
         self.nodes[node].hypervisor.power_off()
         Isolator(self.nodes[node].path).end()
         self.volumes.power_off(node)
+        self.mirrors.power_off(node)
         self.nodes[node].watchdog.disarm()
         self.off_since[node] = self.world.heap.now
 
@@ -246,6 +250,8 @@ class VmWorld:
                 return self.nodes[target].agent.start(lambda: machine.boot == boot and machine.powered, answer)
             case SetVolumes() | FreeDisks():
                 return self.volumes.start(machine.id, action, answer)
+            case ChangeMirror():
+                self.mirrors.start(daemon, action, answer)
             case Isolate() | EndIsolation():
                 Isolator(node.path).start(action, answer)
             case PingHost(node=lost) | ReportRestart(node=lost):
@@ -274,6 +280,8 @@ class VmWorld:
         """Simulate a manual start of a VM, possibly as a second instance. Does nothing if the node or libvirtd is down."""
         vm, hypervisor, row = self.users.vms[name], self.nodes[node].hypervisor, self.newest().placements.get(name)
         if not self.world.machines[node].powered or not hypervisor.answers or not vm.storages <= hypervisor.storages:
+            return
+        if not mirrors_of(vm) <= hypervisor.mirrors:
             return
         if (there := hypervisor.instances.get(name)) is not None and (there.arriving or not there.vm.is_same(vm.uuid)):
             return  # libvirt refuses: a domain with this name is already active
@@ -381,6 +389,7 @@ class VmWorld:
         world = self.world
         world.requests += 1
         world.named.update(node for node in nodes if node in world.machines and not world.machines[node].powered)
+        self.mirrors.recover(nodes)
         alive = tuple(node for node in sorted({*world.daemons, *world.totem.nodes}) if world.totem.hears(at, node))
         self._event(at, RecoveryAsked(world.requests, nodes, "operator", alive, world.wall_s))
 
@@ -417,6 +426,8 @@ class VmWorld:
     def heal(self) -> None:
         """Clear all hypervisor, disk, storage, fence agent and VM identity faults."""
         self.unmeasured.clear()
+        self.mirrors.cuts.clear()
+        self.mirrors.hardware.disks.clear()
         for node, at in self.nodes.items():
             at.hypervisor.full = ""
             self.world.machines[node].memory.full = False

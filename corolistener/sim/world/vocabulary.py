@@ -20,11 +20,12 @@ FORMS = {
 }
 TIMING = " ".join(f"{each.name}=" for each in fields(Timing))
 POLICY = "priority= together= apart= nodes= prefer= failback="
-VM = f"{POLICY} memory= cpus= order= uuid= needs= storage="
+VM = f"{POLICY} memory= cpus= order= uuid= needs= storage= mirrors="
 VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"
     " witness= lvm storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
     " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere hold= shutdown-timeout="
+    " mirrors mirrors= mirror-link resync="
 )
 NODES = (
     "priority= replication= seed= later= keep database commits= two_node xapi xapi= repeats= votes= expected= device= disk"
@@ -42,6 +43,7 @@ HANGS = " ".join(
     )
 )
 STORAGE = "writing forgotten notice="
+MIRROR = "_ _ size= with= from= of="
 COMMANDS = {
     "nodes": f"_ {NODES}",
     "power": "_ no-pull no-daemon",
@@ -54,6 +56,7 @@ COMMANDS = {
     "reload": "_ refused works",
     "settings": "_ lease= cloud= database=on database=off",
     "show": "vms",
+    "mirror": f"_ {MIRROR}",
     "guest": "_ boots= ends= deaf",
     "share": f"_ {TIMING}",
     "database-server": "_ on off",
@@ -109,6 +112,8 @@ FAULTS = {
         ("port-down", f"carrier late= storage {STORAGE}"),
         ("daemon-restarted", "NUMBER announced"),
         ("host-shuts-down", "reboots"),
+        ("mirror-disk-fails", "redundant"),
+        ("operator-mirrors", MIRROR),
     )
     for name in names.split()
 }

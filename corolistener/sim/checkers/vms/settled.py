@@ -11,7 +11,7 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.checkers.vms import capacity, identity
+from corolistener.sim.checkers.vms import capacity, identity, mirrors
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.world import accounts
 from corolistener.sim.world.vms import VmWorld
@@ -33,7 +33,7 @@ def unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State]) -> s
         why = _vm_unsettled(world, states, ledger, name, row)
         if why is not None:
             return why
-    return _neglected(world, vm_world, states, ledger)
+    return _neglected(world, vm_world, states, ledger) or mirrors.unsettled(vm_world, states)
 
 
 def _node_unsettled(world: World, vm_world: VmWorld, node: NodeId, s: State, reference: State) -> str | None:

@@ -1,0 +1,168 @@
+"""The DRBD device of one host, and what each change of its state implies (sanitize_state, after_state_ch)."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from enum import Enum
+
+from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link
+from corolistener.ids import NodeId
+from corolistener.sim.drbd.volume import Volume
+
+BEHIND = (Disk.INCONSISTENT, Disk.OUTDATED)
+"""A peer in these states needs no fencing. DRBD remembers them after a disconnection."""
+IN_CONTACT = (Disk.INCONSISTENT, Disk.CONSISTENT, Disk.UP_TO_DATE)
+
+
+class Sync(Enum):
+    """A device's part in a resync. Both wait while the handler `before-resync-source` runs."""
+
+    NONE = "none"
+    SOURCE_WAITS = "source-waits"
+    TARGET_WAITS = "target-waits"
+    SOURCE = "source"
+    TARGET = "target"
+
+
+@dataclass(slots=True, eq=False)
+class Device:
+    """What one host has of a mirror. Only `volume` outlives the power.
+
+    - `peer`: the other end of its connection, which may have dropped it. `address`: the host to which it connects.
+    - `fenced`: reads and writes are suspended for the loss of the peer. `asks`: the handler `fence-peer` runs.
+    - `generation_due`: a new generation begins when the suspension ends without the peer.
+    - `exposed`: the generation that a primary has last offered.
+    - `pending`: the writes that are not acknowledged yet.
+    - `timer`: when it gives a silent peer up, or meets a waiting one.
+    - `sync_ms`: how much of the resync is left.
+    """
+
+    node: NodeId
+    uuids: Iterator[int]
+    volume: Volume | None = None
+    disk: Disk = Disk.DOWN
+    link: Link = Link.ALONE
+    sync: Sync = Sync.NONE
+    primary: bool = False
+    peer: "Device | None" = field(default=None, repr=False)
+    address: NodeId = NodeId(0)
+    peer_disk: Disk = Disk.UNKNOWN
+    peer_primary: bool = False
+    fenced: bool = False
+    asks: bool = False
+    generation_due: bool = False
+    crashed: bool = False
+    exposed: int = 0
+    pending: int = 0
+    timer: int | None = None
+    sync_ms: int = 0
+    permit: bool = False
+    published: bool = False
+
+    @property
+    def backing(self) -> Volume:
+        assert self.volume is not None
+        return self.volume
+
+    @property
+    def attached(self) -> bool:
+        return self.disk in ATTACHED
+
+    @property
+    def good(self) -> bool:
+        return self.disk is Disk.UP_TO_DATE
+
+    @property
+    def connected(self) -> bool:
+        return self.link is Link.CONNECTED
+
+    @property
+    def frozen(self) -> bool:
+        return self.fenced or (self.primary and Disk.UP_TO_DATE not in (self.disk, self.peer_disk))
+
+    def attach(self) -> None:
+        """Take the state from the metadata."""
+        volume = self.backing
+        self.crashed = volume.crashed and not (self.primary and self.frozen)
+        self.disk = volume.state
+        if volume.peer_outdated and self.disk is Disk.CONSISTENT:
+            self.disk = Disk.UP_TO_DATE
+        if volume.peer_outdated and not self.connected:
+            self.peer_disk = Disk.OUTDATED
+
+    def detach(self) -> None:
+        """Lose the disk. Its metadata stays as it was."""
+        self.disk = Disk.DISKLESS
+        self.sync = Sync.NONE
+
+    def store(self) -> None:
+        """Write the state to the metadata."""
+        if not self.attached:
+            return
+        if self.good and self.peer_disk is Disk.UP_TO_DATE:
+            self.crashed = False
+        volume = self.backing
+        volume.state = Disk.CONSISTENT if self.good else self.disk
+        volume.peer_outdated = self.peer_disk in BEHIND
+        volume.crashed = self.crashed or self.primary or (self.peer_primary and self.peer_disk is Disk.DISKLESS)
+        if self.good:
+            self.exposed = volume.current
+
+    def begin_generation(self) -> None:
+        self.generation_due = False
+        if self.attached:
+            self.backing.begin_generation(next(self.uuids))
+
+    def see_peer(self, disk: Disk, primary: bool) -> None:
+        """Record the peer's state. A new generation begins if a primary may write what the peer's disk does not get."""
+        lost = disk not in IN_CONTACT and disk is not self.peer_disk and self.peer_disk in (*IN_CONTACT, Disk.UNKNOWN)
+        promoted = primary and not self.peer_primary and disk is Disk.DISKLESS
+        self.peer_disk = disk
+        self.peer_primary = primary
+        if disk is Disk.DISKLESS:
+            self.sync = Sync.NONE
+        if (lost or promoted) and (self.primary or primary) and self.good and not self.backing.bitmap:
+            if self.frozen:
+                self.generation_due = True
+            else:
+                self.begin_generation()
+
+    def disconnect(self, link: Link) -> None:
+        """Drop the connection. A primary freezes, unless it knows that the peer is behind."""
+        was_connected = self.connected
+        self.link = link
+        self.peer = None
+        self.timer = None
+        self.sync = Sync.NONE
+        known = self.peer_disk in BEHIND
+        if self.primary and not known and self.disk in (Disk.CONSISTENT, Disk.UP_TO_DATE):
+            self.fenced = self.fenced or was_connected
+            self.asks = True
+        self.see_peer(self.peer_disk if known else Disk.UNKNOWN, primary=False)
+
+    def outdate_peer(self) -> None:
+        """Go on alone, because the handler `fence-peer` has agreed."""
+        self.see_peer(Disk.OUTDATED, primary=False)
+        if self.fenced and self.generation_due:
+            self.begin_generation()
+        self.fenced = False
+        self.asks = False
+
+    def promote(self) -> None:
+        forced = not self.good
+        alone = not self.connected or self.peer_disk is Disk.DISKLESS
+        self.disk = Disk.UP_TO_DATE
+        self.primary = True
+        if forced or (alone and not self.backing.bitmap):
+            self.begin_generation()
+
+    def join(self, peer: "Device", sync: Sync) -> None:
+        """End a handshake. Every whole copy becomes UpToDate, unless it is the target of a resync."""
+        self.link = Link.CONNECTED
+        self.peer = peer
+        self.sync = sync
+        self.timer = None
+        self.fenced = False
+        self.asks = False
+        self.generation_due = False
+        if self.disk in WHOLE:
+            self.disk = Disk.OUTDATED if sync is Sync.TARGET_WAITS else Disk.UP_TO_DATE

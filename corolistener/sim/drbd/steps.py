@@ -1,0 +1,176 @@
+"""Carries out the steps of core/protocol/mirrors on a virtual device."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from corolistener.core.model.mirrors import WHOLE, Disk, Link, Mirror, MirrorStage
+from corolistener.core.protocol.mirrors import MirrorStep
+from corolistener.ids import NodeId
+from corolistener.sim.drbd.device import BEHIND, Device, Sync
+from corolistener.sim.drbd.resource import Resource, hear
+from corolistener.sim.drbd.volume import BLANK, Volume
+
+NO_DATA = "Need access to UpToDate data"
+
+
+class Refused(Exception):
+    """DRBD or LVM refuses a step."""
+
+
+class Waits(Exception):
+    """The call does not return yet."""
+
+
+@dataclass(frozen=True, slots=True)
+class Call:
+    """One attempt at a step. `opened`: a process has the device open. `named_by`: a VM whose definition has it, or ''."""
+
+    resource: Resource
+    node: NodeId
+    row: Mirror
+    opened: bool
+    named_by: str
+
+    @property
+    def device(self) -> Device:
+        return self.resource.devices[self.node]
+
+    def carry_out(self, step: MirrorStep) -> None:
+        """Raises Refused or Waits."""
+        method: Callable[[], None] = getattr(self, f"_{step.value}")
+        method()
+        for device in self.resource.devices.values():
+            device.store()
+
+    def _peer(self) -> Device | None:
+        """Return the peer that must agree to a change, or None without a connection."""
+        peer = self.resource.reached(self.device)
+        if self.device.connected and peer is None:
+            raise Waits
+        return peer
+
+    def _use_disk(self) -> None:
+        fault = self.resource.hardware.disks.get(self.node)
+        if fault == "hangs":
+            raise Waits
+        if fault:
+            raise Refused("Input/output error")
+
+    def _permit(self) -> None:
+        self.device.permit = True
+
+    def _forbid(self) -> None:
+        self.device.permit = False
+
+    def _make(self) -> None:
+        serial = self.row.side(self.node).serial
+        if self.device.volume is not None and self.device.volume.serial == serial:
+            return
+        if self.device.attached or not self.device.primary:
+            self._down()
+        self._use_disk()
+        self.device.volume = Volume(serial, self.row.size, self.row.size)
+
+    def _extend(self) -> None:
+        self._use_disk()
+        if self.device.volume is not None:
+            self.device.volume.size = self.row.size
+
+    def _attach(self) -> None:
+        device = self.device
+        if device.attached:
+            return
+        if device.volume is None:
+            raise Refused("the volume is missing")
+        device.disk = Disk.DISKLESS
+        self._use_disk()
+        peer = self._peer()
+        if device.primary and device.peer_disk is not Disk.UP_TO_DATE and device.exposed != device.volume.current:
+            raise Refused("Can only attach to the data we lost last")
+        device.attach()
+        if peer is not None and not self.resource.meet(device, peer):
+            device.detach()
+
+    def _connect(self) -> None:
+        if self.device.disk is Disk.DOWN:
+            raise Refused("Unknown resource")
+        if self.device.link is Link.ALONE:
+            self.device.link = Link.WAITING
+            self.device.address = self.row.other(self.node)
+
+    def _disconnect(self) -> None:
+        self.device.disconnect(Link.ALONE)
+
+    def _initialise(self) -> None:
+        peer = self._peer()
+        if peer is None or not all(each.attached and each.backing.current == BLANK for each in (self.device, peer)):
+            raise Refused("the copies are not both connected and blank")
+        uuid = next(self.resource.uuids)
+        for each in (self.device, peer):
+            each.backing.current = uuid
+            each.disk = each.peer_disk = Disk.UP_TO_DATE
+
+    def _promote(self) -> None:
+        if not self.device.primary:
+            if not self.device.good:
+                raise Refused(NO_DATA)
+            self._become_primary()
+        if self.row.stage is MirrorStage.READY:
+            self.device.published = True
+
+    def _force(self) -> None:
+        if self.device.disk not in WHOLE or self.device.connected or not self.device.permit:
+            raise Refused(NO_DATA)
+        self._become_primary()
+
+    def _become_primary(self) -> None:
+        device = self.device
+        peer = self._peer()
+        if peer is None and device.peer_disk not in BEHIND:
+            if not device.permit:
+                raise Waits
+            device.outdate_peer()
+        device.promote()
+        if peer is not None:
+            hear(peer, device)
+
+    def _demote(self) -> None:
+        if self.device.primary and (self.opened or self.device.pending):
+            raise Refused("Device is held open by someone")
+        self.device.primary = False
+        self.device.published = False
+
+    def _resize(self) -> None:
+        peer = self._peer()
+        if peer is None or not all(each.good and each.backing.size >= self.row.size for each in (self.device, peer)):
+            raise Refused("a volume is missing or too small")
+        for each in (self.device, peer):
+            each.backing.device_size = self.row.size
+
+    def _close(self) -> None:
+        if self.named_by:
+            raise Refused(f"the VM {self.named_by} names it")
+        self._demote()
+
+    def _down(self) -> None:
+        device = self.device
+        if device.primary:
+            raise Refused("the device is primary")
+        peer = self._peer()
+        if peer is not None and peer.primary and device.good:
+            if not peer.good:
+                raise Refused(NO_DATA)
+            device.disk = Disk.OUTDATED
+            if peer.sync is Sync.NONE:
+                peer.see_peer(Disk.OUTDATED, primary=False)
+        if peer is not None:
+            peer.disconnect(Link.WAITING)
+        device.disconnect(Link.ALONE)
+        device.store()
+        self.resource.remove(self.node).permit = device.permit
+
+    def _delete(self) -> None:
+        self._down()
+        self._use_disk()
+        self.device.volume = None
+        self.device.permit = False

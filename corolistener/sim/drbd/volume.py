@@ -1,0 +1,68 @@
+"""What a copy keeps without power: its data, and the metadata from which DRBD finds the newer of two copies."""
+
+from dataclasses import dataclass
+from enum import Enum
+
+from corolistener.core.model.mirrors import Disk
+
+BLANK = -1
+"""The generation of new metadata."""
+
+
+@dataclass(slots=True)
+class Volume:
+    """A backing volume with its metadata.
+
+    - `data`: one bit for each write that it has.
+    - `state`: the state in which it attaches, unless `peer_outdated` makes a Consistent copy UpToDate.
+    - `crashed`: True if its next attach is that of a crashed primary.
+    - `current`, `bitmap`, `history`: the generation UUIDs; 0 stands for none.
+    """
+
+    serial: int
+    size: int
+    device_size: int
+    data: int = 0
+    state: Disk = Disk.INCONSISTENT
+    peer_outdated: bool = False
+    crashed: bool = False
+    current: int = BLANK
+    bitmap: int = 0
+    history: tuple[int, ...] = ()
+
+    def begin_generation(self, uuid: int) -> None:
+        self.bitmap = self.current
+        self.current = uuid
+
+    def replace_bitmap(self, uuid: int) -> None:
+        if self.bitmap:
+            self.history = (self.bitmap, *self.history[:1])
+        self.bitmap = uuid
+
+
+class Age(Enum):
+    """How a copy relates to its peer."""
+
+    SAME = "same"
+    NEWER = "newer"
+    OLDER = "older"
+    SPLIT = "split"
+
+
+def compare(mine: Volume, theirs: Volume) -> Age:
+    """Compare the generations, as drbd_uuid_compare does before it looks for a crashed primary."""
+    if _descends(mine, theirs):
+        return Age.NEWER
+    if _descends(theirs, mine):
+        return Age.OLDER
+    return Age.SAME if mine.current == theirs.current else Age.SPLIT
+
+
+def _descends(newer: Volume, older: Volume) -> bool:
+    if newer.current != older.current:
+        return older.current in (BLANK, newer.bitmap, *newer.history)
+    if not newer.bitmap or older.bitmap:
+        return False
+    if older.history[:1] == (newer.bitmap,):  # the source has missed the end of a resync
+        newer.replace_bitmap(0)
+    return True

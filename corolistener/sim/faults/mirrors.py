@@ -1,0 +1,140 @@
+"""The faults of mirrors, an operator's commands about them, and their critical moments."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from corolistener.core.model import mirrors
+from corolistener.core.model.health import StorageFailure
+from corolistener.core.model.mirrors import Disk
+from corolistener.core.protocol.events import StoragesChanged
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
+from corolistener.ids import NodeId
+from corolistener.sim.drbd.device import Device, Sync
+from corolistener.sim.faults.fault import Fault, Undo
+from corolistener.sim.world import vocabulary
+from corolistener.sim.world.options import gib_kib
+from corolistener.sim.world.storage import NOTICE_MS
+from corolistener.sim.world.vms import VmWorld
+from corolistener.sim.world.world import Predicate, World
+
+
+def _vm_world(world: World) -> VmWorld:
+    if world.vm_world is None or not world.vm_world.options.mirrors:
+        raise ValueError("mirrors are not enabled: add the word `mirrors` to the command `vms`")
+    return world.vm_world
+
+
+def command(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Give a command on this node: `VERB NAME [size=1G] [with=n2] [from=IMAGE] [of=n2]`. `of` names the copy to discard."""
+    vm_world = _vm_world(world)
+    vocabulary.check(words[:1], " ".join(each.value for each in MirrorVerb))
+    verb = MirrorVerb(words[0])
+    name = words[1]
+    named = dict(word.split("=", 1) for word in words[2:])
+    row = mirrors.row_of(vm_world.newest(), name)
+    request = MirrorRequest(
+        verb,
+        name,
+        id=f"{world.requests:016x}" if row is None or verb is MirrorVerb.CREATE else row.id,
+        size=gib_kib(named.get("size", "1G")) << 10,
+        node=NodeId(int(named.get("of", str(node)).removeprefix("n"))),
+        peer=NodeId(int(named.get("with", "0").removeprefix("n"))),
+        source=named.get("from", ""),
+    )
+    vm_world.request(node, request)
+    resource = vm_world.mirrors.resources.get(request.id)
+    if verb is MirrorVerb.DISCARD and row is not None and resource is not None and request.node in row.hosts:
+        vm_world.mirrors.override(resource, row.other(request.node))
+
+
+def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Cut only DRBD's connections."""
+    cuts = _vm_world(world).mirrors.cuts
+    cuts[node] += 1
+    return partial(cuts.subtract, [node])
+
+
+def _is_redundant(world: World, node: NodeId) -> bool:
+    """Return whether each mirror has a good copy with all writes on a working disk of another host."""
+    found = _vm_world(world).mirrors
+    for resource in found.resources.values():
+        others = (each for each in resource.devices.values() if each.node != node and each.good)
+        spare = any(not resource.acknowledged & ~each.backing.data for each in others)
+        if resource.devices[node].volume is not None and not spare:
+            return False
+    return not found.hardware.disks
+
+
+def _disk_fails(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Fail the disk of the volume group. It returns with its old data. With `redundant`, the last good copy is spared."""
+    disks = _vm_world(world).mirrors.hardware.disks
+    if "redundant" in words and not _is_redundant(world, node):
+        return None
+    disks[node] = "fails"
+
+    def works() -> None:
+        disks.pop(node, None)
+
+    return works
+
+
+def _disk_hangs(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Let the disk of the volume group hang. The test of the storages finds that."""
+    disks = _vm_world(world).mirrors.hardware.disks
+    disks[node] = "hangs"
+
+    def test() -> None:
+        if disks.get(node) == "hangs":
+            world.observe(node, StoragesChanged((StorageFailure(mirrors.DIRECTORY, "it hangs", hangs=True),)))
+            world.heap.after(NOTICE_MS, test)
+        else:
+            world.observe(node, StoragesChanged(()))
+
+    def works() -> None:
+        disks.pop(node, None)
+
+    world.heap.after(NOTICE_MS, test)
+    return works
+
+
+def _wiped(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Switch the host off, and give it an empty volume group."""
+    world.power_off(node)
+    for resource in _vm_world(world).mirrors.resources.values():
+        resource.devices[node].volume = None
+
+
+def repair(world: World) -> None:
+    """Run `mirror repair` for each detached copy whose disk works again."""
+    if world.vm_world is None:
+        return
+    found = world.vm_world.mirrors
+    for resource in found.resources.values():
+        for node, device in resource.devices.items():
+            if device.disk is Disk.DISKLESS and node not in found.hardware.disks:
+                command(world, node, ["repair", resource.name])
+
+
+def _host_with(test: Callable[[Device], bool]) -> Predicate:
+    def find(world: World) -> NodeId | None:
+        devices = (each for resource in _vm_world(world).mirrors.resources.values() for each in resource.devices.values())
+        return next((each.node for each in devices if test(each)), None)
+
+    return find
+
+
+MIRROR_FAULTS = {
+    "mirror-cut": Fault(_cut),
+    "mirror-disk-fails": Fault(_disk_fails),
+    "mirror-disk-hangs": Fault(_disk_hangs),
+    "mirror-wiped": Fault(_wiped),
+    "operator-mirrors": Fault(command),
+}
+MIRROR_CONDITIONS = {
+    "mirror-frozen": _host_with(lambda each: each.primary and each.frozen),
+    "mirror-permitted": _host_with(lambda each: each.permit),
+    "mirror-caught-up": _host_with(lambda each: each.permit and each.peer_disk is Disk.UP_TO_DATE),
+    "two-primaries": _host_with(lambda each: each.primary and each.peer_primary),
+    "resync-runs": _host_with(lambda each: each.sync is Sync.SOURCE),
+    "resync-ends": _host_with(lambda each: each.sync is Sync.SOURCE and each.sync_ms <= 0),
+}

@@ -1,0 +1,41 @@
+"""Story commands for mirrored disks."""
+
+from corolistener.core.model import mirrors
+from corolistener.ids import NodeId
+from corolistener.sim.drbd.resource import Resource
+from corolistener.sim.faults.mirrors import command
+from corolistener.sim.runs.script_vms import VmVerbs
+
+
+class MirrorVerbs(VmVerbs):
+    """The commands of `Teller` that concern mirrors."""
+
+    def do_mirror(self, name: str, verb: str, mirror: str, *words: str) -> None:
+        """`mirror n1 create|filled|grow|remove|repair|discard NAME [size=1G] [with=n2] [from=IMAGE] [of=n2]`"""
+        if self.world is None:
+            raise ValueError("a story begins with `nodes`")
+        command(self.world, NodeId(int(name.removeprefix("n"))), [verb, mirror, *words])
+
+    def do_mirrors(self) -> None:
+        """Show each mirror's row, and what its copies really are."""
+        lines = []
+        for row in mirrors.rows_of(self.vm_world.newest()).values():
+            resource = self.vm_world.mirrors.resources.get(row.id)
+            counting = f"only n{row.sole} counts" if row.sole else "both count"
+            copies = "; ".join(f"n{node} {_copy(resource, node)}" for node in row.hosts)
+            lines.append(f"{row.name}: {row.stage.value}, {counting}; {copies}")
+        self.extra.extend(lines or ["there is no mirror"])
+
+
+def _copy(resource: Resource | None, node: NodeId) -> str:
+    if resource is None or resource.devices[node].volume is None:
+        return "has no volume"
+    device = resource.devices[node]
+    words = [f"{device.backing.device_size >> 30}G", device.disk.value, device.link.value]
+    if device.primary:
+        words.append("primary")
+    if device.primary and device.frozen:
+        words.append("frozen")
+    if resource.acknowledged & ~device.backing.data:
+        words.append("lacks-writes")
+    return " ".join(words)

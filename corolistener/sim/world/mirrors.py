@@ -1,0 +1,216 @@
+"""The mirrors of a simulated cluster (`vms mirrors`): what the daemons see and do, and the writes of the guests."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+from corolistener.core.model.mirrors import CopyState, Disk, MirrorHost
+from corolistener.core.model.needs import mirrors_of
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
+from corolistener.engine.ports import Finish
+from corolistener.ids import NodeId
+from corolistener.sim.drbd.device import Device, Sync
+from corolistener.sim.drbd.resource import TICK_MS, Hardware, Resource
+from corolistener.sim.drbd.steps import Call, Refused, Waits
+from corolistener.sim.machine.hypervisor import Hypervisor
+from corolistener.sim.machine.instances import Instance
+from corolistener.sim.world.nodes import Daemon, Nodes
+from corolistener.sim.world.options import VmOptions
+from corolistener.sim.world.users import Users
+
+GROUP_SIZE = 1 << 40
+STEP_MS = (50, 5, 400)
+PERMIT_MS = (2, 1, 50)
+ZEROS_MS = (1000, 100, 3000)
+CALL_MS = 30_000
+"""The effect gives a call up after this time."""
+LISTING_MS = (10, 1, 300)
+WRITE_MS = (500, 100, 1000)
+IDLE_SHARE = 0.02
+IDLE_MS = 20_000
+
+
+@dataclass(slots=True)
+class Writer:
+    """An instance's use of one mirror: the writes that it has made, and when it makes the next."""
+
+    wrote: int = 0
+    next_at: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class Override:
+    """An operator's request that gives these writes up, if it is granted."""
+
+    request: int
+    resource: Resource
+    writes: int
+
+
+class Mirrors:
+    """All mirrors, by id. `cuts` counts the faults of each host's link. `shown`: the last listing for each daemon."""
+
+    def __init__(self, world: Nodes, options: VmOptions, hypervisors: Mapping[NodeId, Hypervisor], users: Users) -> None:
+        self.world = world
+        self.options = options
+        self.users = users
+        self.hypervisors = {node: each for node, each in hypervisors.items() if node in options.mirrors}
+        self.hardware = Hardware(world.heap, world.chance, self._runs, self._wired, options.resync_ms)
+        self.resources: dict[str, Resource] = {}
+        self.cuts: Counter[NodeId] = Counter()
+        self.writers: dict[tuple[Instance, Resource], Writer] = {}
+        self.overrides: list[Override] = []
+        self.shown: dict[Daemon, MirrorsSeen] = {}
+        self.posted_at: dict[Daemon, int] = {}
+        if self.hypervisors:
+            world.heap.after(TICK_MS, self._tick)
+
+    def named(self, name: str) -> Resource | None:
+        """Return the newest mirror of this name."""
+        return next((each for each in reversed(self.resources.values()) if each.name == name), None)
+
+    def _runs(self, node: NodeId) -> bool:
+        machine = self.world.machines[node]
+        return machine.powered and not machine.frozen
+
+    def _wired(self, node: NodeId, other: NodeId) -> bool:
+        if self.cuts[node] > 0 or self.cuts[other] > 0 or not (self._runs(node) and self._runs(other)):
+            return False
+        return self.options.mirror_link or self.world.totem.hears(node, other)
+
+    def power_off(self, node: NodeId) -> None:
+        if node in self.hypervisors:
+            for resource in self.resources.values():
+                resource.remove(node)
+            self._offer(node)
+
+    def override(self, resource: Resource, staying: NodeId) -> None:
+        """Record that the last request of an operator accepts the copy of this host."""
+        volume = resource.devices[staying].volume
+        if volume is not None:
+            self.overrides.append(Override(self.world.requests, resource, resource.acknowledged & ~volume.data))
+
+    def recover(self, without: tuple[NodeId, ...]) -> None:
+        for resource in self.resources.values():
+            for node in sorted(resource.devices.keys() - set(without)):
+                self.override(resource, node)
+
+    def _tick(self) -> None:
+        self.world.heap.after(TICK_MS, self._tick)
+        for resource in self.resources.values():
+            resource.tick()
+        for node, instance, resource in self.guests():
+            self._write(node, instance, resource)
+        for node in self.hypervisors:
+            self._offer(node)
+            if node in self.world.daemons:
+                self._list(self.world.daemons[node])
+        self.world.changed(pulse=True)
+
+    # Guests
+
+    def guests(self) -> Iterator[tuple[NodeId, Instance, Resource]]:
+        """Yield each guest that executes now, once for each of its mirrors."""
+        for node, hypervisor in self.hypervisors.items():
+            for name, instance in hypervisor.instances.items():
+                if instance.running and not hypervisor.frozen and not hypervisor.is_isolated(name):
+                    resources = filter(None, map(self.named, sorted(mirrors_of(instance.vm))))
+                    yield from ((node, instance, each) for each in resources)
+
+    def _write(self, node: NodeId, instance: Instance, resource: Resource) -> None:
+        writer = self.writers.setdefault((instance, resource), Writer())
+        chance = self.world.chance
+        if self.world.heap.now >= writer.next_at and not resource.devices[node].pending:
+            writer.wrote |= resource.write(node)
+            writer.next_at = self.world.heap.now + (IDLE_MS if chance.happens(IDLE_SHARE) else chance.vary(*WRITE_MS))
+
+    def _offer(self, node: NodeId) -> None:
+        """Tell the hypervisor which mirrors it can open, and which hang."""
+        devices = {each.name: each.devices[node] for each in self.resources.values() if each.devices[node].published}
+        waiting = {name for name, each in devices.items() if each.pending}
+        frozen = {name for name, each in devices.items() if each.frozen}
+        self.hypervisors[node].set_mirrors(set(devices), frozen | waiting, waiting)
+
+    # The effect
+
+    def _post(self, daemon: Daemon, call: Callable[[], None]) -> None:
+        """Deliver late, but in order."""
+        at = max(self.posted_at.get(daemon, 0), self.world.heap.now + self.world.chance.vary(*LISTING_MS))
+        self.posted_at[daemon] = at
+        self.world.heap.at(at, call)
+
+    def _list(self, daemon: Daemon) -> None:
+        node = daemon.machine.id
+        devices = ((key, each.devices[node]) for key, each in self.resources.items())
+        copies = tuple(self._state(key, each) for key, each in devices if each.volume is not None or each.permit)
+        free = GROUP_SIZE - sum(each.volume_size for each in copies)
+        listing = MirrorsSeen(MirrorHost("vg0", f"172.31.224.{node}", free), copies)
+        if listing != self.shown.get(daemon):
+            self.shown[daemon] = listing
+            self._post(daemon, partial(daemon.take, listing))
+
+    def _state(self, key: str, device: Device) -> CopyState:
+        if device.volume is None:
+            return CopyState(key, permit=device.permit)
+        resyncing = device.sync in (Sync.SOURCE, Sync.TARGET)
+        tenths_left = -(-10 * device.sync_ms // self.options.resync_ms)
+        return CopyState(
+            key,
+            serial=device.volume.serial,
+            volume_size=device.volume.size,
+            device_size=0 if device.disk is Disk.DOWN else device.volume.device_size,
+            disk=device.disk,
+            link=device.link,
+            primary=device.primary,
+            peer_disk=device.peer_disk,
+            peer_primary=device.peer_primary,
+            frozen=device.frozen,
+            permit=device.permit,
+            published=device.published,
+            resyncing=resyncing,
+            percent=100 - 10 * tenths_left if resyncing else None,
+            left_s=tenths_left * self.options.resync_ms // 10_000 if resyncing else None,
+        )
+
+    def start(self, daemon: Daemon, action: ChangeMirror, finish: Finish) -> None:
+        """Begin a step. It may outlive its daemon, but systemd ends it before it starts the next."""
+        heap = self.world.heap
+        machine = daemon.machine
+        boot = machine.boot
+        until = heap.now + CALL_MS
+
+        def attempt() -> None:
+            if not machine.powered or machine.boot != boot or self.world.daemons.get(machine.id, daemon) is not daemon:
+                return
+            outcome = None if machine.frozen else self._carry_out(machine.id, action)
+            if outcome is None and heap.now < until:
+                heap.after(TICK_MS, attempt)
+                return
+            self._offer(machine.id)
+            self._list(daemon)
+            self._post(daemon, partial(finish, outcome or Outcome(Result.FAILED, "the call does not return")))
+
+        heap.after(self.world.chance.vary(*_takes_ms(action.step)), attempt)
+
+    def _carry_out(self, node: NodeId, action: ChangeMirror) -> Outcome | None:
+        row = action.mirror
+        hypervisor = self.hypervisors[node]
+        if row.id not in self.resources:
+            self.resources[row.id] = Resource(row.name, self.hypervisors, self.hardware)
+        opened = any(row.name in mirrors_of(each.vm) for each in hypervisor.instances.values())
+        naming = (name for name, vm in self.users.vms.items() if name in hypervisor.defined and row.name in mirrors_of(vm))
+        try:
+            Call(self.resources[row.id], node, row, opened, next(naming, "")).carry_out(action.step)
+        except Waits:
+            return None
+        except Refused as error:
+            return Outcome(Result.FAILED, str(error))
+        return Outcome(Result.DONE)
+
+
+def _takes_ms(step: MirrorStep) -> tuple[int, int, int]:
+    if step in (MirrorStep.MAKE, MirrorStep.EXTEND):
+        return ZEROS_MS
+    return PERMIT_MS if step.lane == "permit" else STEP_MS
