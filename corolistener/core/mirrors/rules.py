@@ -105,10 +105,19 @@ def may_connect(f: Facts) -> bool:
 def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     theirs = other.state
     if f.row.excludes(f.me):
-        return other.stand is Stand.HOLDS and other.number == f.row.number
+        return other.stand is Stand.HOLDS and other.number == f.row.number and not (theirs.good and theirs.frozen)
     if f.holds:
-        return not (other.primary and theirs.good)
+        if f.copy.disk not in ATTACHED and not theirs.good:
+            return False
+        may_be_frozen = theirs.good and (other.primary or theirs.frozen)
+        return f.copy.disk is Disk.OUTDATED or not may_be_frozen
     return not f.row.sole and f.copy.disk in ATTACHED and theirs.disk in ATTACHED and not theirs.good
+
+
+def must_go_down(f: Facts) -> bool:
+    """Return whether this excluded secondary keeps the named copy from connecting. A freeze outlasts a demotion."""
+    other_waits = f.other is not None and not f.other.state.good
+    return f.row.excludes(f.me) and other_waits and f.copy.good and f.copy.frozen and not f.copy.primary
 
 
 def peer_is_secondary(f: Facts) -> bool:

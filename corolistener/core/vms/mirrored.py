@@ -8,7 +8,7 @@ from corolistener.core.mirrors.rules import MirrorClaim
 from corolistener.core.model import mirrors
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.lifecycle import Mode
-from corolistener.core.model.mirrors import Mirror
+from corolistener.core.model.mirrors import Disk, Mirror
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
@@ -67,6 +67,8 @@ def _is_ready(s: VmsScope, row: Mirror, arrives: bool) -> bool:
     if not (f.copy.writable and f.copy.published) or s.me not in knowledge.owners(s, row):
         return False
     if row.excludes(s.me) and not f.copy.peer_good:
+        return False
+    if f.copy.peer_disk is Disk.CONSISTENT:  # until the resync begins, DRBD writes alone and may not record that in its UUIDs
         return False
     if row.id in s.mirrors.tending and s.mirrors.tending[row.id].is_doing(MirrorStep.DEMOTE):
         return False
