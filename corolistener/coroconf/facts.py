@@ -13,6 +13,7 @@ from corolistener.coroconf.addresses import parsed
 from corolistener.coroconf.tree import Document, Entry, Section, integer
 from corolistener.ids import NodeId
 
+QNETD_PORT = 5403
 ARBITER = "corolistener"
 """The model and the name of the quorum device that the daemon itself serves."""
 TOKEN_MS = 3000
@@ -96,6 +97,14 @@ def read_facts(document: Document) -> Facts:
         device_votes=_device_votes(document, nodes),
         **{flag: bool(document.integer(f"quorum.{flag}", 0, 255)) for flag in FLAGS},
     )
+
+
+def qnetd_of(document: Document) -> tuple[str, int] | None:
+    """Return host and port of corosync-qnetd, or None if the cluster uses none."""
+    if document.get("quorum.device.model") != "net":
+        return None
+    port = document.get("quorum.device.net.port") or ""
+    return document.get("quorum.device.net.host") or "", int(port) if port.isdecimal() else QNETD_PORT
 
 
 def _device_votes(document: Document, nodes: tuple[NodeFacts, ...]) -> int:

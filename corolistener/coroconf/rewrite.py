@@ -116,8 +116,12 @@ def with_device(data: bytes, host: str, port: int, tls: bool, path: str = "coros
 
 
 def without_device(data: bytes, path: str = "corosync.conf") -> bytes:
-    """Return the file without a quorum device. Two nodes get two_node."""
-    return with_two_node(_without_votes(parse(data, path))).to_bytes()
+    """Return the file without a quorum device. Two nodes get two_node. So does one node, so that a second can join."""
+    document = _without_votes(parse(data, path))
+    facts = read_facts(document)
+    if len(facts.nodes) == 1 and not facts.auto_tie_breaker:
+        return with_setting(document, "quorum", "two_node", "1").to_bytes()
+    return with_two_node(document).to_bytes()
 
 
 def _without_votes(document: Document) -> Document:

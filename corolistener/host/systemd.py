@@ -87,6 +87,13 @@ def enable(unit: str) -> bool:
     return True
 
 
+def start_with_corosync(unit: str) -> None:
+    """Start a unit now, and with each start of corosync. Raises EffectError."""
+    _must("add-wants", UNITS[0], unit)
+    _run("reset-failed", unit)  # it may have reached its limit of starts with an earlier corosync.conf
+    _must("start", unit)
+
+
 def restart_running(*units: str) -> None:
     """Restart each of the units if it exists and is running."""
     for unit in units:

@@ -1,6 +1,7 @@
 """Checks the settings that must fit together."""
 
 from corolistener.core.model.config import NO_SERVICE
+from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.settings.file_reading import FileReading
 
 
@@ -27,6 +28,7 @@ class ConsistentReading(FileReading):
         elif "probe" in cloud and cloud["probe"].value == cloud["ip"].value:
             self.refuse(cloud["probe"].line, "cloud.probe: expected another machine, such as the gateway, found the cloud IP")
         self.check_vms()
+        self.check_mirrors()
         self.check_disk()
         self.check_notify()
         if "config" in self.given["xapi"] and "uri" in self.given["vms"]:
@@ -49,7 +51,7 @@ class ConsistentReading(FileReading):
     def check_vms(self) -> None:
         """Warn about valid [vms] settings that are probably a mistake."""
         given = self.given["vms"]
-        if self.problems or not given:
+        if self.problems or not given or not self.made("vms").enabled:
             return
         first = min(each.line for each in given.values())
         if "uri" not in given:
@@ -60,3 +62,12 @@ class ConsistentReading(FileReading):
             )
         elif self.made("vms").manage == "shared" and not self.made("vms").shared_storage:
             self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
+
+    def check_mirrors(self) -> None:
+        """Warn about settings for mirrors that no managed VM could use."""
+        given = self.given["vms"]
+        if self.problems or "uri" not in given or self.made("vms").has_mirrors():
+            return
+        for key in ("mirror_group", "mirror_network"):
+            if key in given:
+                self.warn(given[key].line, f'vms.{key}: VMs on mirrors fail over only with "{DIRECTORY}" in shared_storage')

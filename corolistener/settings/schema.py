@@ -29,6 +29,7 @@ from corolistener.core.model.config import (
     VoluntaryConfig,
     XapiConfig,
 )
+from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.effects.store.record import Place
 from corolistener.errors import ConfigError
 from corolistener.host import trust
@@ -192,6 +193,7 @@ class Vms:
     """[vms]: the hypervisor, and which of its VMs the cluster manages. Without a `uri` there is no hypervisor."""
 
     uri: Annotated[str | None, kinds.URI, RESTART | SAME] = None
+    enabled: Annotated[bool, kinds.FLAG, RESTART | LOCAL] = True
     migrate_uri: Annotated[str, kinds.PEER_URI, RESTART | SAME] = "qemu+tls://{address}/system"
     manage: Annotated[Literal["shared", "tagged", "all"], RESTART | SAME] = "shared"
     shared_storage: Annotated[tuple[str, ...], kinds.STORAGES, RESTART | SAME] = ()
@@ -206,7 +208,7 @@ class Vms:
     migrate_throttle: Annotated[bool, kinds.FLAG, LIVE] = True
     migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000), LIVE] = VmConfig().migration.downtime_ms
     activation: Annotated[Literal["none", "lvm"], RESTART | SAME] = "none"
-    mirror_group: Annotated[str | None, kinds.LABEL, RESTART] = None
+    mirror_group: Annotated[str | None, kinds.LVM_GROUP, RESTART | LOCAL] = None
     mirror_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
     storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
     release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
@@ -223,7 +225,18 @@ class Vms:
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""
         named = self.shared_storage if self.activation == "lvm" and self.uri is not None else ()
-        return tuple(each for each in named if VOLUME_GROUP.fullmatch(each))
+        return tuple(each for each in named if VOLUME_GROUP.fullmatch(each) and not self.is_mirrors(each))
+
+    def is_mirrors(self, storage: str) -> bool:
+        """Return whether a shared storage stands for the mirrors. A cluster may also have a volume group of that name."""
+        if storage != DIRECTORY:
+            return False
+        groups = [each for each in self.shared_storage if VOLUME_GROUP.fullmatch(each)]
+        return self.mirror_group is not None or self.activation != "lvm" or groups != [DIRECTORY]
+
+    def has_mirrors(self) -> bool:
+        """Return whether the cluster uses mirrors. This node may hold none."""
+        return any(map(self.is_mirrors, self.shared_storage))
 
 
 @dataclass(frozen=True, slots=True)
@@ -557,6 +570,9 @@ class _Reading(ConsistentReading):
 
     def settings(self, address: CloudAddress | None, inherited: Inherited) -> Settings:
         """Return the settings. Call this only if reading them produced no errors."""
+        tables = {name: self.made(name) for name in TABLES}
+        if not tables["vms"].enabled:
+            tables["vms"] = Vms(enabled=False)
         return Settings(
             path=self.path if self.exists else "",
             replicated="database" in self.present,
@@ -565,7 +581,7 @@ class _Reading(ConsistentReading):
             warnings=tuple(self.warnings),
             lines=self.lines(),
             shared=inherited,
-            **{name: self.made(name) for name in TABLES},
+            **tables,
         )
 
 

@@ -56,7 +56,7 @@ class Trait(Flag):
     ALL_OR_NONE = auto()
     """The key must be set on all nodes or on no node. The values may differ."""
     LOCAL = auto()
-    """A node needs the key to fetch the shared settings, so only its own file may set it."""
+    """Only a node's own file may set the key: it describes that machine, or is needed to fetch the shared settings."""
 
 
 LIVE, RESTART, STOP, SAME, ALL_OR_NONE, LOCAL = Trait
@@ -163,6 +163,14 @@ def _service_unit(value: object) -> str:
 
 def _module(value: object) -> str:
     if not re.fullmatch(r"[A-Za-z0-9_][A-Za-z0-9_-]{0,54}", name := _text(value)):
+        raise ValueError
+    return name
+
+
+def _lvm_group(value: object) -> str:
+    """LVM's commands also take /dev/NAME. A group called mirror would share its directory with the mirrors."""
+    name = _text(value).removeprefix("/dev/").removesuffix("/")
+    if not re.fullmatch(r"[A-Za-z0-9+_.][A-Za-z0-9+_.-]{0,126}", name) or name in (".", "..", "mirror"):
         raise ValueError
     return name
 
@@ -359,6 +367,7 @@ GROUP = Kind("a group of this machine", _group)
 UNIT = Kind("a systemd unit", _unit)
 SERVICE_UNIT = Kind(f'a systemd unit, or "{NO_SERVICE}"', _service_unit)
 MODULE = Kind("the name of a kernel module", _module)
+LVM_GROUP = Kind("the name of a volume group, such as vg0, other than mirror", _lvm_group)
 ROLE = Kind("the name of a PostgreSQL role", _text)
 LABEL = Kind("a name", _text)
 PORT = whole(1, 65535)

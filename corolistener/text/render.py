@@ -374,6 +374,8 @@ def narrow(votes: int, needed: int) -> str:
 
 def tie(nodes: int, device: bool) -> str:
     """Return what a cluster needs for failover after it has grown or shrunk to this number of nodes; '' if nothing special."""
+    if device and nodes == 1:
+        return "the last node needs the quorum device's vote: join another node, or `corolistener config qdevice --remove`"
     if device:
         return "an odd number of nodes needs no quorum device: `corolistener config qdevice --remove`" if nodes % 2 else ""
     mend = "`corolistener fence agent add NODE PROGRAM`, or see `corolistener check`"

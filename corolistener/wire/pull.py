@@ -4,7 +4,7 @@ One TCP connection carries one request. S is the server (a daemon), and C is the
 
     S -> C   Greeting       server nonce, highest protocol version
     C -> S   SealedRequest  client nonce, token id, encrypted Request
-    S -> C   SealedReply    encrypted Reply or Refusal      or   Refusal, if the request cannot be decrypted
+    S -> C   SealedReply    encrypted Reply, Terms or Refusal   or   Refusal, if the request cannot be decrypted
 
 A frame is a 4-byte length (network order) and a msgpack array whose first element names its type. Both sides know a secret: the
 cluster's key (the token id is empty), or a join token, which the token id identifies. HKDF-SHA256 derives one key for each
@@ -110,6 +110,21 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag="refusal"):
     why: Annotated[str, msgspec.Meta(max_length=200)]
 
 
+class Terms(msgspec.Struct, frozen=True, array_like=True, tag="terms"):
+    """What a joining machine needs. The server has changed nothing, and the token is not spent.
+
+    - `qnetd`: host and port of the quorum device's server.
+    - `mirrors`: True if the cluster uses mirrors. `group` and `network` are the server's settings for them.
+    - `second`: True if the cluster has only one other node.
+    """
+
+    qnetd: tuple[str, int] | None = None
+    mirrors: bool = False
+    group: str | None = None
+    network: str | None = None
+    second: bool = False
+
+
 class File(msgspec.Struct, frozen=True, array_like=True):
     """The corosync.conf of `node`, with the cluster_name and config_version from the text.
 
@@ -208,9 +223,13 @@ class GetEvents(Request, frozen=True, tag="events"):
 
 
 class Join(Request, frozen=True, tag="join"):
-    """Spends a join token for the keys and the settings. With `newcomer`, the server first checks and lists that machine."""
+    """Spends a join token for the keys and the settings. With `newcomer`, the server first checks and lists that machine.
+
+    With `asks_terms`, a cluster that has `Terms` only answers with them.
+    """
 
     newcomer: Newcomer | None = None
+    asks_terms: bool = False
 
 
 class Remove(Request, frozen=True, tag="remove"):
@@ -252,7 +271,7 @@ _request: msgspec.msgpack.Decoder[Request] = msgspec.msgpack.Decoder(
     GetFile | GetSettings | GetShared | GetCopy | GetEvents | Join | Remove | Rotate | Restart
 )
 _sealed: msgspec.msgpack.Decoder[SealedReply | Refusal] = msgspec.msgpack.Decoder(SealedReply | Refusal)
-_reply: msgspec.msgpack.Decoder[Reply | Refusal] = msgspec.msgpack.Decoder(Reply | Refusal)
+_reply: msgspec.msgpack.Decoder[Reply | Refusal | Terms] = msgspec.msgpack.Decoder(Reply | Refusal | Terms)
 
 
 class Channel(NamedTuple):
@@ -272,11 +291,11 @@ class Channel(NamedTuple):
         plain = self._open("request", sealed.box)
         return None if plain is None else decoded(_request, plain)
 
-    def seal_reply(self, reply: Reply | Refusal) -> SealedReply:
+    def seal_reply(self, reply: Reply | Refusal | Terms) -> SealedReply:
         """Encrypt the server's reply."""
         return SealedReply(self._seal("reply", reply))
 
-    def open_reply(self, body: bytes) -> Reply | Refusal:
+    def open_reply(self, body: bytes) -> Reply | Refusal | Terms:
         """Decode and decrypt the server's second frame. Raises PeerError."""
         sealed = decoded(_sealed, body)
         if isinstance(sealed, Refusal):

@@ -58,18 +58,24 @@ def heal_ring(node: Node) -> None:
 
 
 class Qnetd:
-    """The device's server. With `at_boot`, `Node.start_all` starts corosync-qdevice too."""
+    """The device's server. With `at_boot`, `Node.start_all` starts corosync-qdevice too.
 
-    def __init__(self, cluster: Cluster, *, at_boot: bool = True) -> None:
+    With `fresh`, it runs as after Debian's installation: it offers TLS, and asks those who accept for a certificate.
+    """
+
+    def __init__(self, cluster: Cluster, *, at_boot: bool = True, fresh: bool = False) -> None:
+        self.options = [] if fresh else ["-s", "off"]
         assert not cluster.stations, f"the device must be the first station, at {ADDRESS}"
         self.cluster, self.station = cluster, cluster.add_station()
         for node in cluster.nodes if at_boot else ():
             node.at_boot.append(start)
+        if fresh:
+            self.station.run(["sh", "-c", "mkdir -p /etc/corosync/qnetd && corosync-qnetd-certutil -i"])
         self.start()
 
     def start(self) -> None:
         """Start the server. Return when it listens."""
-        argv = ["corosync-qnetd", "-f", "-4", "-l", ADDRESS, "-s", "off"]
+        argv = ["corosync-qnetd", "-f", "-4", "-l", ADDRESS, *self.options]
         self.station.start("qnetd", argv, before=["mkdir", "-p", "/run/corosync-qnetd"])
         wait_for(lambda: self.station.run(["ss", "-Hltn", "sport = 5403"]).stdout, "corosync-qnetd listens")
 

@@ -26,6 +26,7 @@ from corolistener.cli.checks import (
     first_step,
     host,
     managed,
+    mirrors,
     notify,
     permissions,
     ports,
@@ -136,7 +137,7 @@ def findings(config: str | None, agents: bool = True, noisy: bool = True) -> Ite
     status, of_daemon = _daemon(answers, began)
     yield from (*of_file, *of_corosync, *of_daemon)
     found = Found(settings, document, facts, ring, status)
-    checks = [*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found)]
+    checks = [*CHECKS, *_places(found), *vms.checks(found), *managed.checks(found), *mirrors.checks(found)]
     if agents:
         checks.append(fencing.answering(found))
     yield from run_all([each for each in checks if noisy or not each.noisy], found)

@@ -12,7 +12,7 @@ BLOCK = Path("/sys/class/block")
 NAME = re.compile(r"drbd[0-9]+")
 TEXT = (
     "DRBD is no shared storage: each node has its own copy, and a VM that fails over to a stale copy loses acknowledged writes."
-    " Use NFS, iSCSI or Ceph"
+    " Use NFS, iSCSI, Ceph, or `corolistener mirror`"
 )
 
 

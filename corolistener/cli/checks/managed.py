@@ -168,7 +168,7 @@ def _drbd(found: Found) -> Iterator[Finding]:
     vms = found.settings.vms
     pools = _pools(found) if vms.uri is not None and has_libvirt() else {}
     for path in (*vms.shared_storage, *pools.values()):
-        if path.startswith("/"):
+        if path.startswith("/") and not vms.is_mirrors(path):
             yield from drbd.findings(path)
 
 

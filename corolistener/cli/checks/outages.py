@@ -6,6 +6,7 @@ from corolistener.answers.vms import Endurance
 from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
 from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
+from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.effects.vm.storages import POOL, lasting, unlocked
@@ -76,19 +77,24 @@ def watchdog_ms_of(found: Found) -> int:
 
 def could_isolate(uri: str | None, storages: Collection[str]) -> bool:
     """Return whether the hypervisor and one of the storages suit an isolation. The server is not asked."""
-    return bool(uri) and kind_of(uri) is QEMU and any(map(suits, storages))
+    return bool(uri) and kind_of(uri) is QEMU and any(map(_can_be_isolated, storages))
 
 
-def expected(settings: Settings, timing: Timing, two_node: bool = False, able: bool = True) -> Endurance:
+def _can_be_isolated(storage: str) -> bool:
+    return storage == DIRECTORY or suits(storage)
+
+
+def expected(settings: Settings, timing: Timing, two_node: bool = False, able: bool = True, qnetd: bool = False) -> Endurance:
     """Return the figures of a cluster whose nodes all have these settings, and a reliable watchdog unless it is off.
 
     `able`: False if something is known to prevent an isolation.
+    `qnetd`: True if corosync-qnetd breaks ties. The nodes then keep the usual timeout.
     """
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
     short_ms = fencing.isolation_watchdog_ms or 0
-    isolates = able and bool(short_ms) and could_isolate(settings.vms.uri, storages) and all(map(suits, storages))
-    fast = isolates and settings.disk.device is not None
+    isolates = able and bool(short_ms) and could_isolate(settings.vms.uri, storages) and all(map(_can_be_isolated, storages))
+    fast = isolates and settings.disk.device is not None and not qnetd
     if fast:
         watchdog_ms = min(watchdog_ms, short_ms)
     means = endurance.Means(

@@ -34,7 +34,8 @@ def checks(found: Found) -> list[Check]:
     if found.settings.vms.uri is None:
         return []
     groups = found.settings.vms.volume_groups()  # their directories exist only while a volume is active
-    declared = [each for each in found.settings.vms.shared_storage if each.startswith("/") and each not in groups]
+    paths = [each for each in found.settings.vms.shared_storage if each.startswith("/")]
+    declared = [each for each in paths if each not in groups and not found.settings.vms.is_mirrors(each)]
     return [
         Check("vms", _libvirt, found.settings.vms.uri, grave=True),
         *(Check("vms", partial(_storage, each), f"the shared storage {each}", grave=True) for each in declared),

@@ -1,7 +1,8 @@
 """Make this machine the first node of a new cluster, and show how other nodes can join.
 
 On a terminal, the user is asked for missing options. If this machine is already in a cluster, the join command for the other
-nodes is shown again. No file is changed then, unless the options add VMs or softdog to a cluster of one node.
+nodes is shown again. No file is changed then, unless the options add VMs or softdog to a cluster of one node,
+or mirrors to this node.
 """
 
 import argparse
@@ -22,12 +23,14 @@ from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.settings import changing
-from corolistener.cli.setup import disk, init_options, obstacles, repeated, steps
+from corolistener.cli.setup import disk, init_options, mirroring, obstacles, qdevice_client, repeated, steps
 from corolistener.cli.setup.init_options import CAVEAT, SOFTDOG, TIMERS, Wanted
 from corolistener.client import ClientError
 from corolistener.confchange.apply import config_id
-from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.core.model.mirrors import DIRECTORY
+from corolistener.coroconf.facts import QNETD_PORT, Facts, read_facts
 from corolistener.coroconf.first import first_file
+from corolistener.coroconf.rewrite import DEVICE_SYNC_MS, with_device
 from corolistener.coroconf.tree import parse
 from corolistener.effects.disk.formatting import Formatting
 from corolistener.effects.isolation.ability import CALL_S
@@ -67,6 +70,10 @@ def run(args: argparse.Namespace) -> int:
     wanted = _with_watchdog(init_options.asked(args, found), found)
     example = Path(shipped(TIMERS[wanted.timers])).read_bytes()
     text = first_file(example, wanted.cluster, socket.gethostname(), wanted.addresses, str(conf), nodeid=1)
+    if args.qdevice:
+        if why := qdevice_client.lack(args.qdevice, QNETD_PORT):
+            raise RequestRefused("unfit", why)
+        text = with_device(text, args.qdevice, QNETD_PORT, tls=False, path=str(conf))
     with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
         new_settings = steps.shared_text(args, wanted.settings)
@@ -94,7 +101,7 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
     """Add a watchdog timeout that outlasts the reboot of a switch, if that takes ring and storage together.
 
     A node is reset in such an outage, unless it can isolate its VMs. So add the short timeout too, for the nodes that can.
-    A timeout of the user's stays.
+    Mirrors can always be isolated, so they need no long timeout. A timeout of the user's stays.
     """
     storages = wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)
     init_options.mount_idle(storages)
@@ -108,10 +115,11 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
             wanted = wanted._replace(slow=str(error))
         except OSError as error:
             wanted = wanted._replace(slow=f"the trial of the NFS server fails ({error}); the daemon repeats it")
+    settings = dict(wanted.settings)
+    shares = [each for each in storages if each != DIRECTORY]
     if ".".join(WATCHDOG) in found.lines:
         return wanted
-    settings = dict(wanted.settings)
-    if len(wanted.addresses) == 1 and shares_link(storages, wanted.addresses[0]):
+    if len(wanted.addresses) == 1 and shares_link(shares, wanted.addresses[0]):
         settings[WATCHDOG] = ONE_LINK_MS
     if ".".join(ISOLATION) not in found.lines and suitable:
         settings[ISOLATION] = outages.SHORT_MS
@@ -132,10 +140,12 @@ def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
     short_ms = given.get(ISOLATION, found.fencing.isolation_watchdog_ms)
     fencing = replace(settings.fencing, watchdog_timeout_ms=timeout_ms, isolation_watchdog_ms=short_ms)
     settings = replace(settings, fencing=fencing)
-    figures = outages.expected(settings, settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100), able=not wanted.slow)
+    qnetd = facts.qdevice and not facts.arbiter
+    timing = settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if qnetd else 0)
+    figures = outages.expected(settings, timing, able=not wanted.slow, qnetd=qnetd)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
-    if short_ms is not None and short_ms < timeout_ms:
+    if short_ms is not None and short_ms < timeout_ms and not qnetd:
         usual = f"{timeout_ms / 1000:g} s while a node cannot isolate its VMs"
         use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []
@@ -153,11 +163,31 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
         why = f"this machine is in cluster {present.cluster_name}, but corolistener is not set up"
         raise RequestRefused("no-settings", f"{why}: `corolistener import` takes it over")
     added = init_options.added(args, found)
-    repeated.judge(args, found, present, added)
-    if added and len(present.nodes) == 1:
-        return _add(args, found, present, Wanted(present.cluster_name, present.nodes[0].addresses, "", added))
+    alone = len(present.nodes) == 1
+    if found.vms.mirror_group is not None and args.mirror not in (None, found.vms.mirror_group):
+        why = f"this node keeps its mirrors in {found.vms.mirror_group}"
+        raise RequestRefused("exists", f"{why}: while it holds none, change mirror_group in {steps.settings_file(args)}")
+    for_mirrors = mirroring.shared(args, found, added if alone else {})
+    repeated.judge(args, found, present, added | for_mirrors)
+    wanted = Wanted(present.cluster_name, present.nodes[0].addresses, "", for_mirrors)
+    if added and alone:
+        return _add(args, found, present, _with_watchdog(wanted._replace(settings=added | for_mirrors), found))
     if added:
         complain(f"the cluster has other nodes, so {_shown(added)} is not applied: install.md has the steps by hand")
+    if for_mirrors or mirroring.is_unfinished(args, found):
+        return _add_mirrors(args, found, present, wanted)
+    return _resume(args, found, present)
+
+
+def _add_mirrors(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted) -> int:
+    """Make a member a host of mirrors. The cluster keeps its heartbeat disk, and the timeouts that suit its other storages."""
+    if args.disk not in (None, NONE):
+        raise RequestRefused("exists", f"the cluster exists: `corolistener disk format {args.disk}` adds a heartbeat disk")
+    args.disk = NONE
+    return _add(args, found, facts, wanted if found.vms.shared_storage else _with_watchdog(wanted, found))
+
+
+def _resume(args: argparse.Namespace, found: Settings, present: Facts) -> int:
     if args.disk not in (None, NONE) and disk.named(args.disk, found.disk.device) != found.disk.device:
         why = f"this machine is in cluster {present.cluster_name} already"
         raise RequestRefused("exists", f"{why}: `corolistener disk format {args.disk}` adds a heartbeat disk")
@@ -170,12 +200,13 @@ def _again(args: argparse.Namespace, found: Settings, present: Facts) -> int:
 
 
 def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted) -> int:
-    """Add VMs or softdog to a running cluster of one node. The nodes that join it get the same."""
-    wanted = _with_watchdog(wanted, found)
+    """Add VMs or softdog to a running cluster of one node, or mirrors to any member. The nodes that join get the same."""
     obstacles.refuse_for_vms(wanted.settings.get(("vms", "uri")), wanted.settings.get(("vms", "shared_storage"), ()))
     with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
-        plan += [f"change the shared settings: {_shown(wanted.settings)}", *_outages(wanted, found, facts)]
+        if wanted.settings:
+            plan.append(f"change the shared settings: {_shown(wanted.settings)}")
+        plan += [*mirroring.plan(args), *_outages(wanted, found, facts)]
         plan += steps.start_plan(wanted.settings.get(("vms", "uri"), found.vms.uri), corosync=False)
         steps.show_plan(args, plan)
         if args.dry_run:
@@ -192,18 +223,23 @@ def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted
     with contextlib.redirect_stderr(io.StringIO()):  # the remarks ask for the restart that follows
         changing.change(args.config, lambda base: editing.with_values(base.text, values), values)
     try:
-        steps.carry_out(args, lambda: None, (), corosync=False)
+        steps.carry_out(args, lambda: _write_group(args), [steps.settings_file(args)], corosync=False)
     except BaseException:
         changing.submit(args.config, before.text, None, ())
         raise
-    return waiting.until(args.timeout, lambda: _restarted(args.config), steps.HINT) or _finish(args, facts)
+    if status := waiting.until(args.timeout, lambda: _restarted(args.config, node_here(facts.nodes)), steps.HINT):
+        return status
+    if len(facts.nodes) == 1:
+        return _finish(args, facts)
+    print("This node can hold mirrors. The other host needs this command too, and then `corolistener settings restart`")
+    return 0
 
 
-def _restarted(config: str | None) -> Seen:
+def _restarted(config: str | None, me: int | None) -> Seen:
     """Report whether the daemon uses the new settings. Without systemd, the user has to restart it."""
     with contextlib.suppress(ClientError):
         state: SharedSettings = session.request(config, "settings-status", {})
-        if not any(node["restart"] for node in state["nodes"]):
+        if not any(node["restart"] for node in state["nodes"] if node["id"] == me):
             return Seen("corolistener uses the new settings", 0)
     return Seen("waiting until you restart corolistener")
 
@@ -237,6 +273,8 @@ def _plan(args: argparse.Namespace, conf: Path, wanted: Wanted, found: Settings)
         *([f"write the shared settings, {shared_of(path)}: {shown}"] if shown else []),
         f"keep the key {keys.AUTHKEY}" if keys.AUTHKEY.exists() else f"make the key {keys.AUTHKEY}",
         f"write {conf}{before}: cluster {wanted.cluster}, this node at {', '.join(wanted.addresses)}, {wanted.timers} timers",
+        *([f"let corosync-qnetd on {args.qdevice} break ties, without TLS, and start its client"] if args.qdevice else []),
+        *mirroring.plan(args),
         *steps.start_plan(wanted.settings.get(("vms", "uri"), found.vms.uri)),
     ]
 
@@ -245,6 +283,7 @@ def _write(
     args: argparse.Namespace, conf: Path, text: bytes, new_settings: bytes | None, formatting: Formatting | None
 ) -> None:
     steps.write_settings(args, new_settings)
+    _write_group(args)
     if not keys.AUTHKEY.exists():
         keys.keygen(keys.AUTHKEY)
         print(f"wrote {keys.AUTHKEY}")
@@ -254,3 +293,8 @@ def _write(
     if formatting is not None:  # last, because this cannot be rolled back
         formatting.write(Versions(conf).load()[0])
         print(f"formatted {formatting.path}")
+
+
+def _write_group(args: argparse.Namespace) -> None:
+    if mirroring.asked(args):
+        steps.set_own(args, {mirroring.GROUP: args.mirror})

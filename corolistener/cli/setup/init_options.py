@@ -5,6 +5,7 @@ import contextlib
 import ipaddress
 import os
 import re
+import socket
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from pathlib import Path
@@ -12,7 +13,7 @@ from typing import Any, NamedTuple
 
 from corolistener.cli.common import countdown, session
 from corolistener.cli.common.parser import Parser, complain, some_words
-from corolistener.cli.setup import disk, steps
+from corolistener.cli.setup import disk, mirroring, qdevice_client, steps
 from corolistener.core.model.config import NO_SERVICE
 from corolistener.coroconf.addresses import is_loopback
 from corolistener.effects.disk.formatting import in_time
@@ -37,7 +38,7 @@ CAVEAT = "softdog is a timer of the kernel: if the kernel hangs and later goes o
 
 def arguments(parser: Parser) -> None:
     """Add an option for each interactive prompt of `init`, and the options --dry-run, --yes and --timeout."""
-    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER})")
+    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER}; with --qdevice, cluster-HOSTNAME)")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
     parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
     parser.add_argument("--device", metavar="DEV", help="the bridge that gets the cloud IP (default: vmbr0)")
@@ -49,6 +50,12 @@ def arguments(parser: Parser) -> None:
     parser.add_argument("--timers", choices=tuple(TIMERS), help="tuned: detect a lost node in 0.2 s, not 2 s; see fencing.md")
     parser.add_argument("--vms", metavar="URI", help="hypervisor whose VMs to manage, such as qemu:///system, or 'none'")
     parser.add_argument("--shared-storage", metavar="S,...", help="with --vms: the storage that every node can access")
+    mirror = "with --vms: the local volume group for disks that are mirrored between two hosts"
+    parser.add_argument("--mirror", metavar="GROUP", type=mirroring.group_or_none, help=mirror)
+    network = "with --mirror: the network for the mirrors' traffic (default: that of the ring)"
+    parser.add_argument("--mirror-network", metavar="NETWORK", type=mirroring.network, help=network)
+    qdevice = "a third machine with corosync-qnetd, which breaks the ties of two nodes"
+    parser.add_argument("--qdevice", metavar="HOST", type=qdevice_client.host_or_none, help=qdevice)
     parser.add_argument("--softdog", action="store_true", help=f"with --vms, on nodes without a watchdog; {CAVEAT}")
     heartbeat = "format this device or file as the heartbeat disk, or 'none' (default: a file on the shared storage)"
     parser.add_argument("--disk", metavar="DEVICE", type=disk.device_or_none, help=heartbeat)
@@ -80,12 +87,13 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
         return NONE if given and clears(given) and name != "name" else str(given or usual)
 
     manager = os.path.exists(found.vmmgr.mgrctl)
-    cluster = answer("name", "Name of the cluster", "cluster" if asks and not manager else CLUSTER)
+    cluster = answer("name", "Name of the cluster", _usual_name(args, asks and not manager))
     storages = storages_in(args.shared_storage or NONE) or found.vms.shared_storage
     mount_idle(storages)
     usual = _usual(args.device or BRIDGE, storages)
     addresses = _ring(answer("address", "Ring address of this node, or a comma-separated list, one per link", usual))
     vms = _vms(args, answer, "qemu:///system" if asks and LIBVIRT.exists() else "none")
+    vms |= mirroring.shared(args, found, vms)
     softdog = _softdog(args, found, vms, asks)
     ip = answer("cloud_ip", "Cloud IP that follows the master, with its mask, e.g. 192.0.2.10/24", "none")
     cloud = {} if ip == "none" else _cloud(ip, answer("device", "Bridge for the cloud IP", BRIDGE))
@@ -96,6 +104,12 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
     if timers not in TIMERS:
         raise RequestRefused("bad-request", f"timers: expected one of {', '.join(TIMERS)}, found {timers!r}")
     return Wanted(cluster, addresses, timers, {**cloud, **service, **vms, **softdog})
+
+
+def _usual_name(args: argparse.Namespace, plain: bool) -> str:
+    if args.qdevice:  # qnetd tells its clusters apart only by their names
+        return f"cluster-{socket.gethostname().partition('.')[0]}"
+    return "cluster" if plain else CLUSTER
 
 
 def _service(

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from corolistener.cli.checks.patience import remote_s
 from corolistener.cli.common.parser import Parser, complain, some_words
-from corolistener.cli.setup import config, import_, steps
+from corolistener.cli.setup import config, import_, mirroring, steps, terms
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.imported import startable
@@ -22,6 +22,7 @@ from corolistener.effects.peer.pull import (
     Pull,
     Pulled,
     PullResult,
+    TermsFirst,
     ask_removal,
     compare,
     pull,
@@ -33,6 +34,7 @@ from corolistener.host.local_node import node_here, own_addresses
 from corolistener.host.resolver import address_of, resolved
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
+from corolistener.settings.words import NONE
 from corolistener.text import render
 from corolistener.wire.pull import token_of
 
@@ -42,12 +44,15 @@ LISTED = "the member may have added this machine to the nodelist: to undo that, 
 
 
 def arguments(parser: Parser) -> None:
-    """Add the arguments ADDRESS, --token-file, --address, --old-protocol, --dry-run, --yes and --timeout."""
+    """Add the arguments ADDRESS, --token-file, --address, --mirror, --vms, --old-protocol, --dry-run, --yes and --timeout."""
     parser.add_argument("source", metavar="ADDRESS", help="a ring address of a running cluster node")
     parser.add_argument(
         "--token-file", metavar="FILE", help=f"{config.TOKEN_FILE}; default: prompt for it, or read it from stdin"
     )
     parser.add_argument("--address", metavar="A,...", default="", help="this node's ring addresses, one for each link")
+    mirror = "this node's volume group for mirrors, or 'none' (default: the name that the member uses)"
+    parser.add_argument("--mirror", metavar="GROUP", type=mirroring.group_or_none, help=mirror)
+    parser.add_argument("--vms", choices=(NONE,), help="run no VMs on this node, which then needs no libvirt")
     parser.add_argument("--old-protocol", action="store_true", help=config.OLD_PROTOCOL)
     steps.arguments(parser)
 
@@ -60,6 +65,7 @@ def run(args: argparse.Namespace) -> int:
     found = steps.settings(args)
     conf = Path(found.cluster.corosync_conf)
     present = steps.cluster_here(conf)
+    terms.refuse_options(args)
     if present is not None:
         _require_same(args, conf, present)
         return _again(args, present) if steps.set_up(args, found) else _follow(args, found)
@@ -67,14 +73,15 @@ def run(args: argparse.Namespace) -> int:
     plan = [
         f"fetch corosync.conf, the key and the settings from {args.source}, which adds this machine to the nodelist",
         f"write {conf}, {steps.settings_file(args)} and the key; existing files are backed up",
-        *(f"if the cluster manages VMs: {line}" for line in steps.vms_plan()),
+        *(f"if the cluster manages VMs: {line}" for line in steps.vms_plan() if args.vms != NONE),
+        "if the cluster has mirrors, hide them from this machine's LVM; if it has a quorum device, start its client",
         *steps.start_plan(vms=None),
     ]
     if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1
     wanted, fetched = _wanted(args, found, newcomer), list[Answered]()
     try:
-        steps.carry_out(args, lambda: fetched.append(_fetch(wanted)), _replaced(wanted))
+        steps.carry_out(args, lambda: _enter(args, wanted, fetched), _replaced(wanted))
     except BaseException as error:
         if fetched and fetched[0].here is not None:
             _undo(wanted, fetched[0].here, fetched[0].text)
@@ -84,6 +91,21 @@ def run(args: argparse.Namespace) -> int:
     facts = steps.cluster_here(conf)
     assert facts is not None, "the pull has installed corosync.conf"
     return _wait(args, facts)
+
+
+def _enter(args: argparse.Namespace, wanted: Pull, fetched: list[Answered]) -> None:
+    """Meet the cluster's terms, and fetch its files. The answer is added to `fetched`, for the undo after a failure."""
+    group = args.mirror if mirroring.asked(args) else None
+    print(f"asking {wanted.source}", flush=True)
+    try:
+        fetched.append(_fetch(replace(wanted, asks_terms=True)))
+    except TermsFirst as first:
+        group = terms.accept(args, first.terms) or group
+        fetched.append(_fetch(wanted))
+    # The own file is a copy of the member's, and these keys describe one machine.
+    steps.set_own(args, {mirroring.GROUP: group, "vms.enabled": False if args.vms == NONE else None})
+    if group is not None:
+        print(f"this node keeps its copies of mirrors in the volume group {group}")
 
 
 def _wanted(args: argparse.Namespace, found: Settings, newcomer: Newcomer | None) -> Pull:
@@ -142,7 +164,7 @@ def _follow(args: argparse.Namespace, found: Settings) -> int:
     if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1
     wanted = _wanted(args, found, None)
-    steps.carry_out(args, lambda: _fetch(wanted), _replaced(wanted), corosync=restart)
+    steps.carry_out(args, lambda: _enter(args, wanted, []), _replaced(wanted), corosync=restart)
     return steps.until(args, lambda status: import_.arrived(status, others=True), steps.HINT)
 
 
@@ -156,6 +178,11 @@ def _require_same(args: argparse.Namespace, conf: Path, present: Facts) -> None:
 def _again(args: argparse.Namespace, present: Facts) -> int:
     """Handle a machine that already has the cluster's files: start the stopped units, and wait until the node is a member."""
     print(f"this machine already has the files of cluster {present.cluster_name}: no file is changed")
+    vms = steps.settings(args).vms
+    if args.mirror not in (None, vms.mirror_group or NONE):
+        complain(f"--mirror is not applied, because this node has joined: see `corolistener init --mirror {args.mirror}`")
+    if args.vms == NONE and vms.uri is not None:
+        complain(f"--vms is not applied, because this node has joined: set [vms] enabled in {steps.settings_file(args)}")
     if args.dry_run:
         return 0
     if systemd.systemd():
@@ -198,7 +225,6 @@ def _ring(text: str) -> tuple[str, ...]:
 
 def _fetch(wanted: Pull) -> Answered:
     """Fetch the cluster's files, print the written paths, and return the answer. Raises RequestRefused without a file."""
-    print(f"asking {wanted.source}", flush=True)
     found = pull(wanted)
     if found.result not in (Pulled.INSTALLED, Pulled.CURRENT):
         raise RequestRefused("no-file", _why(wanted, found))

@@ -7,12 +7,13 @@ from pathlib import Path
 
 from corolistener.cli.common import libvirt_defaults
 from corolistener.cli.hooks import hooks
+from corolistener.cli.setup import qdevice_client
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import parse
 from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import ConfigError, EffectError
-from corolistener.host import files, systemd
+from corolistener.host import files, lvm_filter, systemd
 from corolistener.settings.schema import Settings
 
 AUTOSTART = Path("/etc/libvirt/qemu/autostart")
@@ -38,7 +39,7 @@ def keep(conf: Path) -> None:
 
 
 def restore(found: Settings, last: bool) -> None:
-    """Give corosync and libvirt back their files. The cluster's corosync.conf must be gone. Raises EffectError, ConfigError.
+    """Restore the files of other programs. The cluster's corosync.conf must be gone. Raises EffectError, ConfigError.
 
     Only the `last` node gets its autostart back: on any other, the VMs run elsewhere.
     """
@@ -54,6 +55,9 @@ def restore(found: Settings, last: bool) -> None:
         listed.unlink(missing_ok=True)
     except OSError as error:
         raise EffectError("restore", files.words(error, conf)) from None
+    qdevice_client.forget()
+    if lvm_filter.remove():
+        print(f"removed the global_filter from {lvm_filter.CONF}")
     earlier_release = libvirt_defaults.changed()
     libvirt_defaults.restore_ownership()
     if systemd.systemd() and found.vms.uri is not None:

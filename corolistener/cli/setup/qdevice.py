@@ -2,20 +2,16 @@
 
 import argparse
 import shutil
-import socket
-from pathlib import Path
 
 from corolistener.cli.common import modules, session
 from corolistener.cli.setup import edits, steps
-from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.cli.setup.qdevice_client import CERTIFICATES, PROGRAM, unreachable
+from corolistener.coroconf.facts import QNETD_PORT, Facts, read_facts
 from corolistener.coroconf.rewrite import with_device, without_device
 from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
 
-PROGRAM = "corosync-qdevice"
-CERTIFICATES = Path("/etc/corosync/qdevice/net/nssdb")
-PORT, CONNECT_S = 5403, 5.0
 START = (f"systemctl add-wants corosync.service {PROGRAM}", f"systemctl restart {PROGRAM}")
 """With `add-wants`, every start of corosync starts the device's daemon too, not only the start at boot. A bare `corosync`
 would mean corosync.target there."""
@@ -36,8 +32,8 @@ def run(args: argparse.Namespace) -> int:
     if args.remove:
         answer = edits.everywhere(args.config, without_device)
     else:
-        port = args.port or PORT
-        if why := _objection(facts, args.host, not args.no_tls) or _unreachable(args.host, port):
+        port = args.port or QNETD_PORT
+        if why := _objection(facts, args.host, not args.no_tls) or unreachable(args.host, port):
             raise RequestRefused("refused", why)
         answer = edits.everywhere(args.config, lambda text: with_device(text, args.host, port, not args.no_tls))
     print(render.done(answer))
@@ -65,12 +61,4 @@ def _objection(facts: Facts, host: str, tls: bool) -> str:
         return f"{PROGRAM} is not installed: `{modules.advice(PROGRAM)}` on every node"
     if tls and not CERTIFICATES.is_dir():
         return f"{CERTIFICATES} is missing: make the certificates with `{PROGRAM}-net-certutil -Q`, or give --no-tls"
-    return ""
-
-
-def _unreachable(host: str, port: int) -> str:
-    try:
-        socket.create_connection((host, port), CONNECT_S).close()
-    except (OSError, UnicodeError) as error:
-        return f"{host!r}, TCP port {port}: {getattr(error, 'strerror', '') or error}; does corosync-qnetd run there?"
     return ""

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from corolistener.cli.common.parser import complain, some_words
+from corolistener.cli.setup import steps
 from corolistener.cli.setup.init_options import TIMERS, storages_in
 from corolistener.coroconf.facts import Facts, read_facts
 from corolistener.coroconf.tree import parse
@@ -28,6 +29,11 @@ def judge(args: argparse.Namespace, found: Settings, facts: Facts, added: Mappin
         example = read_facts(parse(Path(shipped(TIMERS[args.timers])).read_bytes()))
         if example.effective_token_ms != facts.effective_token_ms:
             complain("--timers is not applied, because the cluster exists: fencing.md says how to change its timers")
+    if args.qdevice and not facts.qdevice:
+        mend = f"with two nodes, `corolistener config qdevice {args.qdevice} --no-tls` adds it"
+        complain(f"--qdevice is not applied, because the cluster exists: {mend}")
+    elif args.qdevice and args.qdevice != steps.corosync_conf(args).get("quorum.device.net.host"):
+        complain("--qdevice is not applied, because the cluster has another device: `corolistener config qdevice` replaces it")
     if args.force and args.disk is None:
         complain("--force is not used, because there is no --disk")
 
@@ -50,13 +56,15 @@ def _different(args: argparse.Namespace, found: Settings) -> Iterator[tuple[str,
     """Yield each option that differs from its setting, with the setting's key and value."""
     cloud = found.address
     storages = args.shared_storage and ",".join(storages_in(args.shared_storage))
+    declared = [each for each in found.vms.shared_storage if not (args.mirror and found.vms.is_mirrors(each))]
     rows = (
         ("--cloud-ip", args.cloud_ip, ("cloud", "ip"), cloud and f"{cloud.ip}/{cloud.prefix}"),
         ("--device", args.device, ("cloud", "device"), found.cloud.device),
         ("--unit", args.unit, ("service", "unit"), found.service.unit),
         ("--hook", args.hook, ("service", "hook"), found.service.hook),
         ("--vms", args.vms, ("vms", "uri"), found.vms.uri),
-        ("--shared-storage", storages, ("vms", "shared_storage"), ",".join(found.vms.shared_storage)),
+        ("--shared-storage", storages, ("vms", "shared_storage"), ",".join(declared)),
+        ("--mirror-network", args.mirror_network, ("vms", "mirror_network"), found.vms.mirror_network),
         ("--softdog", "softdog" if args.softdog else None, ("fencing", "watchdog_module"), found.fencing.watchdog_module),
         ("--disk", NONE if args.disk == NONE else None, ("disk", "device"), found.disk.device),
     )

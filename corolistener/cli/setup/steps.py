@@ -6,6 +6,7 @@ The steps detect an existing cluster, start the systemd units, roll back a faile
 import argparse
 import subprocess
 import time
+import tomllib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -19,9 +20,9 @@ from corolistener.cli.common import modules, session, tls, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.hooks import hooks, vmmanager_link
-from corolistener.cli.setup import originals, verdict
+from corolistener.cli.setup import mirroring, originals, qdevice_client, verdict
 from corolistener.client import ClientError
-from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.facts import Facts, qnetd_of, read_facts
 from corolistener.coroconf.first import is_distributions
 from corolistener.coroconf.tree import Document, parse
 from corolistener.diagnosis.problems import diagnosed
@@ -31,13 +32,14 @@ from corolistener.effects.keys import certificates, keys
 from corolistener.effects.peer import settings_files
 from corolistener.effects.vm.settings import QEMU, XEN, kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
-from corolistener.host import files, systemd, weak_watchdog
+from corolistener.host import files, lvm_filter, systemd, text_files, weak_watchdog
 from corolistener.host.corosync_conf import Versions
 from corolistener.host.undo import restorer
 from corolistener.settings import editing, shared
 from corolistener.settings import schema as settings_module
 from corolistener.settings.schema import PATH, Settings, shipped
 from corolistener.text import render, vm_text
+from corolistener.wire.pull import SETTINGS_MOST
 
 PLACES = {
     "conf/corolistener.service": "systemd/system/corolistener.service",
@@ -114,6 +116,22 @@ def write_settings(args: argparse.Namespace, shared_settings: bytes | None = Non
     for written in settings_files.install(path, b"", shared_settings) if shared_settings else ():
         print(f"wrote {written}")
     settings(args)
+
+
+def set_own(args: argparse.Namespace, values: Mapping[str, object]) -> None:
+    """Set keys in the node's own file. None removes a key. Raises ConfigError, EffectError."""
+    path = settings_file(args)
+    settings(args)
+    before = ""
+    if path.exists():
+        before = text_files.decode(text_files.read(str(path), SETTINGS_MOST, "settings"), str(path))
+    after = editing.with_values(before, values)
+    if tomllib.loads(after) == tomllib.loads(before):
+        return
+    try:
+        settings_files.put(path, after.encode())
+    except OSError as error:
+        raise EffectError("settings", files.words(error, path)) from None
 
 
 def key_paths(found: Settings) -> tuple[Path, Path]:
@@ -237,6 +255,7 @@ def carry_out(args: argparse.Namespace, steps: Callable[[], object], replaced: I
         found = settings(args)
         if corosync:
             ports.refuse_taken(found, corosync_conf(args))
+        mirroring.hide_from_lvm(found)
         new_hook = found.vms.uri is not None and hooks.install(found, Path(hooks.DIRECTORY))
         opened = tls.provide(found, key_paths(found), corosync_conf(args))
         if systemd.systemd():
@@ -264,10 +283,10 @@ def link_for_vmmanager() -> None:
 
 
 def _own_files(shipped_files: Iterable[Path]) -> list[Path]:
-    """Return the files that the setup may write besides the configuration: libvirt's files, units and certificates."""
+    """Return the files that the setup may write besides the configuration: those of libvirt and LVM, units, certificates."""
     certificate_files = [path for each in certificates.ALL if each.foreign() is None for path in each.paths()]
     hook_files = [Path(hooks.DIRECTORY, kind.hook) for kind in (QEMU, XEN)]
-    return [*hook_files, *shipped_files, *certificate_files]
+    return [*hook_files, *shipped_files, *certificate_files, lvm_filter.CONF.resolve()]
 
 
 def _roll_back(
@@ -312,6 +331,7 @@ def wait(args: argparse.Namespace, cluster: str, me: int, others: bool, hopeless
             return Seen(why, 1)
         return seen._replace(line=seen.line + _silent_ring(args))
 
+    qdevice_client.start(corosync_conf(args))
     if status := until(args, judge, HINT):
         return status
     _settled(args)
@@ -335,14 +355,16 @@ def tell_failover(args: argparse.Namespace) -> None:
     found = settings(args)
     device = watchdog_device.preferred(found.fencing.watchdog_device, found.fencing.watchdog_module)
     weak = weak_watchdog.weakness(weak_watchdog.identity(device))
-    for line in verdict.lines(found, _settled(args), weak):
+    for line in verdict.lines(found, _settled(args), weak, read_facts(corosync_conf(args)).qdevice):
         print(line, flush=True)
 
 
 def _silent_ring(args: argparse.Namespace) -> str:
-    """Return the unreachable corosync ports as text for the progress line, or "" if all ports answer."""
+    """Return what the quorum may be waiting for, as text for the progress line, or ""."""
     document = corosync_conf(args)
     silent = ports.silent_ring(document, read_facts(document)).values()
+    if len(read_facts(document).nodes) == 1 and qnetd_of(document) is not None:
+        return "; it needs the quorum device's vote: see `journalctl -u corosync-qdevice`"
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
 
 

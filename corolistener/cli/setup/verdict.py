@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
+from corolistener.cli.checks import mirrors
 from corolistener.core.fencing import kinds
 from corolistener.core.model.config import ProofKind
 from corolistener.diagnosis.problems import sentence
@@ -13,21 +14,27 @@ from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted
 
 YES, NO = "Failover: yes", "Failover: no"
-PASSING = ("not-in-sync", "no-arbiter", "not-known-yet")
+PASSING = ("not-in-sync", "no-arbiter", "no-device", "not-known-yet")
 UNREADY = ("settings", "hypervisor-silent", "disallowed", "disk-lost")
 """Why a new member may take no VMs, until its libvirt and its heartbeat disk have answered (`text.render.CLOSED`)."""
 AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 
 
-def lines(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
-    """Yield the verdict. `weak` says why this node's watchdog is weak, and is '' if it is not."""
+def lines(found: Settings, status: Diagnosed, weak: str, device: bool = False) -> Iterator[str]:
+    """Yield the verdict. `weak` says why this node's watchdog is weak, or is ''. `device`: True with a quorum device."""
+    yield from _failover(found, status, weak, device)
+    if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
+        yield f"Without a tie-breaker, {mirrors.UNTIED}."
+
+
+def _failover(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
     vms, alone = found.vms, len(status["nodes"]) == 1
     if vms.uri is None or (vms.manage == "shared" and not vms.shared_storage):
         yield f"{NO}, because the cluster {'manages no VMs' if vms.uri is None else 'knows no shared storage'}."
         if alone:
             yield _missing(f"corolistener init --vms {shlex.quote(vms.uri or 'qemu:///system')} --shared-storage DIRECTORY")
     elif alone:
-        yield from _forecast(found, status, weak)
+        yield from _forecast(found, status, weak, device)
     elif obstacle := next(obstacles(status, Names(status)), None):
         yield f"{NO}, {obstacle.text}."
         yield f"Missing: {obstacle.remedy}"
@@ -61,7 +68,7 @@ def premature(status: Diagnosed) -> bool:
     return any(gap["why"] in PASSING for loss in losses for gap in loss["gaps"])
 
 
-def _forecast(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
+def _forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> Iterator[str]:
     """Yield the verdict for the first node, on the assumption that the other nodes have the same hardware."""
     fencing, armed = found.fencing, bool(status["nodes"][0]["watchdog_ms"])
     watchdog = armed and ProofKind.WATCHDOG in kinds.accepted(found.vm_config(watched=False), weak)
@@ -74,11 +81,12 @@ def _forecast(found: Settings, status: Diagnosed, weak: str) -> Iterator[str]:
             yield f"{_missing('corolistener init --softdog')} (or, safer, a hardware watchdog or fence agents)"
         else:
             yield f"{_missing(AGENT)} (after the nodes have joined)"
-    elif found.agents or found.disk.device is not None:
+    elif device or found.agents or found.disk.device is not None:
         yield f"{YES}, as soon as a second node{'' if found.agents else ' with a watchdog'} has joined."
     else:
         yield f"{YES} with three nodes that have a watchdog, but not with two."
-        yield f"{_missing('corolistener disk format DEVICE')} (only for two nodes)"
+        command = mirrors.QDEVICE if found.vms.has_mirrors() else "corolistener disk format DEVICE"
+        yield f"{_missing(command)} (only for two nodes)"
 
 
 def _missing(command: str) -> str:

@@ -12,6 +12,8 @@ from corolistener.core.protocol.log_codes import NoteCode
 
 DEFAULT = "default"
 """The text that is shown for an unreported setting. Nodes do not report settings that have their default value."""
+NO_VMS = "vms.enabled"
+"""Only a member that ignores the table [vms] on purpose reports this setting."""
 
 
 def differences(s: MastershipScope) -> list[Difference]:
@@ -24,6 +26,8 @@ def differences(s: MastershipScope) -> list[Difference]:
     for node in s.group.present:
         there = dict(s.group.peers[node].relied_on)
         for setting in sorted({*here, *there}) if there and node != s.me else ():
+            if setting.startswith("vms.") and (NO_VMS in here or NO_VMS in there):
+                continue
             mine, its = here.get(setting, DEFAULT), there.get(setting, DEFAULT)
             if mine != its:
                 found.append({"node": node, "setting": setting, "here": mine, "there": its})

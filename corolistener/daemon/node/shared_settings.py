@@ -55,6 +55,8 @@ def relied_on(settings: Settings) -> tuple[tuple[str, str], ...]:
     said.pop("cloud.mask", None)  # it has several spellings, so the prefix length is sent with the IP
     if settings.address is not None:
         said["cloud.ip"] = f"{settings.address.ip}/{settings.address.prefix}"
+    if not settings.vms.enabled:
+        said["vms.enabled"] = "no"
     if settings.replicated:
         said["database"] = "yes"
     return tuple(sorted(said.items()))

@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from corolistener.core.model.edits import AddNode, Change, RemoveNode
-from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.facts import Facts, qnetd_of, read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.daemon.process.waiting import until
 from corolistener.effects.config import corosync_check
@@ -21,7 +21,7 @@ from corolistener.host.local_node import node_here
 from corolistener.host.resolver import address_of
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
-from corolistener.wire.pull import Newcomer
+from corolistener.wire.pull import Newcomer, Terms
 
 if TYPE_CHECKING:
     from corolistener.daemon.node.node import Node
@@ -51,6 +51,24 @@ class Newcomers:
         self._coming: tuple[NodeId, float] | None = None
         """The last node that was added, and a deadline. Until the deadline, the next join waits for that node to become a
         member."""
+
+    def terms(self, newcomer: Newcomer) -> Terms | None:
+        """Return what a machine needs to join a cluster with mirrors, or the only node of `init --qdevice`. Blocks.
+
+        Any other cluster admits a machine without the quorum device's client. Raises RequestRefused.
+        """
+        try:
+            document = parse(self._node.config_file.versions.read())
+            facts = read_facts(document)
+        except ConfigError as error:
+            raise RequestRefused("no-file", str(error)) from None
+        vms = self._node.settings.vms
+        qnetd = qnetd_of(document)
+        founded = qnetd is not None and len(facts.nodes) == 1 and facts.config_version == 1
+        if not vms.has_mirrors() and not founded:
+            return None
+        others = [node for node in facts.nodes if set(node.addresses).isdisjoint(newcomer.own)]
+        return Terms(qnetd, vms.has_mirrors(), vms.mirror_group, vms.mirror_network, second=len(others) == 1)
 
     async def admit(self, newcomer: Newcomer, adds: bool) -> None:
         """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.

@@ -115,6 +115,7 @@ class Operators:
         if pull is not None:
             newcomers = Newcomers(node, lambda change: self.change(change, lambda _: None))
             pull.admit, pull.dismiss = newcomers.admit, newcomers.dismiss
+            pull.terms = newcomers.terms
 
     def status(self) -> Status:
         """Return the answer to a status request."""

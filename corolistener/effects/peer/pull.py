@@ -48,6 +48,14 @@ TOO_OLD = "it offers only the old protocol, and no node of an earlier release is
 """Error text for a server with which this node may not speak (compatibility.md#the-old-protocol)."""
 
 
+class TermsFirst(Exception):
+    """The member has answered a pull that `asks_terms` with its terms. Nothing has changed."""
+
+    def __init__(self, terms: wire.Terms) -> None:
+        super().__init__(terms)
+        self.terms = terms
+
+
 class Pulled(Enum):
     """The result of `config pull`. An administrator must intervene only if the result is REFUSED."""
 
@@ -97,6 +105,7 @@ class Pull:
     - `nodes`: if set, the addresses of each node to ask, instead of the addresses in `conf`.
     - `old_protocol`: True if an operator allows the old protocol for this request.
     - `connect_s`: the timeout for connecting, which is short even if `timeout_s` is long.
+    - `asks_terms`: True if a join raises TermsFirst in a cluster that has terms.
     """
 
     conf: Path
@@ -118,6 +127,7 @@ class Pull:
     restart: bool | None = None
     connect_s: float = TIMEOUT_S
     copy: tuple[str, str] | None = None
+    asks_terms: bool = False
 
     def request(self, cluster: bytes, asks_from: str) -> wire.Request:
         """Return the message for the purpose of this pull. `asks_from` is the source address of the connection."""
@@ -128,7 +138,7 @@ class Pull:
         if self.restart is not None:
             return wire.Restart(cluster, self.restart)
         if self.token:
-            return wire.Join(cluster, self.newcomer.named(asks_from) if self.newcomer is not None else None)
+            return wire.Join(cluster, self.newcomer.named(asks_from) if self.newcomer is not None else None, self.asks_terms)
         if self.events:
             return wire.GetEvents(cluster, self.events)
         if self.copy is not None:
@@ -356,6 +366,8 @@ async def _exchange(address: str, asker: Asker) -> Answered:
         writer.transport.abort()
     if isinstance(reply := opened(body), wire.Refusal):
         raise PeerError(0, f"refused: {reply.why}")
+    if isinstance(reply, wire.Terms):
+        raise TermsFirst(reply)
     file, old = reply.file, greeting.version < wire.VERSION
     facts = _understood(address, file, asker)
     here = asker.wanted.me or await detached(lambda: node_here(facts.nodes))
@@ -368,7 +380,7 @@ async def _exchange(address: str, asker: Asker) -> Answered:
 
 def _spoken(
     asker: Asker, greeting: wire.Greeting, request: wire.Request
-) -> tuple[bytes, Callable[[bytes], wire.Reply | wire.Refusal]]:
+) -> tuple[bytes, Callable[[bytes], wire.Reply | wire.Refusal | wire.Terms]]:
     """Return the request's frame in the server's protocol, and the function that opens the reply. Raises PeerError."""
     secret, token_id = asker.secret, wire.token_id(asker.secret) if asker.wanted.token else b""
     if greeting.version >= wire.VERSION:

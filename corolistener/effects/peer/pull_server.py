@@ -14,6 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -82,6 +83,8 @@ class PullServer:
         self.admit: Callable[[wire.Newcomer, bool], Awaitable[None]] | None = None
         """Callback that checks a joining machine, and raises RequestRefused to reject it. If the second argument is True, the
         callback also adds the machine to the nodelist."""
+        self.terms: Callable[[wire.Newcomer], wire.Terms | None] = lambda newcomer: None
+        """Returns what a joining machine needs, if anything. Runs in a thread, and can raise RequestRefused."""
         self.dismiss: Callable[[NodeId, bool], Awaitable[None]] | None = None
         """Callback that removes a departed node from the nodelist, or raises RequestRefused. If the second argument is True,
         the callback removes the node only if `admit` had added that node."""
@@ -169,14 +172,16 @@ class PullServer:
         writer.write(wire.frame(greeting))
         sent = pull_old.read_question(await receive(reader, wire.QUESTION_MOST))
         old = isinstance(sent, pull_old.Question)
-        seal: Callable[[wire.Reply | wire.Refusal], msgspec.Struct] = lambda plain: plain  # noqa: E731
-        reply: wire.Reply | wire.Refusal
+        seal: Callable[[Any], msgspec.Struct] = lambda plain: plain  # noqa: E731
+        reply: wire.Reply | wire.Refusal | wire.Terms | None
         try:
             token = self._token(sent)
             with _paused(limit):  # the first decryption loads the cipher
                 request, seal = await detached(partial(self._opened, greeting, sent, token))
-            await self._carry_out(request, token, limit)
-            reply = await self._reply(request, sent.token_id, old)
+            reply = await self._terms(request, token)
+            if reply is None:
+                await self._carry_out(request, token, limit)
+                reply = await self._reply(request, sent.token_id, old)
         except Refused as refused:
             code, why = refused.args
             reply = wire.Refusal(code, why[:200])
@@ -198,7 +203,7 @@ class PullServer:
 
     def _opened(
         self, greeting: wire.Greeting, sent: wire.SealedRequest | pull_old.Question, token: Token | None
-    ) -> tuple[wire.Request, Callable[[wire.Reply | wire.Refusal], msgspec.Struct]]:
+    ) -> tuple[wire.Request, Callable[[Any], msgspec.Struct]]:
         """Authenticate the request. Returns it, and the function that encrypts the reply. Raises Refused, PeerError."""
         valid = self._keyring.valid if self._keyring is not None else (self._keys[0].secret,)
         for secret in (token.secret,) if token is not None else valid:
@@ -210,6 +215,15 @@ class PullServer:
             if (request := channel.open_request(sent)) is not None:
                 return request, channel.seal_reply
         raise Refused("other-key", "the question was not made with this node's key")
+
+    async def _terms(self, request: wire.Request, token: Token | None) -> wire.Terms | None:
+        """Return the terms if a joining machine asks for them. Raises Refused."""
+        if token is None or not isinstance(request, wire.Join) or request.newcomer is None or not request.asks_terms:
+            return None
+        try:
+            return await detached(partial(self.terms, request.newcomer))
+        except RequestRefused as refused:
+            raise Refused(refused.code, refused.why) from None
 
     async def _carry_out(self, request: wire.Request, token: Token | None, limit: asyncio.Timeout) -> None:
         """Make the change that the request asks for, if any. Raises Refused."""

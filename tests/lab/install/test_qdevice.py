@@ -1,9 +1,11 @@
-"""`config qdevice`: two nodes that `init` and `join` made get a real quorum device, and lose it again."""
+"""`config qdevice`: two nodes that `init` and `join` made get a real quorum device, and lose it again. `init --qdevice`."""
+
+import pytest
 
 from lab import qdevice
-from lab.cluster import wait_for
+from lab.cluster import Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
-from lab.install.test_init import ended, founded, fresh, typed
+from lab.install.test_init import DISTRIBUTIONS, INIT, ended, founded, fresh, typed
 from lab.pairs import survivable
 from lab.stories import everything, in_force, master_is, noted, refused, settled, status
 
@@ -48,3 +50,50 @@ def test_two_fresh_nodes_get_a_quorum_device(make_cluster: MakeCluster) -> None:
     n2.stop_daemon()
     n2.power_off()
     master_is(cluster, n1)
+
+
+def join(node: Node, member: Node, token: str) -> None:
+    with typed(node, "join", member.address, token=token) as running:
+        assert "run corosync-qdevice whenever corosync runs" in ended(node, running)
+    wait_for(lambda: survivable(member, node) and survivable(node, member), "either node could be lost")
+
+
+@pytest.mark.long
+def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluster: MakeCluster) -> None:
+    n1, n2, n3 = fresh(make_cluster, 3)
+    cluster = n1.cluster
+    device = qdevice.Qnetd(cluster, fresh=True)
+    init = (*INIT, "--qdevice", qdevice.ADDRESS)
+    device.stop()
+    for words, why in ((init, "does corosync-qnetd run there?"), ((*INIT, "--qdevice", n1.address), "is this machine")):
+        with typed(n1, *words) as running:
+            (line,) = ended(n1, running, 1).splitlines()
+        assert why in line
+    assert n1.corosync_conf == DISTRIBUTIONS
+
+    device.start()
+    with typed(n1, *init) as running:
+        token = ended(n1, running).split()[-1]
+    again = n1.run([daemon_argv()[0], *init])
+    assert "no file is changed" in again.stdout
+    assert "not applied" not in again.stderr
+
+    n2.run(["ip", "route", "add", "unreachable", qdevice.ADDRESS])
+    with typed(n2, "join", n1.address, token=token) as running:
+        assert "does corosync-qnetd run there?" in ended(n2, running, 1)
+    assert (n1.config_version(), n2.corosync_conf) == (1, DISTRIBUTIONS)
+    n2.run(["ip", "route", "del", "unreachable", qdevice.ADDRESS])
+    join(n2, n1, token)
+
+    for node in (n1, n2):
+        node.power_off()
+    for node in (n1, n2):
+        node.power_on(start=True)
+    master_is(cluster, n1)
+    wait_for(lambda: survivable(n2, n1), "n1 could be lost")
+    n1.power_off()
+    master_is(cluster, n2)
+    assert "join another node" in n2.cli("node", "remove", "n1").stdout
+    join(n3, n2, n2.run([daemon_argv()[0], "init", "--yes"]).stdout.split()[-1])
+    n2.power_off()
+    master_is(cluster, n3)

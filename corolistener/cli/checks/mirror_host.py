@@ -1,0 +1,59 @@
+"""What a host needs for mirrors. `init` and `join` refuse what `check` reports. Nothing is changed, and no mirror is opened."""
+
+import ipaddress
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+from corolistener.cli.common import modules
+from corolistener.effects.vm.settings import XEN, kind_of
+from corolistener.errors import EffectError
+from corolistener.host import lvm_filter
+from corolistener.host.local_node import own_addresses
+from corolistener.host.programs import ENVIRONMENT
+
+PACKAGES = {"lvm": "lvm2", "drbdsetup": "drbd-utils"}
+LOADED = Path("/proc/drbd")
+
+
+def lacks(uri: str | None, group: str, network: str | None) -> Iterator[str]:
+    """Yield each reason for which this machine can hold no mirrors, with its remedy. Raises EffectError."""
+    if kind_of(uri) is XEN:
+        yield "mirrors work only with QEMU: give Xen a shared storage"
+    if network and not any(each in ipaddress.ip_network(network) for each in own_addresses()):
+        yield f"this machine has no address in {network}, the network for mirrors: give it one"
+    if missing := [package for program, package in PACKAGES.items() if not installed(program)]:
+        yield f"mirrors need {' and '.join(missing)}: `{modules.advice(' '.join(missing))}`"
+    if not _has_module():
+        yield f"Linux {os.uname().release} has no module drbd, which mirrors need: boot a kernel that has it"
+    if installed("lvm") and os.geteuid() == 0 and group not in (groups := _groups()):
+        others = f", only {', '.join(groups)}" if groups else ""
+        yield f"this machine has no volume group {group}{others}: `vgcreate {group} DEVICE` makes it"
+
+
+def installed(program: str) -> bool:
+    """Return whether the daemon would find a program."""
+    return shutil.which(program, path=ENVIRONMENT["PATH"]) is not None
+
+
+def _has_module() -> bool:
+    if LOADED.exists():
+        return True
+    return installed("modprobe") and _run("modprobe", "--dry-run", "drbd").returncode == 0
+
+
+def _groups() -> list[str]:
+    hidden = () if lvm_filter.hides_mirrors() else ("--config", f"devices {{ filter = [ {lvm_filter.RULE} ] }}")
+    done = _run("lvm", "vgs", "--readonly", "--noheadings", "--options", "vg_name", *hidden)
+    if done.returncode and not done.stdout:
+        raise EffectError("vgs", " ".join(done.stderr.split()))
+    return done.stdout.split()
+
+
+def _run(*words: str) -> subprocess.CompletedProcess[str]:
+    try:
+        return subprocess.run(words, capture_output=True, text=True, env=ENVIRONMENT, timeout=lvm_filter.LIMIT_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise EffectError(words[0], str(error)) from None

@@ -1,0 +1,58 @@
+"""Checks of the setup for mirrors. The diagnosis judges the state of their copies. No check opens a mirror."""
+
+import os
+from collections.abc import Iterator
+
+from corolistener.cli.checks import mirror_host
+from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
+from corolistener.host import lvm_filter
+from corolistener.settings.schema import Settings
+
+TOPIC = "mirrors"
+QDEVICE = "corolistener config qdevice HOST --no-tls"
+UNTIED = (
+    "two hosts survive a planned reboot or a failed disk, but if one dies or is cut off, all writes to mirrors wait for"
+    " `corolistener fence --confirm NODE`"
+)
+
+
+def checks(found: Found) -> list[Check]:
+    """Return the checks that the settings call for."""
+    vms = found.settings.vms
+    if vms.mirror_group is None and not vms.has_mirrors():
+        return []
+    return [Check(TOPIC, _host, "LVM"), Check(TOPIC, _filter, "LVM"), Check(TOPIC, _tie)]
+
+
+def lacks_tie_breaker(settings: Settings, nodes: int, device: bool) -> bool:
+    """Return whether a pair with mirrors needs an operator after the loss of a host. `device`: True with a quorum device."""
+    arbiter = settings.disk.device is not None and settings.disk.arbiter
+    return settings.vms.has_mirrors() and nodes <= 2 and not (device or arbiter or settings.agents)
+
+
+def _host(found: Found) -> Iterator[Finding]:
+    vms = found.settings.vms
+    if vms.mirror_group is None:
+        yield Finding(NOTE, TOPIC, "this node holds no mirrors: `corolistener init --mirror GROUP` changes that")
+    elif reasons := list(mirror_host.lacks(vms.uri, vms.mirror_group, vms.mirror_network)):
+        yield from (Finding(ERROR, TOPIC, why) for why in reasons)
+    elif os.geteuid() == 0:
+        yield Finding(OK, TOPIC, f"this node has DRBD and the volume group {vms.mirror_group}")
+
+
+def _filter(found: Found) -> Iterator[Finding]:
+    group = found.settings.vms.mirror_group
+    if group is None or not mirror_host.installed("lvm") or lvm_filter.hides_mirrors():
+        return
+    harm = "this machine's LVM opens mirrors, so it can hang, or activate a guest's volumes and prevent its migration"
+    if lvm_filter.can_add():
+        mend = f"`corolistener init --mirror {group}` adds a filter"
+    else:
+        mend = f'begin your global_filter in /etc/lvm with {lvm_filter.RULE}, and remove any "a|.*|" from it'
+    yield Finding(WARNING, TOPIC, f"{harm}: {mend}")
+
+
+def _tie(found: Found) -> Iterator[Finding]:
+    facts = found.facts
+    if facts is not None and len(facts.nodes) == 2 and lacks_tie_breaker(found.settings, 2, facts.qdevice):
+        yield Finding(WARNING, TOPIC, f"without a tie-breaker, {UNTIED}: add fence agents, or run `{QDEVICE}`")

@@ -1,0 +1,81 @@
+"""What `init --mirror` and `join` do to make this machine a host of mirrors."""
+
+import argparse
+from collections.abc import Mapping
+from typing import Any
+
+from corolistener.cli.checks import mirror_host
+from corolistener.core.model.mirrors import DIRECTORY
+from corolistener.errors import RequestRefused
+from corolistener.host import lvm_filter
+from corolistener.settings import types as kinds
+from corolistener.settings.schema import Settings
+from corolistener.settings.words import NONE, clears
+
+GROUP = "vms.mirror_group"
+
+
+def group_or_none(text: str) -> str:
+    """Parse the value of --mirror."""
+    return NONE if clears(text) else _accepted(kinds.LVM_GROUP, text)
+
+
+def network(text: str) -> str:
+    """Parse the value of --mirror-network."""
+    return _accepted(kinds.NETWORK, text)
+
+
+def _accepted(kind: kinds.Kind, text: str) -> str:
+    try:
+        return str(kind.accept(text.strip()))
+    except ValueError:
+        raise argparse.ArgumentTypeError(f"expected {kind.expected}, found {text!r}") from None
+
+
+def asked(args: argparse.Namespace) -> bool:
+    return args.mirror not in (None, NONE)
+
+
+def is_unfinished(args: argparse.Namespace, found: Settings) -> bool:
+    """Return whether --mirror would change a file of this machine. Raises EffectError."""
+    return asked(args) and (found.vms.mirror_group is None or lvm_filter.can_add())
+
+
+def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, str], Any]) -> dict[tuple[str, str], Any]:
+    """Return the shared settings that the options of `init` need besides those `given`.
+
+    Raises RequestRefused if this machine can hold no mirrors, or EffectError.
+    """
+    if not asked(args):
+        if args.mirror_network:
+            raise RequestRefused("bad-request", "--mirror-network needs --mirror, the volume group")
+        return {}
+    uri = given.get(("vms", "uri"), found.vms.uri)
+    if uri is None:
+        raise RequestRefused("bad-request", "--mirror needs --vms, the hypervisor")
+    for why in mirror_host.lacks(uri, args.mirror, found.vms.mirror_network or args.mirror_network):
+        raise RequestRefused("unfit", why)
+    settings: dict[tuple[str, str], Any] = {}
+    storages = given.get(("vms", "shared_storage"), found.vms.shared_storage)
+    if DIRECTORY not in storages:
+        settings["vms", "shared_storage"] = [*storages, DIRECTORY]
+    if args.mirror_network and found.vms.mirror_network is None:
+        settings["vms", "mirror_network"] = args.mirror_network
+    return settings
+
+
+def plan(args: argparse.Namespace) -> list[str]:
+    """Return the lines for the plan of `init`. Raises EffectError."""
+    if not asked(args):
+        return []
+    lines = [f"keep this node's copies of mirrors in the volume group {args.mirror}"]
+    if lvm_filter.can_add():
+        lines.append(f"hide mirrors from this machine's LVM, with a global_filter in {lvm_filter.CONF}")
+    return lines
+
+
+def hide_from_lvm(found: Settings) -> None:
+    """Add LVM's filter on a host of mirrors. `check` reports a filter of the user's that does not serve. Raises EffectError."""
+    if found.vms.mirror_group is not None and lvm_filter.can_add():
+        lvm_filter.add()
+        print(f"added a global_filter to {lvm_filter.CONF}")

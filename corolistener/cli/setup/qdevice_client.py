@@ -1,0 +1,82 @@
+"""corosync-qdevice on this machine: what it needs, and its unit."""
+
+import argparse
+import shutil
+import socket
+from pathlib import Path
+
+from corolistener.cli.common import modules
+from corolistener.cli.common.parser import complain
+from corolistener.confchange.apply import HOST_NAME
+from corolistener.coroconf.addresses import is_loopback
+from corolistener.coroconf.facts import qnetd_of
+from corolistener.coroconf.tree import Document
+from corolistener.errors import EffectError
+from corolistener.host import files, systemd
+from corolistener.host.local_node import own_addresses
+from corolistener.host.resolver import address_of, resolved
+from corolistener.settings.words import clears
+
+PROGRAM = "corosync-qdevice"
+UNIT = f"{PROGRAM}.service"
+LINK = Path("/etc/systemd/system/corosync.service.wants", UNIT)
+"""With this link, every start of corosync starts the client too, not only the start at boot."""
+CERTIFICATES = Path("/etc/corosync/qdevice/net/nssdb")
+CONNECT_S = 5.0
+
+
+def host_or_none(text: str) -> str | None:
+    """Parse the value of --qdevice."""
+    host = text.strip()
+    if clears(host):
+        return None
+    if address_of(host) is None and not HOST_NAME.fullmatch(host):
+        raise argparse.ArgumentTypeError(f"expected the address or name of a machine, without a port, found {text!r}")
+    return host
+
+
+def lack(host: str, port: int) -> str:
+    """Return why this machine cannot use the corosync-qnetd on `host`, or ''."""
+    if is_loopback(host) or resolved([host])[host] & own_addresses():
+        return f"{host} is this machine: corosync-qnetd must run on a machine outside the cluster"
+    if shutil.which(PROGRAM) is None:
+        return f"the quorum device needs {PROGRAM} here: `{modules.advice(PROGRAM)}`"
+    return unreachable(host, port)
+
+
+def unreachable(host: str, port: int) -> str:
+    """Return why no connection to corosync-qnetd can be made, or ''."""
+    try:
+        socket.create_connection((host, port), CONNECT_S).close()
+    except (OSError, UnicodeError) as error:
+        return f"{host!r}, TCP port {port}: {getattr(error, 'strerror', '') or error}; does corosync-qnetd run there?"
+    return ""
+
+
+def start(conf: Document) -> None:
+    """Start the client now and with each start of corosync, if the cluster uses qnetd.
+
+    A failure is only reported, because the command can be repeated, and the node may have a quorum without the device.
+    """
+    if qnetd_of(conf) is None:
+        return
+    if shutil.which(PROGRAM) is None:
+        complain(f"the quorum device does not vote here: `{modules.advice(PROGRAM)}`, and repeat this command")
+    elif conf.get("quorum.device.net.tls") != "off" and not CERTIFICATES.is_dir():
+        complain(f"the quorum device does not vote here: copy {CERTIFICATES} from a member, and repeat this command")
+    elif not systemd.systemd():
+        print(f"run {PROGRAM} whenever corosync runs, because systemd does not run here", flush=True)
+    else:
+        try:
+            systemd.start_with_corosync(UNIT)
+            print(f"{PROGRAM} runs, and starts with corosync")
+        except EffectError as error:
+            complain(f"the quorum device does not vote here: {error}")
+
+
+def forget() -> None:
+    """Undo `start`. The client has stopped with corosync. Raises EffectError."""
+    try:
+        LINK.unlink(missing_ok=True)
+    except OSError as error:
+        raise EffectError("forget", files.words(error, LINK)) from None

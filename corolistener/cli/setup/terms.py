@@ -1,0 +1,47 @@
+"""Compares a joining machine with what the cluster asks of it, before either is changed."""
+
+import argparse
+from pathlib import Path
+
+from corolistener.cli.checks import mirror_host
+from corolistener.cli.common.parser import complain
+from corolistener.cli.hooks import hooks
+from corolistener.cli.setup import mirroring, qdevice_client
+from corolistener.errors import RequestRefused
+from corolistener.settings.words import NONE
+from corolistener.wire.pull import Terms
+
+
+def refuse_options(args: argparse.Namespace) -> None:
+    """Refuse a --mirror that no cluster could use. Raises RequestRefused, EffectError."""
+    if not mirroring.asked(args):
+        return
+    if args.vms == NONE:
+        raise RequestRefused("bad-request", "--mirror needs a hypervisor: leave out `--vms none`")
+    for why in mirror_host.lacks(None, args.mirror, None):
+        raise RequestRefused("unfit", why)
+
+
+def accept(args: argparse.Namespace, terms: Terms) -> str | None:
+    """Return this machine's volume group for mirrors, if it gets one. Raises RequestRefused, ConfigError, EffectError."""
+    if terms.qnetd is not None and (why := qdevice_client.lack(*terms.qnetd)):
+        raise RequestRefused("unfit", why)
+    if not terms.mirrors or args.vms == NONE:
+        return None
+    if not Path(hooks.DIRECTORY).parent.is_dir():
+        raise RequestRefused("no-libvirt", "libvirt is not installed here: install it, or give `--vms none`")
+    return None if args.mirror == NONE else _group(args.mirror, terms)
+
+
+def _group(given: str | None, terms: Terms) -> str | None:
+    """The second node must hold mirrors. Any further node holds them if it can."""
+    group = given or terms.group
+    why = next(mirror_host.lacks(None, group, terms.network), "") if group else "the member names no volume group"
+    if not why:
+        return group
+    if given:
+        raise RequestRefused("unfit", why)
+    if terms.second:
+        raise RequestRefused("unfit", f"{why}; `--mirror` names another group, or none")
+    complain(f"this node will hold no mirrors, because {why}; `corolistener init --mirror GROUP` adds them later")
+    return None
