@@ -231,7 +231,7 @@ def _add(args: argparse.Namespace, found: Settings, facts: Facts, wanted: Wanted
         return status
     if len(facts.nodes) == 1:
         return _finish(args, facts)
-    print("This node can hold mirrors. The other host needs this command too, and then `corolistener settings restart`")
+    print("This node can hold mirrors. Each host needs this command, and other nodes need `corolistener settings restart`")
     return 0
 
 

@@ -85,7 +85,7 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
     n2.run(["ip", "route", "del", "unreachable", qdevice.ADDRESS])
     join(n2, n1, token)
 
-    for node in (n1, n2):
+    for node in (n1, n2, n3):
         node.power_off()
     for node in (n1, n2):
         node.power_on(start=True)
@@ -94,6 +94,7 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
     n1.power_off()
     master_is(cluster, n2)
     assert "join another node" in n2.cli("node", "remove", "n1").stdout
+    n3.power_on(start=False)
     join(n3, n2, n2.run([daemon_argv()[0], "init", "--yes"]).stdout.split()[-1])
     n2.power_off()
     master_is(cluster, n3)
