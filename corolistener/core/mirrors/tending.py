@@ -172,11 +172,21 @@ def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
         yield step
     elif f.copy.link is Link.ALONE and f.copy.disk is not Disk.DOWN and rules.may_connect(f):
         yield MirrorStep.CONNECT
+    elif _changes_route(f):
+        yield MirrorStep.DISCONNECT
     if f.copy.primary and not f.copy.published and f.claim is not MirrorClaim.NONE and f.row.stage is MirrorStage.READY:
         yield MirrorStep.PROMOTE
     blank = f.copy.connected and f.copy.disk is Disk.INCONSISTENT and f.copy.peer_disk is Disk.INCONSISTENT
     if blank and f.row.stage is MirrorStage.CREATING and f.me == f.row.hosts[0]:
         yield MirrorStep.INITIALISE
+
+
+def _changes_route(f: Facts) -> bool:
+    """Return whether the link must be dropped for a new address. A working one first ends its resync or migration."""
+    if f.copy.route in ("", f.row.route):
+        return False
+    migrates = f.copy.primary and f.copy.peer_primary
+    return not f.copy.connected or (f.copy.good and f.copy.peer_good and not migrates and rules.may_connect(f))
 
 
 def _may_promote(s: MirrorsScope, row: Mirror, now: Instant) -> bool:

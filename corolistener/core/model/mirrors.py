@@ -76,6 +76,11 @@ class Mirror:
     def hosts(self) -> tuple[NodeId, ...]:
         return tuple(side.node for side in self.sides)
 
+    @property
+    def route(self) -> str:
+        """The addresses of both sides."""
+        return " ".join(side.address for side in self.sides)
+
     def side(self, node: NodeId) -> Side:
         return self.sides[self.hosts.index(node)]
 
@@ -129,6 +134,7 @@ class CopyState:
     - `published`: True if the link in DIRECTORY exists.
     - `resyncing`: True on both hosts while DRBD copies data.
     - `percent`, `left_s`: the progress of a resync, or of the zeroing of a volume.
+    - `route`: the row's at the last CONNECT; '' while the link is ALONE.
     """
 
     id: str
@@ -146,6 +152,7 @@ class CopyState:
     resyncing: bool = False
     percent: int | None = None
     left_s: int | None = None
+    route: str = ""
 
     @property
     def good(self) -> bool:

@@ -36,6 +36,7 @@ from corolistener.core.protocol.lanes import LaneKind
 from corolistener.core.protocol.requests import Policy
 from corolistener.daemon.node.async_effect import Perform
 from corolistener.daemon.node.isolating import Isolating
+from corolistener.daemon.node.mirror_site import site_of
 from corolistener.daemon.node.slow_starts import SlowStarts
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import boot_id
@@ -45,6 +46,7 @@ from corolistener.effects.fencing.agents import FenceAgents
 from corolistener.effects.fencing.ping import ping
 from corolistener.effects.fencing.watchdog import Device, Mode, Watchdog
 from corolistener.effects.ledger.definitions import Definitions
+from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.peer import copies
 from corolistener.effects.peer.hearing import Hearing
 from corolistener.effects.peer.pull import Pull
@@ -126,6 +128,11 @@ class VmEffects:
         self.guarded = Guarded(self._state, self.definitions.text, log, hooked, settings.vms.shared_storage)
         self.starts = SlowStarts(self._say)
         self.isolating = Isolating(settings, lambda: self._pools)
+        self._cluster = cluster
+        self._mirrors: MirrorEffect | None = None
+        if settings.vms.mirror_group:
+            site = site_of(me, lambda: self.settings, lambda: self._cluster)
+            self._mirrors = MirrorEffect(site, observe, lambda trace: log.say("bug", action="MirrorsSeen", trace=trace))
 
     def _hypervisor(self) -> "Hypervisor":
         try:
@@ -193,6 +200,8 @@ class VmEffects:
         """Return the effect for each kind of lane. The `vm` kind is omitted if this node has no hypervisor."""
         found: dict[LaneKind, Perform] = {"fence": self._fence, "watchdog": self._watch, "volumes": self._call_hook}
         found["isolation"] = self.isolating.effect.perform
+        if self._mirrors is not None:
+            found["mirror"] = self._mirrors.perform
         if self.belongings is not None:
             found["vm"] = self.starts.watching(self.guarded.watching(self.belongings.on_vm))
             found["belongings"] = self.belongings.perform
@@ -295,6 +304,8 @@ class VmEffects:
             self.hypervisor.tasks.spawn(self.isolating.watch(self._managed, self._changed))
             if self._trials is not None:
                 self.hypervisor.tasks.spawn(self._trials.run())
+        if self._mirrors is not None:
+            self._mirrors.open()
         self.isolating.effect.open()
         record = self.isolating.effect.record
         fresh = ("adopted", "no") in self.watchdog.found
@@ -309,6 +320,8 @@ class VmEffects:
             await self.hypervisor.close()
         if self._addresses is not None:
             self._addresses.close()
+        if self._mirrors is not None:
+            await self._mirrors.close()
         self.isolating.effect.close()
         await self.agents.close()
         await self.watchdog.close()
@@ -320,6 +333,7 @@ class VmEffects:
         if settings.disk.device != self.settings.disk.device:
             self._disk_storage = _storage_of(settings.disk.device, settings.vms.shared_storage)
         self.settings, self._told = settings, None
+        self._cluster = cluster
         self.agents.configure(settings.agents, _names(cluster))
         self.isolating.configure(settings)
 

@@ -36,6 +36,11 @@ def meta_volume(name: str) -> str:
     return volume(name) + META_SUFFIX
 
 
+def spare_volume(name: str) -> str:
+    """Return the name of the volume that is zeroed while a mirror grows."""
+    return volume(name) + ".more"
+
+
 def volume_path(group: str, name: str) -> str:
     return f"/dev/{group}/{volume(name)}"
 

@@ -1,0 +1,44 @@
+"""Connects the effect for mirrors to the settings, the keys and libvirt."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from corolistener.core.model.config import Cluster
+from corolistener.effects.keys.keys import AUTHKEY, load_key
+from corolistener.effects.mirror import network
+from corolistener.effects.mirror.steps import Site
+from corolistener.errors import ConfigError, EffectError
+from corolistener.ids import NodeId
+from corolistener.settings.schema import Settings, shipped_hook
+
+
+def site_of(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], Cluster]) -> Site:
+    """Describe this host. Threads call `settings` and `cluster`. A host without VMs may lack libvirt's library."""
+    vms = settings().vms
+
+    def address() -> str:
+        entry = cluster().node(me)
+        cloud = settings().address
+        return network.address(vms.mirror_network or "", entry.address if entry else "", cloud.ip if cloud else "")
+
+    def key() -> bytes:
+        try:
+            return load_key((AUTHKEY, Path(settings().cluster.key_file)))
+        except ConfigError as error:
+            raise EffectError("mirror", str(error)) from None
+
+    def users(paths: set[str]) -> list[str]:
+        if not vms.uri:
+            return []
+        from corolistener.effects.vm import disk_users
+
+        return disk_users.users(vms.uri, paths)
+
+    def grown(paths: set[str], size: int) -> None:
+        if vms.uri:
+            from corolistener.effects.vm import disk_users
+
+            disk_users.grown(vms.uri, paths, size)
+
+    handler = shipped_hook("mirror")
+    return Site(me=me, group=vms.mirror_group or "", handler=handler, address=address, key=key, users=users, grown=grown)

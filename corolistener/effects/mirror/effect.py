@@ -1,0 +1,94 @@
+"""The effect of the lanes of the kind `mirror`."""
+
+import asyncio
+import contextlib
+import traceback
+from collections import defaultdict
+from collections.abc import Awaitable, Callable
+
+from corolistener.core.model.mirrors import Disk, Link, Mirror
+from corolistener.core.protocol.events import Outcome, Result
+from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
+from corolistener.effects.mirror import names, run_files
+from corolistener.effects.mirror.steps import Site, Steps
+from corolistener.effects.mirror.tools import Tools, failure
+from corolistener.effects.mirror.watch import AGAIN_S, Watch
+from corolistener.errors import EffectError
+from corolistener.host import files
+
+STUCK_S = 5.0
+
+
+class MirrorEffect:
+    """`post` gets each changed listing, and `bug` the trace of an unexpected error."""
+
+    def __init__(self, site: Site, post: Callable[[MirrorsSeen], None], bug: Callable[[str], None]) -> None:
+        self._tools = Tools()
+        self._watch = Watch(site.group, self._tools, site.address, post)
+        self._steps = Steps(site, self._tools, self._watch)
+        self._bug = bug
+        self._lanes: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._tasks: list[asyncio.Task[None]] = []
+
+    def open(self) -> None:
+        """Begin to watch. Raises EffectError."""
+        watch = self._watch
+        try:
+            run_files.prepare()
+            watch.records = run_files.records()
+        except OSError as error:
+            raise failure(files.words(error, names.RUN)) from None
+        jobs = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, self._revive_handlers)
+        self._tasks = [asyncio.create_task(self._lasting(job)) for job in jobs]
+
+    async def close(self) -> None:
+        """Stop watching. Devices and permits stay."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        self._tools.close()
+
+    async def perform(self, action: ChangeMirror) -> Outcome:
+        """Do a step, and post a listing, even after a failure. Raises EffectError."""
+        step: Callable[[Mirror], Awaitable[None]] = getattr(self._steps, action.step.value)
+        async with self._lanes[action.step.lane, action.mirror.name]:
+            outcome = Outcome(Result.DONE)
+            try:
+                if self._watch.no_listing and action.step.lane != MirrorStep.PERMIT.lane:
+                    await self._watch.listed()
+                await step(action.mirror)
+            except EffectError as error:
+                outcome = Outcome(Result.FAILED, error.why)
+            except OSError as error:
+                outcome = Outcome(Result.FAILED, files.words(error, names.RUN))
+            await self._watch.listed()
+            return outcome
+
+    async def _lasting(self, job: Callable[[], Awaitable[None]]) -> None:
+        while True:
+            try:
+                await job()
+            except Exception:  # noqa: BLE001 - without its listings, a frozen mirror would never get a permit
+                self._bug(traceback.format_exc())
+                await asyncio.sleep(AGAIN_S)
+
+    async def _revive_handlers(self) -> None:
+        """DRBD calls its handler once. A primary that stays frozen in spite of its permit has lost that call."""
+        while True:
+            suspects = list(filter(self._is_stuck, self._watch.records))
+            await asyncio.sleep(STUCK_S)
+            for name in suspects:
+                with contextlib.suppress(EffectError):  # the next round tries again
+                    await self._revive(name)
+
+    async def _revive(self, name: str) -> None:
+        lane = self._lanes[MirrorStep.DISCONNECT.lane, name]
+        if self._is_stuck(name) and not lane.locked():
+            async with lane:
+                await self._steps.call_handler(self._watch.records[name])
+                await self._watch.listed()
+
+    def _is_stuck(self, name: str) -> bool:
+        state = self._watch.resource(name)
+        waits = state.primary and state.awaits_handler and state.link is not Link.CONNECTED
+        return waits and state.disk is Disk.UP_TO_DATE and names.permit(name).exists()

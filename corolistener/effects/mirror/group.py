@@ -1,0 +1,126 @@
+"""The volume group: what LVM has last said about it, and the calls of LVM."""
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncIterator, Callable
+from dataclasses import dataclass
+
+from corolistener.core.model.mirrors import SIZE_UNIT
+from corolistener.effects.mirror import names
+from corolistener.effects.mirror.tools import Tools
+from corolistener.errors import EffectError
+
+ID_TAG = "corolistener.mirror"
+SERIAL_TAG = "corolistener.serial"
+REPORT = ("--noheadings", "--nosuffix", "--units", "b", "--separator", "|", "-o")
+BYTES_PER_BITMAP_BYTE = 8 * 4096
+
+
+@dataclass(frozen=True, slots=True)
+class Volume:
+    """A logical volume. `id` is '' unless it is ours. `origin`: the volume of which it is a snapshot."""
+
+    size: int
+    id: str = ""
+    serial: int = 0
+    origin: str = ""
+
+
+def parse(text: str) -> dict[str, Volume]:
+    """Return the volumes in a report of `lvs`, by name."""
+    found = {}
+    for line in text.splitlines():
+        if line.count("|") == 3:
+            name, size, origin, listed = line.strip().split("|")
+            tags = dict(tag.split("=", 1) for tag in listed.split(",") if "=" in tag)
+            serial = tags.get(SERIAL_TAG, "")
+            found[name] = Volume(int(size), tags.get(ID_TAG, ""), int(serial) if serial.isdecimal() else 0, origin)
+    return found
+
+
+def meta_size(size: int) -> int:
+    """Return the bytes of DRBD's metadata for a disk: the bitmap, and room for the superblock and the activity log."""
+    return (size // BYTES_PER_BITMAP_BYTE // SIZE_UNIT + 2) * SIZE_UNIT
+
+
+def largest(free: int, extent: int) -> int:
+    """Return the size of the largest mirror that fits into `free` bytes."""
+    data = (free - meta_size(free)) // extent * extent
+    return max(0, data // SIZE_UNIT * SIZE_UNIT)
+
+
+def overrides(configured: str) -> str:
+    """Return LVM's settings for our calls, given the output of `lvmconfig`.
+
+    LVM would hang on a frozen DRBD device. The user's filters stay in force. A filter passes a device if it accepts any of its
+    names, so one without such a pattern is preferred. A discard would undo the zeros of a volume that grows.
+    """
+    filters = {"global_filter": "", "filter": ""}
+    filters.update(re.findall(r"^\s*(global_filter|filter)=\[?(.*?)\]?$", configured, re.MULTILINE))
+    key = min(filters, key=lambda each: '"a' in filters[each])
+    patterns = ",".join(filter(None, ('"r|^/dev/drbd|"', filters[key])))
+    return f"devices {{ {key}=[{patterns}] issue_discards=0 }}"
+
+
+class Group:
+    """`volumes` keeps its last value while LVM fails. `why` then has the reason. `changed` is called after each look."""
+
+    def __init__(self, name: str, tools: Tools, changed: Callable[[], None]) -> None:
+        self.name = name
+        self.volumes: dict[str, Volume] = {}
+        self.free = 0
+        self.why = "LVM has not answered yet; try `vgs`"
+        self._tools = tools
+        self._changed = changed
+        self._lock = asyncio.Lock()
+        self._overrides = ""
+        self._summary = ""
+
+    def complete(self) -> dict[str, Volume]:
+        """Return the data volumes that have a serial and their metadata, by the mirror's id."""
+        found = {}
+        for name, volume in self.volumes.items():
+            meta = self.volumes.get(name + names.META_SUFFIX)
+            if volume.id and volume.serial and meta is not None and meta.id == volume.id:
+                found[volume.id] = volume
+        return found
+
+    async def call(self, verb: str, *words: str) -> str:
+        return await self._tools.run("lvm", verb, "--config", self._overrides, *words)
+
+    async def look(self) -> None:
+        """Ask LVM. Raises EffectError."""
+        async with self._lock:
+            await self._read()
+
+    @contextlib.asynccontextmanager
+    async def changing(self) -> AsyncIterator[None]:
+        """Keep our other calls away, and look before and after. Raises EffectError."""
+        async with self._lock:
+            await self._read()
+            try:
+                yield
+            finally:
+                await self._read()
+
+    async def _read(self) -> None:
+        try:
+            if self.why:
+                self._overrides = overrides(await self._tools.run("lvm", "lvmconfig"))
+            summary = await self.call("vgs", *REPORT, "uuid,seqno,free,extent_size,missing_pv_count", self.name)
+            if summary != self._summary:
+                self.volumes = parse(await self.call("lvs", *REPORT, "name,size,origin,tags", self.name))
+                self._summary = summary
+        except EffectError as error:
+            self.why = error.why
+            if f'"{self.name}" not found' in error.why:
+                self.why = f"there is no volume group {self.name}; make it with vgcreate, or correct [vms] mirror_group"
+            raise EffectError(error.action, self.why) from None
+        finally:
+            self._changed()
+        free, extent, missing = (int(each.split()[0]) for each in summary.split("|")[-3:])
+        self.free = largest(free, extent)
+        self.why = ""
+        if missing:
+            self.why = f"the volume group {self.name} lacks a disk; bring it back, or see `vgreduce --removemissing`"

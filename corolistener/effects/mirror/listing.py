@@ -1,0 +1,68 @@
+"""Reads the output of `drbdsetup events2 --now --statistics`, of DRBD 8.4 and 9."""
+
+from dataclasses import dataclass, field
+
+from corolistener.core.model.mirrors import Disk, Link
+from corolistener.effects.mirror.tools import failure
+
+END = "exists -"
+DISKS = {
+    "Diskless": Disk.DISKLESS,
+    "Inconsistent": Disk.INCONSISTENT,
+    "Outdated": Disk.OUTDATED,
+    "Consistent": Disk.CONSISTENT,
+    "UpToDate": Disk.UP_TO_DATE,
+}
+RESYNCS = ("SyncSource", "SyncTarget", "PausedSyncS", "PausedSyncT")
+
+
+@dataclass(slots=True)
+class Resource:
+    """A resource in the kernel. `size` and `behind` are bytes. `has_peer`: a connection is configured, even if it is alone."""
+
+    minors: list[int] = field(default_factory=list)
+    primary: bool = False
+    frozen: bool = False
+    awaits_handler: bool = False
+    disk: Disk = Disk.DOWN
+    size: int = 0
+    has_peer: bool = False
+    link: Link = Link.ALONE
+    peer_primary: bool = False
+    peer_disk: Disk = Disk.UNKNOWN
+    resyncing: bool = False
+    behind: int = 0
+
+
+def parse(text: str) -> dict[str, Resource]:
+    """Return all resources by name. Raises EffectError if the listing is incomplete."""
+    found: dict[str, Resource] = {}
+    for line in text.splitlines():
+        if line == END:
+            return found
+        words = line.split()
+        values = dict(word.split(":", 1) for word in words if ":" in word)
+        if "name" in values and words[0] == "exists":
+            _note(found.setdefault(values["name"], Resource()), words[1], values)
+    raise failure("`drbdsetup events2 --now` has ended before its last line; run it by hand")
+
+
+def _note(resource: Resource, kind: str, values: dict[str, str]) -> None:
+    match kind:
+        case "resource":
+            resource.primary = values.get("role") == "Primary"
+            resource.frozen = values.get("suspended") != "no"
+            resource.awaits_handler = "fencing" in values.get("suspended", "")
+        case "device":
+            resource.minors.append(int(values["minor"]))
+            resource.disk = DISKS.get(values.get("disk", ""), Disk.UNKNOWN)
+            resource.size = int(values.get("size", 0)) << 10
+        case "connection":
+            resource.has_peer = True
+            resource.link = Link.ALONE if values.get("connection") == "StandAlone" else Link.WAITING
+            resource.peer_primary = values.get("role") == "Primary"
+        case "peer-device" if values.get("replication", "Off") != "Off":  # DRBD says "Connected" during the handshake too
+            resource.link = Link.CONNECTED
+            resource.peer_disk = DISKS.get(values.get("peer-disk", ""), Disk.UNKNOWN)
+            resource.resyncing = values["replication"] in RESYNCS
+            resource.behind = int(values.get("out-of-sync", 0)) << 10

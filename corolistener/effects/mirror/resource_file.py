@@ -1,0 +1,62 @@
+"""The configuration of one mirror for drbdadm (design.md#drbd)."""
+
+import hmac
+import shlex
+
+from corolistener.effects.mirror import names
+from corolistener.effects.mirror.run_files import Record
+
+GLOBAL = "usage-count no; disable-ip-verification; cmd-timeout-short 0; cmd-timeout-medium 0; cmd-timeout-long 0;"
+"""By default, drbdadm kills a handler after ten minutes."""
+OPTIONS = "on-no-data-accessible suspend-io;"
+DISK = "on-io-error detach; resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
+NET = "protocol C; allow-two-primaries yes; timeout 20; ping-int 3; ping-timeout 10; connect-int 3; max-buffers 8000;"
+FENCING = "fencing resource-and-stonith;"
+HERE = "_this_host"
+"""drbdadm takes this name for the local host, so the handler still runs after the host's name or address has changed."""
+
+
+def secret_of(key: bytes, mirror_id: str) -> str:
+    """Return a mirror's shared secret. DRBD takes at most 63 characters."""
+    return hmac.new(key, f"corolistener mirror {mirror_id}".encode(), "sha256").hexdigest()[:48]
+
+
+def text(record: Record, group: str, handler: str, secret: str, nine: bool) -> str:
+    """Return a whole configuration. `nine`: for DRBD 9."""
+    options = OPTIONS
+    disk = f"{DISK} size {record.size >> 10}K;"
+    net = NET
+    addresses = record.route.split()
+    own = _address(addresses[record.place], record.slot)
+    peer = _address(addresses[1 - record.place], record.slot)
+    if secret:
+        net += f' cram-hmac-alg sha256; shared-secret "{secret}";'
+    if nine:
+        options += " auto-promote no; quorum off;"
+        net += f" {FENCING}"
+        own += f" node-id {record.place};"
+        peer += f" node-id {1 - record.place};"
+    else:
+        disk += f" {FENCING}"
+    # Without the `exit`, the shell may replace itself. drbdadm reports success for a child that a signal has killed.
+    return f"""global {{ {GLOBAL} }}
+resource "{names.resource(record.name)}" {{
+    device minor {names.minor(record.slot)};
+    disk "{names.volume_path(group, record.name)}";
+    meta-disk "{names.meta_path(group, record.name)}";
+    options {{ {options} }}
+    disk {{ {disk} }}
+    net {{ {net} }}
+    handlers {{
+        fence-peer "{shlex.quote(handler)} fence-peer; exit";
+        before-resync-source "{shlex.quote(handler)} before-resync-source; exit";
+    }}
+    on "{HERE}" {{ {own} }}
+    on "_peer" {{ {peer} }}
+}}
+"""
+
+
+def _address(address: str, slot: int) -> str:
+    host = f"ipv6 [{address}]" if ":" in address else address
+    return f"address {host}:{names.port(slot)};"

@@ -1,0 +1,113 @@
+"""What this boot knows of the mirrors: permits, links, and which of DRBD's resources are ours.
+
+The files outlast the daemon. They are in memory, so no call waits for a disk. All functions raise OSError.
+"""
+
+import contextlib
+import json
+import os
+from dataclasses import asdict, dataclass, fields
+from pathlib import Path
+
+from corolistener.core.model.mirrors import DIRECTORY, Mirror, path_of
+from corolistener.effects.mirror import names
+
+NOWHERE = "127.0.0.1 127.0.0.2"
+"""A route on which DRBD meets no peer."""
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    """Marks a resource as ours. It is written before the resource is made.
+
+    - `serial`, `volume_size`: those of the attached volume, for a daemon that gets no answer from LVM.
+    - `size`: the size that the device has, or will get.
+    - `place`: this host's among the sides. `route`: that of the last connection.
+    """
+
+    name: str
+    id: str
+    slot: int
+    place: int
+    serial: int
+    volume_size: int
+    size: int
+    route: str = NOWHERE
+
+
+def prepare() -> None:
+    names.RUN.mkdir(mode=0o700, exist_ok=True)
+    Path(DIRECTORY).mkdir(exist_ok=True)
+    Path(DIRECTORY).chmod(0o755)
+
+
+def path(name: str, kind: str) -> Path:
+    return names.RUN / f"{names.resource(name)}.{kind}"
+
+
+def write(target: Path, text: str) -> None:
+    temporary = names.RUN / "new"
+    temporary.write_text(text)
+    temporary.replace(target)
+
+
+def records() -> dict[str, Record]:
+    """Return the records by the mirror's name."""
+    found = {}
+    for each in names.RUN.glob("*.json"):
+        values = json.loads(each.read_text())
+        found[values["name"]] = Record(**{field.name: values[field.name] for field in fields(Record)})
+    return found
+
+
+def keep(record: Record) -> None:
+    write(path(record.name, "json"), json.dumps(asdict(record)))
+
+
+def forget(name: str) -> None:
+    """Remove the files of a resource that is down."""
+    unpublish(name)
+    wake(name)
+    for kind in ("conf", "json"):
+        path(name, kind).unlink(missing_ok=True)
+
+
+def permits() -> set[str]:
+    """Return the ids of the mirrors that have a permit."""
+    return {each.read_text() for each in names.RUN.glob("*.permit")}
+
+
+def permit(row: Mirror) -> None:
+    write(names.permit(row.name), row.id)
+    wake(row.name)
+
+
+def forbid(name: str) -> None:
+    names.permit(name).unlink(missing_ok=True)
+
+
+def wake(name: str) -> None:
+    """Wake the handlers that read the pipe. A handler that is about to read it finds it gone."""
+    with contextlib.suppress(FileNotFoundError):
+        descriptor = os.open(path(name, "pipe"), os.O_RDWR | os.O_NONBLOCK)
+        try:
+            path(name, "pipe").unlink()
+        finally:
+            os.close(descriptor)
+
+
+def is_published(name: str) -> bool:
+    return os.path.islink(path_of(name))
+
+
+def publish(row: Mirror) -> None:
+    link = Path(path_of(row.name))
+    if not link.is_symlink() or str(link.readlink()) != names.device(row.slot):
+        prepare()
+        unpublish(row.name)
+        link.symlink_to(names.device(row.slot))
+
+
+def unpublish(name: str) -> None:
+    if is_published(name):
+        os.unlink(path_of(name))

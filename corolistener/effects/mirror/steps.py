@@ -1,0 +1,261 @@
+"""Carries out each MirrorStep. core/protocol/mirrors has their contract. All methods raise EffectError and OSError."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+
+from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
+from corolistener.effects.mirror import names, network, resource_file, run_files
+from corolistener.effects.mirror.listing import Resource
+from corolistener.effects.mirror.run_files import NOWHERE, Record
+from corolistener.effects.mirror.tools import Tools, failure
+from corolistener.effects.mirror.watch import MODULE, Watch
+from corolistener.host.threads import detached
+from corolistener.ids import NodeId
+
+KNOWN_SIZES = Path("/var/lib/drbd")
+SIZE_LOOKS = 50
+"""The device grows only when the peer has answered."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Site:
+    """This host. The functions block, and raise EffectError.
+
+    - `key`: returns the key that both hosts have.
+    - `users`: returns the VMs that name one of these paths.
+    - `grown`: tells running guests the new size of the disk with one of these paths.
+    """
+
+    me: NodeId
+    group: str
+    handler: str
+    address: Callable[[], str]
+    key: Callable[[], bytes]
+    users: Callable[[set[str]], list[str]]
+    grown: Callable[[set[str], int], None]
+
+
+class Steps:
+    """A step relies on the last listing, which began after the step before it."""
+
+    def __init__(self, site: Site, tools: Tools, watch: Watch) -> None:
+        self._site = site
+        self._tools = tools
+        self._watch = watch
+
+    async def permit(self, row: Mirror) -> None:
+        if row.name in self._watch.records:
+            self._require_name(row)
+        run_files.permit(row)
+
+    async def forbid(self, row: Mirror) -> None:
+        run_files.forbid(row.name)
+
+    async def make(self, row: Mirror) -> None:
+        """A blank copy is zeroed too: it may be larger than the peer's device, and no resync covers the rest."""
+        watch = self._watch
+        serial = row.side(self._site.me).serial
+        await watch.group.look()
+        await watch.listed()
+        volume = watch.group.complete().get(row.id)
+        if volume is not None and volume.serial == serial:
+            return
+        watch.volumes.require_names(row)
+        self._require_slot(row)
+        state = self._state(row)
+        if not state.primary:
+            await self.down(row)
+        elif state.disk is not Disk.DISKLESS:
+            raise failure("the copy is primary and has its disk; stop the VM on this host")
+        await watch.volumes.make(row, zeros_from=state.size if state.primary else 0)
+        record = self._new_record(row, row.size)
+        await self._with(record, "create-md", "--force")
+        await watch.volumes.seal(row, serial)
+
+    async def extend(self, row: Mirror) -> None:
+        await self._watch.volumes.extend(row)
+        if self._is_ours(row):
+            self._keep(replace(self._record(row), volume_size=self._watch.group.complete()[row.id].size, size=row.size))
+
+    async def attach(self, row: Mirror) -> None:
+        """A connected device keeps its size. If it grew now, DRBD would choose the source of a resync by the roles."""
+        state = self._state(row)
+        if state.disk in ATTACHED:
+            return
+        self._require_slot(row)
+        self._watch.volumes.require_names(row)
+        volume = self._watch.group.complete().get(row.id)
+        if volume is None or volume.serial != row.side(self._site.me).serial:
+            raise failure(self._watch.group.why or f"{names.volume_path(self._site.group, row.name)} is missing")
+        await self._watch.volumes.activate(row)
+        record = self._new_record(row, volume.size)
+        if state.link is not Link.ALONE:
+            record = replace(record, size=state.size or record.size, route=self._record(row).route)
+        self._keep(record)
+        if state.disk is Disk.DOWN:
+            await self._adm(row, "new-resource")
+            await self._adm(row, "new-minor")
+        await self._adm(row, "attach")
+
+    async def connect(self, row: Mirror) -> None:
+        state = self._state(row)
+        if state.link is not Link.ALONE:
+            return
+        await self._require_port(row)
+        secret = resource_file.secret_of(await detached(self._site.key), row.id)
+        first, second = (side.address for side in row.sides)
+        if (":" in first) != (":" in second):
+            raise failure(f"DRBD cannot connect {first} and {second}; set [vms] mirror_network")
+        if state.disk in ATTACHED and state.size < row.size <= self._record(row).volume_size:
+            await self._allow_size(row)  # a peer that has grown alone would refuse a smaller limit
+        self._keep(replace(self._record(row), route=row.route))
+        if _is_nine():
+            if state.has_peer:
+                await self._adm(row, "del-peer")
+            for verb in ("new-peer", "new-path", "peer-device-options"):
+                await self._with(self._record(row), verb, secret=secret)
+        await self._with(self._record(row), "connect", secret=secret)
+
+    async def disconnect(self, row: Mirror) -> None:
+        if self._state(row).link is not Link.ALONE:
+            await self._adm(row, "disconnect", "--force")
+
+    async def initialise(self, row: Mirror) -> None:
+        state = self._state(row)
+        if state.disk is Disk.UP_TO_DATE:
+            return
+        if state.disk is not Disk.INCONSISTENT or state.peer_disk is not Disk.INCONSISTENT:
+            raise failure("the two blank copies are not connected")
+        await self._adm(row, "new-current-uuid", "--clear-bitmap")
+
+    async def promote(self, row: Mirror) -> None:
+        state = self._state(row)
+        if not state.primary:
+            if state.disk is not Disk.UP_TO_DATE:  # with a permit, DRBD would accept a Consistent copy
+                raise failure(f"the copy is {state.disk.value}, not up to date")
+            await self._adm(row, "primary")
+        if row.stage is MirrorStage.READY:
+            run_files.publish(row)
+
+    async def force(self, row: Mirror) -> None:
+        state = self._state(row)
+        if state.primary:
+            return
+        if state.disk not in WHOLE or state.link is not Link.ALONE or not names.permit(row.name).exists():
+            raise failure("only a whole, disconnected copy with a permit is promoted by force")
+        await self._adm(row, "primary", "--force")
+
+    async def demote(self, row: Mirror) -> None:
+        if self._state(row).primary:
+            await self._adm(row, "secondary")
+        if self._is_ours(row):
+            run_files.unpublish(row.name)
+
+    async def resize(self, row: Mirror) -> None:
+        await self._allow_size(row, "--assume-clean")
+        for _ in range(SIZE_LOOKS):
+            await self._watch.listed()
+            if self._state(row).size >= row.size:
+                await detached(partial(self._site.grown, self._paths(row), row.size))
+                return
+        raise failure("the other host has not agreed to the new size")
+
+    async def close(self, row: Mirror) -> None:
+        if users := await detached(partial(self._site.users, self._paths(row))):
+            raise failure(f"the VM {users[0]} names it; detach the disk, or undefine the VM")
+        await self.demote(row)
+
+    async def down(self, row: Mirror) -> None:
+        if not self._is_ours(row):
+            return
+        if self._state(row).primary:
+            raise failure("the copy is still primary")
+        await self._tools.run("drbdsetup", "down", names.resource(row.name))
+        await detached(partial((KNOWN_SIZES / f"drbd-minor-{names.minor(row.slot)}.lkbd").unlink, missing_ok=True))
+        run_files.forget(row.name)
+        del self._watch.records[row.name]
+
+    async def delete(self, row: Mirror) -> None:
+        await self.down(row)
+        await self._watch.volumes.delete(row)
+        run_files.forbid(row.name)
+
+    async def call_handler(self, record: Record) -> None:
+        """Make a frozen primary call its handler again. DRBD does that whenever it gives a connection up."""
+        if self._watch.resource(record.name).link is Link.ALONE:
+            if _is_nine():
+                return  # it would connect to the peer that it knows
+            record = replace(record, route=NOWHERE)
+            self._keep(record)
+            await self._with(record, "connect")
+        await self._with(record, "disconnect", "--force")
+
+    # -- what is ours
+
+    def _is_ours(self, row: Mirror) -> bool:
+        record = self._watch.records.get(row.name)
+        return record is not None and record.id == row.id
+
+    def _record(self, row: Mirror) -> Record:
+        if not self._is_ours(row):
+            raise failure("the copy is not attached")
+        return self._watch.records[row.name]
+
+    def _new_record(self, row: Mirror, volume_size: int) -> Record:
+        place = row.hosts.index(self._site.me)
+        return Record(row.name, row.id, row.slot, place, row.sides[place].serial, volume_size, min(row.size, volume_size))
+
+    def _state(self, row: Mirror) -> Resource:
+        return self._watch.resource(row.name) if self._is_ours(row) else Resource()
+
+    def _keep(self, record: Record) -> None:
+        run_files.write(run_files.path(record.name, "conf"), self._text(record))
+        run_files.keep(record)
+        self._watch.records[record.name] = record
+
+    def _require_name(self, row: Mirror) -> None:
+        name = names.resource(row.name)
+        if name in self._watch.resources and not self._is_ours(row):
+            raise failure(f"DRBD's resource {name} is not this mirror's; take it down, or choose another name")
+
+    def _require_slot(self, row: Mirror) -> None:
+        self._require_name(row)
+        for name, resource in self._watch.resources.items():
+            if names.minor(row.slot) in resource.minors and name != names.resource(row.name):
+                raise failure(f"DRBD's resource {name} has {names.device(row.slot)}; give it another minor")
+
+    async def _require_port(self, row: Mirror) -> None:
+        if row.slot in await detached(network.busy_slots):
+            raise failure(f"another program has the TCP port {names.port(row.slot)}; find it with `ss -tanp`")
+
+    def _paths(self, row: Mirror) -> set[str]:
+        paths = {path_of(row.name)}
+        if self._is_ours(row):
+            paths |= {names.device(row.slot), names.volume_path(self._site.group, row.name)}
+        return paths
+
+    # -- drbdadm
+
+    async def _allow_size(self, row: Mirror, *options: str) -> None:
+        self._keep(replace(self._record(row), size=row.size))
+        await self._adm(row, "resize", *options)
+
+    def _text(self, record: Record, secret: str = "") -> str:
+        return resource_file.text(record, self._site.group, self._site.handler, secret, _is_nine())
+
+    async def _adm(self, row: Mirror, verb: str, *options: str) -> None:
+        """Run drbdadm with the mirror's file. drbdadm remembers that file for the calls of the kernel."""
+        path = run_files.path(self._record(row).name, "conf")
+        await self._tools.run("drbdadm", verb, "-c", str(path), *options, names.resource(row.name))
+
+    async def _with(self, record: Record, verb: str, *options: str, secret: str = "") -> None:
+        """Run drbdadm with a configuration that is in no file."""
+        await self._tools.run(
+            "drbdadm", verb, "-c", "-", *options, names.resource(record.name), stdin=self._text(record, secret)
+        )
+
+
+def _is_nine() -> bool:
+    return not (MODULE / "version").read_text().startswith("8.")

@@ -1,0 +1,153 @@
+"""Makes, extends and deletes the logical volumes of mirrors (design.md#drbd). All methods raise EffectError and OSError."""
+
+import asyncio
+import contextlib
+import fcntl
+import os
+import struct
+import time
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from threading import Event
+
+from corolistener.core.model.mirrors import Mirror
+from corolistener.effects.mirror import names
+from corolistener.effects.mirror.group import ID_TAG, REPORT, SERIAL_TAG, Group, meta_size
+from corolistener.effects.mirror.progress import Progress
+from corolistener.effects.mirror.tools import failure
+from corolistener.host import files
+from corolistener.host.threads import detached
+
+BLKZEROOUT = 0x127F
+CHUNK = 16 << 20
+"""The writes of running guests wait behind at most this many zeros."""
+
+
+class Volumes:
+    """`zeroing`: the progress by the mirror's id. `changed` is called when a zeroing begins."""
+
+    def __init__(self, group: Group, changed: Callable[[], None]) -> None:
+        self.zeroing: dict[str, Progress] = {}
+        self._group = group
+        self._changed = changed
+        self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._stops: dict[str, Event] = {}
+
+    def require_names(self, row: Mirror) -> None:
+        """Fail if another volume has one of the mirror's names."""
+        for name in (names.volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name)):
+            volume = self._group.volumes.get(name)
+            if volume is not None and volume.id != row.id:
+                raise failure(f"the volume {self._full(name)} is not this mirror's; rename it, or choose another name")
+
+    async def make(self, row: Mirror, zeros_from: int) -> None:
+        """Replace the volumes by new ones without a serial."""
+        async with self._alone(row) as stop:
+            async with self._group.changing():
+                await self._remove(row)
+            async with self._group.changing():
+                self._require_room(row.size)
+                await self._create(row, names.meta_volume(row.name), meta_size(row.size))
+                await self._create(row, names.volume(row.name), row.size)
+            await self._zero(row, names.meta_volume(row.name), 0, stop)
+            await self._zero(row, names.volume(row.name), zeros_from, stop)
+
+    async def seal(self, row: Mirror, serial: int) -> None:
+        """Mark the volumes as complete."""
+        async with self._group.changing():
+            await self._group.call("lvchange", "--addtag", f"{SERIAL_TAG}={serial}", self._full(names.volume(row.name)))
+
+    async def extend(self, row: Mirror) -> None:
+        """Zero a spare volume, and hand its extents over. So DRBD never sees old data, and no zero hits a guest's data."""
+        group = self._group
+        spare = names.spare_volume(row.name)
+        async with self._alone(row) as stop:
+            async with group.changing():
+                self.require_names(row)
+                if row.id not in group.complete():
+                    raise failure(f"the volume {self._full(names.volume(row.name))} is missing")
+                more = row.size - group.complete()[row.id].size
+                if spare in group.volumes:
+                    await group.call("lvremove", "--yes", self._full(spare))
+                if more <= 0:
+                    return
+                await self._create(row, spare, more)
+            await self._zero(row, spare, 0, stop)
+            async with group.changing():
+                await self._hand_over(row, spare)
+
+    async def _hand_over(self, row: Mirror, spare: str) -> None:
+        group = self._group
+        meta = names.meta_volume(row.name)
+        if group.volumes[meta].size < meta_size(row.size):
+            await group.call("lvextend", "--size", f"{meta_size(row.size)}b", self._full(meta))
+        extents = (await group.call("lvs", *REPORT, "seg_pe_ranges", self._full(spare))).split()
+        await group.call("lvremove", "--yes", self._full(spare))
+        await group.call("lvextend", "--size", f"+{group.volumes[spare].size}b", self._full(names.volume(row.name)), *extents)
+
+    async def delete(self, row: Mirror) -> None:
+        async with self._alone(row), self._group.changing():
+            await self._remove(row)
+
+    async def activate(self, row: Mirror) -> None:
+        """Make the volumes' devices, unless the boot has done that."""
+        wanted = [self._full(names.volume(row.name)), self._full(names.meta_volume(row.name))]
+        if not all(Path("/dev", each).exists() for each in wanted):  # noqa: ASYNC240 - /dev is in memory
+            await self._group.call("lvchange", "--activate", "y", *wanted)
+
+    @contextlib.asynccontextmanager
+    async def _alone(self, row: Mirror) -> AsyncIterator[Event]:
+        """End other work on this mirror's volumes. Yield the event that ends this work."""
+        if row.id in self._stops:
+            self._stops[row.id].set()
+        async with self._locks[row.id]:
+            self._stops[row.id] = Event()
+            try:
+                yield self._stops[row.id]
+            finally:
+                self._stops.pop(row.id).set()
+
+    def _full(self, volume: str) -> str:
+        return f"{self._group.name}/{volume}"
+
+    def _require_room(self, size: int) -> None:
+        if self._group.free < size:
+            room = f"has room for {self._group.free >> 20} MiB, and {size >> 20} MiB are needed"
+            raise failure(f"the volume group {self._group.name} {room}; add a disk with vgextend")
+
+    async def _create(self, row: Mirror, name: str, size: int) -> None:
+        tag = f"{ID_TAG}={row.id}"
+        await self._group.call("lvcreate", "--yes", "--name", name, "--size", f"{size}b", "--addtag", tag, self._group.name)
+
+    async def _remove(self, row: Mirror) -> None:
+        """Remove the mirror's volumes. LVM would remove their snapshots too."""
+        volumes = self._group.volumes
+        wanted = (names.volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name))
+        ours = [name for name in wanted if name in volumes and volumes[name].id == row.id]
+        for name, volume in volumes.items():
+            if volume.origin in ours:
+                raise failure(f"the volume {self._full(name)} is a snapshot of this mirror; remove it with lvremove")
+        if ours:
+            await self._group.call("lvremove", "--yes", *map(self._full, ours))
+
+    async def _zero(self, row: Mirror, name: str, start: int, stop: Event) -> None:
+        progress = Progress()
+        self.zeroing[row.id] = progress
+        self._changed()
+        try:
+            await detached(lambda: _write_zeros(Path("/dev", self._full(name)), start, progress, stop))
+        finally:
+            del self.zeroing[row.id]
+
+
+def _write_zeros(path: Path, start: int, progress: Progress, stop: Event) -> None:
+    """Zero a device up to its end. O_EXCL fails if DRBD has it. Blocks."""
+    with files.naming(path), files.opened(path, os.O_WRONLY | os.O_EXCL) as descriptor:
+        end = os.lseek(descriptor, 0, os.SEEK_END)
+        for offset in range(start, end, CHUNK):
+            if stop.is_set():
+                raise failure("a later step has ended the zeroing")
+            progress.note(end - offset, time.monotonic())
+            fcntl.ioctl(descriptor, BLKZEROOUT, bytearray(struct.pack("QQ", offset, min(CHUNK, end - offset))))
+        os.fsync(descriptor)

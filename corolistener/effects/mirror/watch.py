@@ -1,0 +1,238 @@
+"""Follows DRBD and the volume group, and posts what has changed.
+
+An event of DRBD only triggers a listing. One task makes all listings, so they are posted in the order in which they began.
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+from corolistener.core.model.health import WHY_MOST
+from corolistener.core.model.mirrors import MIRRORS_MOST, CopyState, Disk, Link, MirrorHost
+from corolistener.core.protocol.mirrors import MirrorsSeen
+from corolistener.effects.mirror import listing, names, network, run_files
+from corolistener.effects.mirror.group import Group
+from corolistener.effects.mirror.listing import Resource
+from corolistener.effects.mirror.progress import EVERY_S, Progress
+from corolistener.effects.mirror.run_files import Record
+from corolistener.effects.mirror.tools import Tools, failure
+from corolistener.effects.mirror.volumes import Volumes
+from corolistener.errors import EffectError
+from corolistener.host import files
+from corolistener.host.programs import Programs
+from corolistener.host.threads import detached
+
+MODULE = Path("/sys/module/drbd")
+BACKUPS = Path("/etc/lvm/backup")
+"""LVM replaces a file here after each change of a group."""
+SPACING_S = 0.05
+LOOK_S = 30.0
+AGAIN_S = 5.0
+FIRST_LOOK_S = 20.0
+
+
+def _is_loaded() -> bool:
+    return MODULE.exists()
+
+
+class Watch:
+    """`records`: our resources, by the mirror's name. `resources`: all those of the last listing, by DRBD's name."""
+
+    def __init__(self, group: str, tools: Tools, address: Callable[[], str], post: Callable[[MirrorsSeen], None]) -> None:
+        self._due = asyncio.Event()
+        self.group = Group(group, tools, self._due.set)
+        self.volumes = Volumes(self.group, self._due.set)
+        self.records: dict[str, Record] = {}
+        self.resources: dict[str, Resource] = {}
+        self._tools = tools
+        self._find_address = address
+        self._post = post
+        self._waiting: list[asyncio.Future[str]] = []
+        self._resyncs: dict[str, Progress] = {}
+        self._posted: MirrorsSeen | None = None
+        self._address = ""
+        self._no_address = ""
+        self.no_listing = ""
+        self._ports: set[int] = set()
+        self._group_known = asyncio.Event()
+        self._network_known = asyncio.Event()
+
+    def resource(self, name: str) -> Resource:
+        return self.resources.get(names.resource(name)) or Resource()
+
+    async def listed(self) -> None:
+        """Wait until a listing that begins after this call is posted. Raises EffectError."""
+        done: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        self._waiting.append(done)
+        self._due.set()
+        if why := await asyncio.shield(done):
+            raise failure(why)
+
+    # -- tasks
+
+    async def keep_listing(self) -> None:
+        """List when that is due. The first listing waits for LVM, but only briefly if guests may be waiting."""
+        with contextlib.suppress(TimeoutError):
+            async with asyncio.timeout(1 if self.records else FIRST_LOOK_S):
+                await self._group_known.wait()
+                await self._network_known.wait()
+        while True:
+            self._due.clear()
+            waiting = self._waiting
+            self._waiting = []
+            await self._list()
+            for each in waiting:
+                each.set_result(self.no_listing)
+            await asyncio.sleep(SPACING_S)
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(self._pause_s()):
+                    await self._due.wait()
+
+    async def follow_events(self) -> None:
+        """Keep `drbdsetup events2` running. It prints the whole state first, so no change is missed in between."""
+        loop = asyncio.get_running_loop()
+        ours, theirs = os.pipe()
+        loop.add_reader(ours, self._heard, ours)
+        try:
+            while True:
+                if _is_loaded():
+                    with contextlib.suppress(OSError):  # the listing reports it
+                        await Programs().run(("drbdsetup", "events2", "all"), {}, b"", stdout=theirs)
+                await asyncio.sleep(1)
+        finally:
+            loop.remove_reader(ours)
+            os.close(ours)
+            os.close(theirs)
+
+    async def follow_group(self) -> None:
+        while True:
+            stamp = await detached(self._stamp)
+            with contextlib.suppress(EffectError):  # the group keeps the reason
+                await self.group.look()
+            self._group_known.set()
+            end = time.monotonic() + (AGAIN_S if self.group.why else LOOK_S)
+            while time.monotonic() < end:
+                await asyncio.sleep(EVERY_S)
+                if stamp != await detached(self._stamp):
+                    break
+
+    async def follow_network(self) -> None:
+        while True:
+            before = self._host()
+            self._ports = await detached(network.busy_slots) - {each.slot for each in self.records.values()}
+            try:
+                self._address = await detached(self._find_address)
+                self._no_address = ""
+            except EffectError as error:
+                self._no_address = error.why
+            self._network_known.set()
+            if self._host() != before:
+                self._due.set()
+            await asyncio.sleep(AGAIN_S if self._no_address else LOOK_S)
+
+    def _heard(self, descriptor: int) -> None:
+        os.read(descriptor, 1 << 16)
+        self._due.set()
+
+    def _stamp(self) -> int:
+        try:
+            return (BACKUPS / self.group.name).stat().st_mtime_ns
+        except OSError:
+            return 0
+
+    def _pause_s(self) -> float | None:
+        """DRBD has no event for progress, or for a new size."""
+        if self.no_listing:
+            return AGAIN_S
+        connected = (each for each in self.records.values() if self.resource(each.name).link is Link.CONNECTED)
+        grows = any(self.resource(each.name).size < each.size for each in connected)
+        return EVERY_S if grows or self._resyncs or self.volumes.zeroing else None
+
+    # -- one listing
+
+    async def _list(self) -> None:
+        """Post the state. Without an answer of DRBD, our resources keep their last state."""
+        try:
+            permits = run_files.permits()  # before DRBD is asked: safety rule 52
+            await self._load_module()
+            self.resources = listing.parse(await self._tools.run("drbdsetup", "events2", "--now", "--statistics", "all"))
+        except EffectError as error:
+            self.no_listing = error.why
+        except OSError as error:
+            self.no_listing = files.words(error, names.RUN)
+        else:
+            self.no_listing = ""
+            self._note_resyncs()
+            self._tell(self._copies(permits))
+            return
+        if not self.records:
+            self._tell(self._copies(set()))
+        elif self._posted is not None:
+            self._tell(self._posted.copies)
+
+    async def _load_module(self) -> None:
+        if not _is_loaded():
+            try:
+                await self._tools.run("modprobe", "drbd")
+            except EffectError:
+                raise failure("`modprobe drbd` fails; boot a kernel that has this module") from None
+
+    def _note_resyncs(self) -> None:
+        running = [name for name in self.records if self.resource(name).resyncing]
+        self._resyncs = {name: self._resyncs.get(name) or Progress() for name in running}
+        for name, progress in self._resyncs.items():
+            progress.note(self.resource(name).behind, time.monotonic())
+
+    def _tell(self, copies: tuple[CopyState, ...]) -> None:
+        seen = MirrorsSeen(self._host(), copies)
+        if seen != self._posted:
+            self._posted = seen
+            self._post(seen)
+
+    def _host(self) -> MirrorHost:
+        minors = {minor for each in self.resources.values() for minor in each.minors}
+        taken = tuple(slot for slot in range(MIRRORS_MOST) if slot in self._ports or names.minor(slot) in minors)
+        why = self.no_listing or self.group.why or self._no_address
+        if not why and not self._address:
+            why = "the ring address is not resolved yet; try again"
+        return MirrorHost(self.group.name, self._address, self.group.free, taken, why[:WHY_MOST])
+
+    def _copies(self, permits: set[str]) -> tuple[CopyState, ...]:
+        complete = self.group.complete()
+        records = {each.id: each for each in self.records.values()}
+        begun = {each.id for each in self.group.volumes.values()}
+        copies = []
+        for key in sorted({*begun, *records, *permits} - {""}):
+            copy = CopyState(key, permit=key in permits)
+            if key in complete:
+                copy = replace(copy, serial=complete[key].serial, volume_size=complete[key].size)
+            progress = self.volumes.zeroing.get(key)
+            if key in records:
+                copy = self._with_device(copy, records[key])
+                progress = self._resyncs.get(records[key].name, progress)
+            if progress is not None:
+                copy = replace(copy, percent=progress.percent, left_s=progress.left_s)
+            copies.append(copy)
+        return tuple(copies)
+
+    def _with_device(self, copy: CopyState, record: Record) -> CopyState:
+        resource = self.resource(record.name)
+        if not copy.serial and resource.disk not in (Disk.DOWN, Disk.DISKLESS):
+            copy = replace(copy, serial=record.serial, volume_size=record.volume_size)
+        return replace(
+            copy,
+            device_size=resource.size,
+            disk=resource.disk,
+            link=resource.link,
+            primary=resource.primary,
+            peer_disk=resource.peer_disk,
+            peer_primary=resource.peer_primary,
+            frozen=resource.frozen,
+            published=run_files.is_published(record.name),
+            resyncing=resource.resyncing,
+            route="" if resource.link is Link.ALONE else record.route,
+        )
