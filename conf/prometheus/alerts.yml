@@ -155,6 +155,22 @@ groups:
           summary: "Nodes of {{ $labels.cluster }} on which a shared storage has failed: {{ $value }}"
           runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#a-storage-has-failed
 
+      - alert: CorolistenerMirrorFailed
+        expr: max by (cluster, code) (corolistener_problems{code=~"mirror-.*", level="error"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A mirror of {{ $labels.cluster }} has the problem {{ $labels.code }}"
+          runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#a-mirror-has-a-problem
+
+      - alert: CorolistenerMirrorsApart
+        expr: max by (cluster) (corolistener_problems{code="mirror-apart"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copies of a mirror of {{ $labels.cluster }} are not connected, so its VM cannot fail over"
+          runbook_url: file:///usr/share/doc/corolistener/docs/troubleshooting.md#a-mirror-has-a-problem
+
       - alert: CorolistenerStateDiskFailed
         expr: count by (cluster) (max by (cluster, node) (corolistener_node_state_disk_failed) > 0)
         for: 30s

@@ -175,6 +175,8 @@ class Vm(Wishes):
     ]
     bound: Annotated[str, "The requirement that prevents all other nodes from starting the VM, or an empty string."]
     storage_problem: Annotated[str, "Which storage has failed on the VM's node, and what happens next, or an empty string."]
+    mirror_problem: NotRequired[Annotated[str, "What a mirror keeps the VM from doing. Missing if nothing."]]
+    writes_frozen: NotRequired[Annotated[bool, "True if the guest waits for a frozen mirror. Otherwise missing."]]
     advice: Annotated[str, "Which data keeps the VM from starting, and what an operator can type, or an empty string."]
     lacks: Annotated[list[Lack], "Other nodes that could not start the VM, because of an unmet requirement."]
     networks: Annotated[list[Network], "The VM's networks of libvirt. One that differs between members has several entries."]
@@ -316,6 +318,14 @@ class Layout(TypedDict):
     local_networks: Annotated[list[LocalNetwork], "The networks of VMs that end at the host."]
 
 
+class Stall(TypedDict):
+    """The VMs of the other nodes that would wait for their mirrors."""
+
+    vms: Annotated[list[str], "Their names."]
+    needs_proof: Annotated[bool, "Whether they wait for a proof about the lost nodes. Otherwise they wait for seconds."]
+    proof_ms: Annotated[int | None, "The time until a timeout is that proof. Null: no timeout is a proof."]
+
+
 class Plan(TypedDict):
     """The answer to `plan`."""
 
@@ -326,6 +336,9 @@ class Plan(TypedDict):
     gaps: Annotated[list[Gap], "What would keep the other nodes from carrying out the plan by themselves."]
     endurance: Annotated[Endurance | None, "The figures for these nodes and their VMs. Null for a drain, or without a VM."]
     local_networks: Annotated[list[LocalNetwork], "The networks that end at the host, and that a VM would leave or enter."]
+    stall: NotRequired[Annotated[Stall, "For a loss: the VMs whose writes would be frozen. Missing if there are none."]]
+    resyncs: NotRequired[Annotated[list[str], "For a drain: the mirrors for which it would wait. Missing if there are none."]]
+    danger: NotRequired[Annotated[str, "For a drain: why the node must stay on for the mirror of a VM elsewhere, if it must."]]
 
 
 class Migration(FromNode):

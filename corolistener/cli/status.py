@@ -14,7 +14,7 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.problems import diagnosed, well_duties
-from corolistener.text import database_text, hold_text, render, vm_text, watchdog_text
+from corolistener.text import database_text, hold_text, mirror_text, render, vm_text, watchdog_text
 from corolistener.wire.control.arguments import one_line
 
 LABEL = vm_text.LABEL
@@ -84,6 +84,8 @@ def facts(status: Diagnosed) -> Iterator[tuple[str, str]]:
     yield "config", _config(status)
     yield "ledger", _ledger(status["ledger"], names)
     yield from _vms(status)
+    if "mirrors" in status:
+        yield "mirrors", mirror_text.summary(status["mirrors"])
     yield from _drills(status, names)
 
 

@@ -30,12 +30,15 @@ FEWER_NODES = {
     "failover-blocked/no-replica",
     "failover-blocked/no-standby",
     "failover-blocked/hold-ends",
+    "failover-blocked/mirror-behind",
 }
 TAKEOVER = {"waits-to-go-on", "cannot-go-on-alone", "needs-operator", "duty-waits"}
 NO_LEASE = {"no-lease", "node-isolated", "reset-coming", "vms-suspended/no-lease"}
 NO_QUORUM = NO_LEASE | TAKEOVER | {"node-absent", "arbiter-refused", "ledger-closed", "vms-down/no-quorum", "vms-in-doubt"}
 NO_HEARTBEAT = {"heartbeat-disk-lost", "heartbeat-missing", "storage-slow/heartbeat", "node-takes-no-vms/disk-lost"}
-OF_ABSENT_NODE = {"vms-in-doubt", "vms-down/no-room", "maintenance/leaving"}
+WITHOUT_COPY = {"mirror-behind", "mirror-frozen", "mirror-unusable"}
+OF_ABSENT_NODE = {"vms-in-doubt", "vms-down/no-room", "maintenance/leaving", *WITHOUT_COPY}
+ONE_COPY = {"failover-blocked/mirror-behind", "reserve-too-small"}
 
 CAUSES = {
     "daemon-broken": Effects(NO_LEASE),
@@ -67,6 +70,15 @@ CAUSES = {
     "arbiter-not-ready": Effects(NO_ARBITER),
     "vms-cut-off": Effects(NO_TARGET),
     "cannot-be-master": Effects(NO_SUCCESSOR | {"no-master"}),
+    "mirror-old-member": Effects({"mirror-frozen"}),
+    "mirror-disk-failed": Effects(ONE_COPY, {"mirror-frozen", "mirror-unusable"}),
+    "mirror-step-failed": Effects(on_node={"mirror-missing"}),
+    "mirror-missing": Effects(ONE_COPY, WITHOUT_COPY),
+    "mirror-unusable": Effects(ONE_COPY | {"vms-down/mirror"}, WITHOUT_COPY),
+    "mirror-apart": Effects(ONE_COPY | {"mirror-behind/apart", "mirror-frozen"}),
+    "mirror-kept": Effects(ONE_COPY),
+    "mirror-host-removed": Effects(ONE_COPY | NO_ROOM),
+    "mirror-behind": Effects(ONE_COPY),
     "disk-unusable": Effects({"failover-blocked/finding"}),
     "maintenance/leaving": Effects(on_node={"daemon-changing"}),
     "maintenance": Effects(NO_TARGET),
@@ -74,7 +86,7 @@ CAUSES = {
 """The causes, the deepest first. A problem is named by its code, or by `code/kind` if only that `Fault.kind` is meant."""
 LAST_RESORTS = {"cannot-go-on-alone", "needs-operator"}
 """Their texts may end with a command that overrules the cluster, and its condition. They come last among the consequences."""
-NEVER_SHORTENED = LAST_RESORTS | {"reset-coming", "node-isolated", "arbiter-refused", "ledger-closed"}
+NEVER_SHORTENED = LAST_RESORTS | {"reset-coming", "node-isolated", "arbiter-refused", "ledger-closed", "mirror-unusable"}
 """Their details are a warning, or tell what a last resort would lose."""
 
 

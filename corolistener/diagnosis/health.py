@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from corolistener.answers.diagnosis import Answers
 from corolistener.answers.status import Duty, LostUplink
+from corolistener.core.model import mirrors
 from corolistener.core.model.health import SLOW_DISK
 from corolistener.core.protocol import commands
 from corolistener.diagnosis.rule import ERROR, WARNING, Fault, Names, rule
@@ -33,7 +34,9 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     failures = answers["health"]["storages"]
     for each in failures:
         text = health_text.storage(each, names.by_id)
-        if each["reached_by"]:
+        if each["storage"] == mirrors.DIRECTORY:
+            yield Fault(text, "repair the disks of that node's [vms] mirror_group", each["node"], each["storage"])
+        elif each["reached_by"]:
             yield Fault(text, f"{health_text.RECONNECTS} repair that node's path to it", each["node"], each["storage"])
         else:
             most = max(other["count"] for other in failures if other["storage"] == each["storage"])
@@ -44,6 +47,8 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("device-failed", ERROR)
 def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["devices"]:
+        if each["device"].startswith(f"{mirrors.DIRECTORY}/"):
+            continue  # a stale copy, which the rules about mirrors report once for all VMs
         remedy = f"`{commands.about_vm('show', each['vm'])}` says what the cluster does"
         yield Fault(health_text.device(each, names.by_id), remedy, each["node"], each["vm"])
 

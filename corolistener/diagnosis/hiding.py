@@ -7,6 +7,8 @@ FORECASTS = {"failover-blocked", "no-room-for-failover", "reserve-too-small"}
 OF_MEMBERS = FORECASTS | {
     "arbiter-not-ready",
     "link-missing",
+    "mirror-apart",
+    "mirror-old-member",
     "replication-broken",
     "ring-link-down",
     "settings-differ",
@@ -20,11 +22,15 @@ OF_VMS = NOT_RUNNING | FORECASTS | {"vms-unprotected", "vms-troubled", "vms-misp
 """The problems that can vanish when a VM stops running."""
 NO_SERVICE = {"duty-failed", "duty-waits", "no-master"}
 NO_TAKEOVER = {"cannot-go-on-alone", "needs-operator", "ledger-closed"}
+NO_COPY = {"mirror-disk-failed", "mirror-missing", "mirror-kept", "mirror-host-removed", "mirror-unusable"}
 WORSE = {
     **dict.fromkeys(NO_SERVICE | {"duty-doubtful", "replication-broken"}, NO_SERVICE),
     **dict.fromkeys(NO_TAKEOVER | {"waits-to-go-on"}, NO_TAKEOVER),
     "arbiter-not-ready": {"arbiter-refused"},
     "disarmed": {"panic"},
+    "mirror-apart": NO_COPY,
+    "mirror-behind": NO_COPY,
+    "no-room-for-failover": NO_COPY | {"mirror-behind"},
     "panic": {"disarmed"},
     "ring-link-down": {"link-missing"},
     "storage-full": {"storage-failed"},
@@ -34,6 +40,7 @@ WORSE = {
 WORSE_ON_NODE = {
     "device-failed": {"storage-failed"},
     "heartbeat-missing": {"heartbeat-disk-lost"},
+    "mirror-disk-failed": {"mirror-missing"},
     "node-isolated": {"reset-coming"},
     "storage-slow": {"storage-failed", "heartbeat-disk-lost", "heartbeat-missing"},
     "uplink-down": {"vms-cut-off"},

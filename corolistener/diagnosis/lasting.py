@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
-from corolistener.diagnosis import hiding, self_checks, vms
-from corolistener.diagnosis.causes import folded, stands_out
+from corolistener.diagnosis import hiding, mirrors, self_checks, vms
+from corolistener.diagnosis.causes import WITHOUT_COPY, folded, stands_out
 from corolistener.diagnosis.rule import NOTE
 from corolistener.history.alerts import EVERY, NEVER, STARTING, UNSEEN, Due, Explained
 from corolistener.history.memory import Findings
@@ -21,6 +21,7 @@ OF_ABSENCE = {
     "arbiter-not-ready",
     "vms-unprotected",
     "vms-misplaced",
+    "mirror-behind",
 }
 """The problems that follow from a node that is away or in maintenance."""
 OF_UPGRADE = {"versions-differ", "settings-differ"}
@@ -37,10 +38,12 @@ OF_OUTAGE = {
     "vms-held-up",
     "vms-in-doubt",
     "vms-suspended",
+    "mirror-frozen",
+    "mirror-unusable",
 }
 OF_LINKS = {"storage-failed", "device-failed", "vms-cut-off", "ring-link-down"}
 OF_STORAGE = {"heartbeat-disk-lost", "heartbeat-missing", "arbiter-not-ready", "failover-blocked", "vms-suspended"}
-OF_MANY_CAUSES = {"failover-blocked", "vms-unprotected", "vms-suspended", "vms-in-doubt"}
+OF_MANY_CAUSES = {"failover-blocked", "vms-unprotected", "vms-suspended", "vms-in-doubt", *WITHOUT_COPY}
 """An incident covers these only if they follow from another problem."""
 OF_WAITING = {"vms-down", "vms-held-up"}
 """The problems of the VMs that the topic `vms-wait` lists."""
@@ -240,6 +243,8 @@ def _is_hidden(key: Key, status: Diagnosed) -> bool:
     unchecked = {each["id"] for each in status["nodes"]}.difference(status["health"]["checked"])
     if key.code in self_checks.KINDS:
         return key.node in unchecked
+    if (key.code.startswith("mirror-") or key.code in hiding.FORECASTS) and mirrors.are_awaited(status):
+        return True
     if key.code in OF_ABSENCE and not key.node:
         return bool(status["panic"]) or sum(each["member"] for each in status["nodes"]) < min(2, len(status["nodes"]))
     return key.node in _absent(status)

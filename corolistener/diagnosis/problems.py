@@ -6,7 +6,7 @@ from typing import Any
 
 from corolistener.answers.diagnosis import Answers, Diagnosed, Problem
 from corolistener.answers.vms import VmCounts, Vms
-from corolistener.diagnosis import cluster, health, nodes, self_checks, setup, vms  # noqa: F401 - fills RULES, in this order
+from corolistener.diagnosis import cluster, health, mirrors, nodes, self_checks, setup, vms  # noqa: F401 - fills RULES
 from corolistener.diagnosis.causes import Found, causes_of
 from corolistener.diagnosis.rule import LEVELS, RULES, Names
 from corolistener.errors import RequestRefused

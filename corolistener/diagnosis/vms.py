@@ -7,6 +7,7 @@ from corolistener.answers.diagnosis import Answers
 from corolistener.answers.vms import Gap, Loss, Notable, Vm
 from corolistener.core.placement.obstacles import loss_of
 from corolistener.core.protocol import commands
+from corolistener.diagnosis import mirrors
 from corolistener.diagnosis.rule import ERROR, NOTE, RULES, WARNING, Fault, Names, rule
 from corolistener.history.overview import waits
 from corolistener.text import hold_text, render, vm_text
@@ -39,6 +40,8 @@ def _code(kind: str, vms: list[Vm]) -> str:
 
 def level_of_vm(vm: Vm) -> str:
     """Return the level of the problem that includes this VM, or ''."""
+    if vm.get("writes_frozen"):
+        return RULES["mirror-frozen"].level
     kind = vm["kind"] or vm["why"]
     if not kind and waits(vm) and vm["pause"] != "busy":  # an older daemon sends no kind
         kind = vm["state"]
@@ -46,6 +49,8 @@ def level_of_vm(vm: Vm) -> str:
         return RULES[code].level
     if vm["storage_problem"]:
         return RULES["storage-failed"].level
+    if vm["on"] and "mirror_problem" in vm:
+        return RULES["mirror-behind"].level
     return RULES["vms-misplaced"].level if vm["breaches"] else ""
 
 
@@ -80,6 +85,8 @@ def _about(group: Notable, names: Names, state: str, otherwise: str = "") -> Fau
     else:
         subject, some = vm_text.count(count), ", ".join(reasons) + ", ..." * (count > len(vms))
         text, remedy = f"{subject} {'is' if count == 1 else 'are'} {state}" + (f" ({some})" if vms else ""), LIST
+    if group["kind"] == "mirror":
+        remedy = f"see {mirrors.LIST}"
     if why:
         text += f": {why}"
     return Fault(text, remedy, subject=subject, kind=_kind(group), hosts=tuple(vm["node"] for vm in vms))
@@ -159,6 +166,8 @@ def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
     for loss in () if answers["panic"] else _single_losses(answers):
         for gap in loss["gaps"]:
             kinds[gap["why"]].append((loss["lose"][0], gap))
+    if mirrors.are_awaited(answers):
+        kinds.pop("not-known-yet", None)
     for why, found in kinds.items():
         which = " or ".join(names(node) for node, _ in found) if len(found) < len(answers["nodes"]) else "any node"
         about = Gap(why=why, nodes=sorted({node for _, gap in found for node in gap["nodes"]}))
@@ -168,7 +177,9 @@ def obstacles(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("no-room-for-failover", WARNING)
 def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
-    short = answers["tolerance"]["short"] if "tolerance" in answers else []
+    short = answers["tolerance"]["short"] if "tolerance" in answers and not mirrors.are_awaited(answers) else []
+    stale = {loss["lose"][0] for loss in _single_losses(answers) for gap in loss["gaps"] if gap["why"] == "mirror-behind"}
+    short = [each for each in short if each["node"] not in stale]  # those VMs lack a copy, not room
     losses = [f"if {names(each['node'])} were lost, {vm_text.unfitting(each['vms'])}" for each in short[:NODES_MOST]]
     if rest := [names(each["node"]) for each in short[NODES_MOST:]]:
         losses.append(f"the VMs of {vm_text.enumerated(rest, NODES_MOST)} would not all fit either")
@@ -178,6 +189,8 @@ def _no_room_for_failover(answers: Answers, names: Names) -> Iterator[Fault]:
 
 @rule("reserve-too-small", WARNING)
 def _reserve_too_small(answers: Answers, names: Names) -> Iterator[Fault]:
+    if mirrors.are_awaited(answers):
+        return
     if "tolerance" in answers and answers["tolerance"]["any"] < (wanted := answers["tolerance"]["tolerate"]):
         text = f"the reserve is too small: it is not certain that all VMs survive {loss_of(wanted)} ([vms] tolerate)"
         yield Fault(text, f"see `corolistener plan --any {wanted}`")

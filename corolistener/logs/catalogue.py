@@ -1202,6 +1202,12 @@ CATALOGUE: dict[str, Entry] = {
         "Remove the cause that the message names. `journalctl -k` has DRBD's reasons.",
         fields=("mirror", "step", "why"),
     ),
+    "mirror-frozen": Entry(
+        WARNING,
+        "DRBD has frozen the writes to a mirror on this node. Its guest runs, but waits for its disk.",
+        "If `mirror-thawed` does not follow, `corolistener status` shows what the writes wait for.",
+        fields=("mirror",),
+    ),
     "mirror-overruled": Entry(
         WARNING,
         "An operator has made this node's copy of a mirror the one that counts. It may lack acknowledged writes.",
@@ -1209,6 +1215,7 @@ CATALOGUE: dict[str, Entry] = {
         fields=("mirror", "node"),
     ),
     "mirror-step": Entry(INFO, "This node has changed its copy of a mirror.", fields=("mirror", "step")),
+    "mirror-thawed": Entry(INFO, "A mirror on this node is no longer frozen.", fields=("mirror",)),
     "mirror-whole": Entry(INFO, "Both copies of a mirror count again.", fields=("mirror",)),
     "nfs-locks-ended": Entry(
         INFO,

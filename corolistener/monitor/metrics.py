@@ -24,7 +24,7 @@ from corolistener.errors import RequestRefused
 from corolistener.history.incidents import RING_LINK, STORAGE, UPLINK
 from corolistener.history.overview import waits
 from corolistener.monitor.snapshot import POLL_S, Snapshot, Watcher
-from corolistener.text import health_text, hold_text, render, vm_text
+from corolistener.text import health_text, hold_text, mirror_text, render, vm_text
 
 PREFIX, MIB = "corolistener_", 1 << 20
 GAUGES = {
@@ -60,6 +60,8 @@ GAUGES = {
     "node_memory_bytes": ("node", "Memory of the node."),
     "node_memory_free_bytes": ("node", "Memory that is free for more VMs. Negative if the node is overcommitted."),
     "node_vms": ("node", "VMs that should run on the node."),
+    "node_mirror_copies": ("node state", "The node's copies of finished mirrors."),
+    "node_mirror_resync_seconds": ("node", "The time that the slowest resync to the node still needs."),
     "database_primary": ("node", "Whether the node's server is the primary."),
     "database_replica_healthy": ("node", "Whether the node's server is the primary, or streams without delay."),
     "database_replica_lag_bytes": ("node", "WAL of the primary that the standby has not received."),
@@ -144,6 +146,7 @@ class Metrics(Collector):
         if _agreed(status):
             yield from _gauges(cluster, (*_cluster(status), *_nodes(status, names), *_database(status, names)))
             yield from _gauges(cluster, (*_carriers(snapshot, names), *_vms(snapshot)) if snapshot.listed else ())
+            yield from _gauges(cluster, _mirrors(status, names))
             yield from self._incidents(snapshot, {"cluster": cluster})
 
     def _incidents(self, snapshot: Snapshot, labels: Mapping[str, str]) -> Iterator[Metric]:
@@ -288,6 +291,16 @@ def _database(status: Status, names: dict[int, str]) -> Iterator[Sample]:
         yield "database_replica_healthy", label, None if state == "unknown" else state in ("primary", "streaming")
         yield "database_replica_lag_bytes", label, each["lag_bytes"]
         yield "database_replica_lag_seconds", label, _scaled(each["lag_ms"], 0.001)
+
+
+def _mirrors(status: Status, names: dict[int, str]) -> Iterator[Sample]:
+    copies = [copy for each in status.get("mirrors", ()) if each["stage"] == "ready" for copy in each["copies"]]
+    for node in sorted({each["node"] for each in copies}):
+        label = vm_text.called(names, node)
+        own = [each for each in copies if each["node"] == node]
+        for state in mirror_text.STATES:
+            yield "node_mirror_copies", [label, state], sum(each["state"] == state for each in own)
+        yield "node_mirror_resync_seconds", [label], max((each["left_s"] or 0 for each in own if each["resyncing"]), default=0)
 
 
 def _carriers(snapshot: Snapshot, names: Mapping[int, str]) -> Iterator[Sample]:

@@ -42,13 +42,18 @@ def disarmed(answer: Followed, before: Status, after: Status) -> Iterator[str]:
     if held := [node for node in hold_text.held(after) if node in answer["late"]]:
         yield f"held: {_called(held, after)}; work on the network would reset a held host; {hold_text.REPAIR}"
         yield "the members stay disarmed until `corolistener arm`"
+    if "mirrors" in after:
+        yield "warning: writes to a mirror still freeze while its link is down and the hosts do not reach each other"
+    yield _verdict(answer, after)
+
+
+def _verdict(answer: Followed, after: Status) -> str:
     again = "do not begin the work; repeat the command to wait again"
     if not answer["in_force"]:
-        yield f"NOT disarmed yet: a majority has not stored the request; {again}"
-    elif answer["late"]:
-        yield f"NOT stood down yet: {_called(answer['late'], after)}; {again}"
-    else:
-        yield "disarmed: all members have stood down, and no VM is protected until `corolistener arm`"
+        return f"NOT disarmed yet: a majority has not stored the request; {again}"
+    if answer["late"]:
+        return f"NOT stood down yet: {_called(answer['late'], after)}; {again}"
+    return "disarmed: all members have stood down, and no VM is protected until `corolistener arm`"
 
 
 def exceptions(status: Status) -> Iterator[str]:

@@ -18,6 +18,10 @@ SENTENCES = {
     "ineligible": "{node} cannot become master",
     "left": "{node} has left",
     "master": "{node} is master",
+    "mirror-alone": "only {node}'s copy of {mirror} counts",
+    "mirror-frozen": "writes to {mirror} are frozen",
+    "mirror-thawed": "{mirror} is no longer frozen",
+    "mirror-whole": "both copies of {mirror} count",
     "node-awaited": "{node} gets time to appear",
     "node-in-sync": "{node} has the whole ledger again",
     "node-maintenance": "{node} is in maintenance",
@@ -49,6 +53,7 @@ ROUTINE = frozenset(
     (
         *("phase", "ring", "role", "settings", "watchdog", "ledger-open", "lease-gained", "lock-taken", "lock-released"),
         *("config-offered", "config-stored", "database-taken", "poison-sent", "poison-answered", "hook-ran", "notify-ran"),
+        "mirror-step",
     )
 )
 """These events are steps within a change. They would push the others off the screen."""

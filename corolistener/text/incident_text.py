@@ -109,6 +109,8 @@ def costs(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
 def _outages(frame: answers.Report, names: dict[int, str]) -> Iterator[str]:
     vms = [outage(each, names) for each in frame["vms"]]
     yield from render.table([("vm", "was on", "downtime", "then"), *vms]) if vms else ["no VM is known to have stopped"]
+    if frozen := {each["fields"]["mirror"] for each in frame["timeline"] if each["code"] == "mirror-frozen"}:
+        yield f"writes to these mirrors were frozen: {vm_text.enumerated(sorted(frozen))}"
 
 
 def downtime(period: answers.Outage | answers.Downtime) -> str:

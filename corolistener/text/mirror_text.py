@@ -1,5 +1,7 @@
 """Describes the copies of mirrored disks, for `mirror list`, the diagnosis and the progress of commands."""
 
+from collections.abc import Sequence
+
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.text import render, vm_text
 
@@ -10,7 +12,7 @@ STATES = {
     "kept": "is kept from before a recovery",
     "failed": "has a failed disk",
     "missing": "is missing",
-    "unknown": "is not reported",
+    "unknown": "is out of reach",
     "removed": "is gone with its host",
 }
 """The text for each state of a copy (core/status/mirrors)."""
@@ -35,6 +37,26 @@ def progress(copy: MirrorCopy) -> str:
     if copy["left_s"] is None:
         return f"{copy['percent']} %"
     return f"{copy['percent']} %, {time_left(copy['left_s'])}"
+
+
+def joint_progress(copies: Sequence[MirrorCopy]) -> str:
+    """Return the progress of the copy that will take longest; '' if none has such work."""
+    working = [each for each in copies if each["percent"] is not None]
+    if not working:
+        return ""
+    slowest = progress(max(working, key=lambda each: (each["left_s"] or 0, -(each["percent"] or 0))))
+    return slowest if len(copies) == 1 else f"the slowest has {slowest}"
+
+
+def listed(mirrors: Sequence[str]) -> str:
+    """Return the names of some mirrors, and the number of the others."""
+    return vm_text.enumerated(mirrors, vm_text.NAMED_MOST)
+
+
+def summary(mirrors: Sequence[MirroredDisk]) -> str:
+    """Return how many mirrors have both copies."""
+    whole = sum(all(copy["state"] == "current" for copy in each["copies"]) for each in mirrors)
+    return f"{whole} of {len(mirrors)} with two current copies"
 
 
 def state(mirror: MirroredDisk, copy: MirrorCopy) -> str:

@@ -119,6 +119,7 @@ NOT_STARTED = {
     "storage": "its storage has failed on its node",
     "no-proof": "waiting for proof that its lost node runs no VMs",
     "no-room": "no node can take it",
+    "mirror": "no member has a current copy of its mirror",
     "given-up": "its node cannot keep it running",
     "disks": "its definition has other disks than it last ran with",
     "frozen": "frozen, so the cluster does not act on it",
@@ -167,6 +168,7 @@ GAPS = {
     "panic": "no VM would be restarted, because the cluster is in a panic",
     "no-master": "the service would stay down, because no node that is left (NODES) could run it as master",
     "hold-ends": "the hold of NODES would end, and a watchdog would stop the VMs there too",
+    "mirror-behind": "VMs would have no disk, because a mirror has no current copy apart from that on NODES",
 }
 """What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
 GAP_REMEDIES = {
@@ -194,6 +196,7 @@ GAP_REMEDIES = {
     "panic": "run `corolistener recover`",
     "no-master": "`corolistener status` says why",
     "hold-ends": "repair the daemon on NODES first",
+    "mirror-behind": "`corolistener mirror list` shows the state of the other copy",
 }
 CLOSED = {
     "left": "it is not here",

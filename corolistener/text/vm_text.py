@@ -4,10 +4,10 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
 from corolistener.answers.status import Node
-from corolistener.answers.vms import Balance, Carrier, Gap, LocalNetwork, Network, Placement, Plan, Refusal, Vm, VmList
+from corolistener.answers.vms import Balance, Carrier, Gap, LocalNetwork, Network, Placement, Plan, Refusal, Stall, Vm, VmList
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import explained
-from corolistener.text import hold_text, render
+from corolistener.text import failover_time, hold_text, render
 from corolistener.wire.control.arguments import one_line
 
 LABEL = 14
@@ -109,6 +109,8 @@ def reasons(vm: Vm, names: dict[int, str]) -> Iterator[str]:
         yield owed(vm)
     if advice := vm["advice"]:
         yield advice
+    if "mirror_problem" in vm:
+        yield vm["mirror_problem"]
     if vm["to"] is not None:
         to = called(names, vm["to"])
         yield f"migrates to {to}" if vm["live"] else f"is being stopped, and will be started on {to}"
@@ -299,7 +301,6 @@ def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
     yield from (f"{without}, {gap(each, names)}" for each in gaps)
-    without = "once that is mended" if gaps else without
     rows = [("vm", "from", "to", "left there", "because")]
     for each in answer["placements"]:
         because = render.word(render.CHOICE, each["reason"]) + (f" {each['joined']}" if each["joined"] else "")
@@ -316,12 +317,39 @@ def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
             yield ""
         yield "would not be placed:"
         yield from render.table([("vm", "from", "why"), *stay])
-    every = len(answer["placements"]) + len(stay)
-    yield (
-        f"{without}, {len(answer['placements'])} of {count(every)} would go to other nodes"
-        if every
-        else (f"{without}, nothing would happen: no VM runs there")
-    )
+    yield from of_mirrors(answer)
+    yield _outcome(answer, gaps, without)
+
+
+def _outcome(answer: Plan, gaps: list[Gap], without: str) -> str:
+    """The placements assume that the gaps are mended, except for a stale copy."""
+    stale = any(each["why"] == "mirror-behind" for each in gaps)
+    if gaps and not stale:
+        without = "once that is mended"
+    placed = len(answer["placements"])
+    if every := placed + len(answer["owed"]) + len(answer["frozen"]):
+        return f"{without}, {placed} of {count(every)} would go to other nodes"
+    if stale or any(of_mirrors(answer)):
+        return f"{without}, no VM would move: no VM runs there"
+    return f"{without}, nothing would happen: no VM runs there"
+
+
+def of_mirrors(answer: Plan) -> Iterator[str]:
+    """Yield what mirrors add to a loss or a drain."""
+    if "stall" in answer:
+        yield f"the writes of {enumerated(answer['stall']['vms'], NAMED_MOST)} would be frozen {_stalled(answer['stall'])}"
+    if "resyncs" in answer:
+        yield f"the drain would first wait for the resync of {enumerated(answer['resyncs'], NAMED_MOST)}"
+    if "danger" in answer:
+        yield answer["danger"]
+
+
+def _stalled(stall: Stall) -> str:
+    if not stall["needs_proof"]:
+        return "for some seconds"
+    if stall["proof_ms"] is None:
+        return "until a fence agent or an operator confirms that the lost node is off"
+    return f"until the lost node is proven off, which a timeout does after {failover_time.seconds(stall['proof_ms'])}"
 
 
 def balance(answer: Balance, names: dict[int, str]) -> Iterator[str]:

@@ -5,6 +5,7 @@ import functools
 import json
 
 from corolistener.answers.members import Info
+from corolistener.answers.mirrors import MirroredDisk
 from corolistener.core.status.vms import Selection
 from corolistener.diagnosis import self_checks
 from corolistener.diagnosis.problems import counts
@@ -47,6 +48,14 @@ def _healthy():
 
 def vms(kind, **keys):
     return {"vms.notable": lambda vm: [{"kind": kind, "count": 1, "vms": [vm | keys]}]}
+
+
+def mirror(first, second, **keys):
+    """Return a mirror on beta and gamma, whose copies differ in these keys from current ones."""
+    well = {"state": "current", "disk": "up-to-date", "reported": True, "connected": True}
+    copies = [well | {"node": node, "address": f"10.0.0.{node}"} | each for node, each in ((2, first), (3, second))]
+    made = {"name": "web", "stage": "ready", "size": 1 << 30, "port": 7400, "owner": 2, "copies": copies}
+    return {"mirrors": [filled(MirroredDisk, made | keys)]}
 
 
 EXAMPLES = {
@@ -119,6 +128,17 @@ EXAMPLES = {
     "config-rolled-back": {"rolled_back": {"version": 4, "to": 3, "lost": [3], "ms_ago": 1000, "done": True}},
     "cloud-ip-appeared": {"address.appeared": [{"device": "eth1", "times": 2, "ms_ago": 1000}]},
     "undecodable-messages": {"bad_messages": 3},
+    "mirror-frozen": mirror({"frozen": True}, {}),
+    "mirror-unusable": mirror({"state": "unconfirmed"}, {"state": "unconfirmed"}),
+    "mirror-disk-failed": mirror({}, {"state": "failed"}),
+    "mirror-apart": mirror({"connected": False}, {"connected": False}),
+    "mirror-behind": mirror({}, {"state": "behind", "percent": 43, "left_s": 240}, sole=2),
+    "mirror-missing": mirror({}, {"state": "missing"}),
+    "mirror-kept": mirror({}, {"state": "kept"}),
+    "mirror-host-removed": mirror({}, {"state": "removed"}),
+    "mirror-step-failed": mirror({}, {"step": "extend", "why": "vg0 is full"}),
+    "mirror-old-member": mirror({}, {}) | {"level": 7, "held_back_by": [1]},
+    "mirror-unfinished": mirror({}, {}, stage="filling", source="/root/web.qcow2"),
     "vms-down": vms("frozen", frozen="runs twice"),
     "vms-held-up": vms("starting", advice="it waits for a lock"),
     "vms-suspended": vms("suspended", pause="io-error"),

@@ -40,6 +40,8 @@ INFORMATION = {
     "drills": "at",
     "verdict": "nodes",
     "owed": "proof_ms",
+    "mirrors": "id path slot committed vms why",
+    "mirrors.copies": "primary published resyncing size renewals",
 }
 """The keys that no rule reads, by their objects. A new key needs a rule, or a place here."""
 

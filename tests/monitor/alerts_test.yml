@@ -329,3 +329,19 @@ tests:
         expr: ALERTS{alertstate="firing"}
         exp_samples:
           - {value: 1, labels: 'ALERTS{alertname="CorolistenerLoopSlow", alertstate="firing", severity="warning", cluster="c", node="n1"}'}
+
+  - name: the link of the mirrors is cut, and later the disk of the current copies fails
+    interval: 1m
+    input_series:
+      - {values: 1x10, series: 'corolistener_problems{job="corolistener", instance="a", cluster="c", code="mirror-apart", level="warning"}'}
+      - {values: 1x10, series: 'corolistener_problems{job="corolistener", instance="b", cluster="c", code="mirror-apart", level="warning"}'}
+      - {values: 0x4 1x5, series: 'corolistener_problems{job="corolistener", instance="a", cluster="c", code="mirror-frozen", level="error"}'}
+    promql_expr_test:
+      - eval_time: 1m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples: []
+      - eval_time: 8m
+        expr: ALERTS{alertstate="firing"}
+        exp_samples:
+          - {value: 1, labels: 'ALERTS{alertname="CorolistenerMirrorsApart", alertstate="firing", severity="warning", cluster="c"}'}
+          - {value: 1, labels: 'ALERTS{alertname="CorolistenerMirrorFailed", alertstate="firing", severity="critical", cluster="c", code="mirror-frozen"}'}

@@ -138,6 +138,9 @@ def _carrier(link: Link) -> Carrier:
 def _steps(link: Link, prospect: Prospect, levels: list[Level]) -> Iterator[str]:
     carrier = _carrier(link)
     yield f"put it into maintenance, and migrate {vm_text.count(carrier['vms'])} away"
+    mirrors = link.daemon.status().get("mirrors", ())
+    if any(copy["node"] == link.node for each in mirrors if each["vms"] for copy in each["copies"]):
+        yield "freeze the writes of the VMs that have a mirror there, in each trial, as a real loss would"
     for level in levels:
         yield f"switch it off with {programs(level)}, and on again"
     if prospect["watchdog_ms"]:

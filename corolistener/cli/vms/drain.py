@@ -22,7 +22,7 @@ def arguments(parser: Parser) -> None:
 def run(args: argparse.Namespace) -> int:
     """Drain the node, and return 0 once all its VMs have moved, except VMs that are switched off.
 
-    With --dry-run, return 1 if a VM cannot move.
+    With --dry-run, return 1 if a VM cannot move, or if a VM elsewhere needs the node's copy of a mirror.
     """
     node, names = session.node_id(args.config, args.node, lost=True), session.node_names(args.config)
     name = vm_text.called(names, node)
@@ -35,7 +35,7 @@ def run(args: argparse.Namespace) -> int:
             for vm in session.vms(daemon, node=node)["vms"]:
                 if vm["to"] is not None:
                     print(f"{vm['name']} is already moving: {'; '.join(vm_text.reasons(vm, names))}")
-            return 1 if planned["owed"] or planned["frozen"] else 0
+            return 1 if planned["owed"] or planned["frozen"] or "danger" in planned else 0
         total = sum(vm["on"] for vm in session.vms(daemon, node=node)["vms"])
     wanted = {"node": node, "on": True, "drain": True, "overcommit": args.overcommit, "stay": args.stay}
     hint = f"`corolistener vm list --node {commands.node_word(node, names)}` shows details"

@@ -12,7 +12,7 @@ from corolistener.client import Client
 from corolistener.core.model.needs import OWN
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.text import hold_text, render, vm_text
+from corolistener.text import hold_text, mirror_text, render, vm_text
 from corolistener.wire.control.arguments import one_line
 
 
@@ -76,9 +76,12 @@ def _load(daemon: Client, node: int) -> tuple[str, list[str]]:
         vms = [vm for vm in session.vms(daemon, node=node)["vms"] if vm["on"]]
     except RequestRefused as error:
         return f"may have VMs: {error.why}", []
+    waits = []
+    if only := [each["name"] for each in daemon.status().get("mirrors", ()) if each["sole"] == node]:
+        waits.append(f"it has the only current copy of {mirror_text.listed(only)}: no VM can use that data until it is back")
     if not vms:
-        return "has no VMs", []
-    waits = [one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied(vm)]
+        return "has no VMs", waits
+    waits += [one_line(f"{vm['name']} will wait, and not start elsewhere: {vm['advice']}") for vm in vms if _is_tied(vm)]
     return f"has these VMs: {vm_text.enumerated([vm['name'] for vm in vms])}", waits
 
 

@@ -6,7 +6,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.waiting import Seen, draws
 from corolistener.client import Client
 from corolistener.errors import RequestRefused
-from corolistener.text import vm_text
+from corolistener.text import mirror_text, vm_text
 
 OBSTACLES_MOST = 3
 """The maximum number of blocked VMs that `drain` lists, with reasons, in its progress line."""
@@ -135,6 +135,8 @@ class Draining:
 
     def look(self, daemon: Client) -> Seen:
         left = [vm for vm in session.vms(daemon, node=self.node)["vms"] if vm["on"]]
+        if all(vm["to"] is None for vm in left) and (resync := self._resync(daemon)):
+            return resync
         if not left:
             return Seen(self.done(daemon, self.node), 0)
         total, sent = max(self.total, len(left)), _sent(daemon)
@@ -145,6 +147,21 @@ class Draining:
             return Seen(f"{line}; moving: {', '.join(moving)}", None, share)
         stay = self._obstacles(daemon)
         return Seen("; ".join([line, *stay[:OBSTACLES_MOST]]), 1 if len(stay) >= len(left) else None, share)
+
+    def _resync(self, daemon: Client) -> Seen | None:
+        """Describe the resyncs for which the drain waits."""
+        mirrors = daemon.status().get("mirrors", [])
+        try:
+            awaited = session.plan(daemon, drain=self.node).get("resyncs") if mirrors else None
+        except RequestRefused:
+            return Seen("waiting for the ledger to open")
+        if not awaited:
+            return None
+        copies = [copy for each in mirrors if each["name"] in awaited for copy in each["copies"] if copy["node"] != self.node]
+        line = f"waiting for the resync of {mirror_text.listed(awaited)}"
+        if progress := mirror_text.joint_progress(copies):
+            line += f": {progress}"
+        return Seen(line, None, min((each["percent"] or 0 for each in copies), default=0) / 100)
 
     def _obstacles(self, daemon: Client) -> list[str]:
         """Describe the VMs that cannot leave the node in the cluster's current state."""

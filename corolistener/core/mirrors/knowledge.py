@@ -112,6 +112,7 @@ def view_formed(s: MirrorsScope, fact: ViewFormed, now: Instant) -> None:
     """Make all members report again. A report of an earlier view may be about an earlier boot."""
     s.mirrors.hosts.clear()
     s.mirrors.reports.clear()
+    s.mirrors.formed_at = now
     s.mirrors.told = None
 
 

@@ -48,7 +48,7 @@ class Mirrors:
     - `rows`, `users`: the ledger's mirrors at `version`, and the VMs that name them, by name.
     - `changed`: for each row, a version that is not older than its last change.
     - `host`, `copies`: the last listing. `copies` and `tending` are keyed by id.
-    - `hosts`, `reports`: what the members have reported in this view.
+    - `hosts`, `reports`: what the members have reported in this view, which began at `formed_at`.
     - `turn`: rises with each listing, report and outcome.
     """
 
@@ -61,6 +61,7 @@ class Mirrors:
     tending: dict[str, Tending] = field(default_factory=dict)
     hosts: dict[NodeId, MirrorHost | None] = field(default_factory=dict)
     reports: dict[NodeId, dict[str, CopyReport]] = field(default_factory=dict)
+    formed_at: Instant = Instant(0)
     told: MirrorReport | None = None
     turn: int = 0
 

@@ -36,8 +36,18 @@ class Uses:
 def seen(s: MirrorsScope, event: MirrorsSeen) -> None:
     """Record a listing."""
     s.mirrors.host = event.host
+    before = _frozen(s)
     s.mirrors.copies = {each.id: each for each in event.copies}
     s.mirrors.turn += 1
+    after = _frozen(s)
+    for name in sorted(after - before):
+        s.out.note(NoteCode.MIRROR_FROZEN, mirror=name)
+    for name in sorted(before - after):
+        s.out.note(NoteCode.MIRROR_THAWED, mirror=name)
+
+
+def _frozen(s: MirrorsScope) -> set[str]:
+    return {row.name for row in mine(s) if copy_of(s, row).frozen and copy_of(s, row).primary}
 
 
 def mine(s: MirrorsScope) -> list[Mirror]:

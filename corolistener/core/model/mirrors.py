@@ -16,6 +16,7 @@ DIRECTORY = "/dev/mirror"
 """The storage of all mirrors. It has a link for each mirror that this host may open."""
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,47}")
 MIRRORS_MOST = 200
+FIRST_PORT = 7400
 SIZE_UNIT = 1 << 20
 SIZE_LEAST = 4 << 20
 SIZE_MOST = 64 << 40

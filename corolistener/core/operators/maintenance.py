@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from corolistener.core.hold.shown import endangered
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence
 from corolistener.core.model.later import Later
 from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.rows import EMPTY, Maintenance, Rows
@@ -34,6 +35,7 @@ def changed(s: OperatorsScope, request: MaintenanceRequest, by: str, admission: 
     if held := endangered(s, {node}):
         danger = f"a shutdown of {presence.called(s, node)} would reset the held {presence.listed(s, held)}"
         admission.warn(f"{danger}, and stop the VMs there: repair the daemon first")
+    admission.warn(dependence.danger(s, node))
     for name in s.replica.ledger.at.get(node, ()):
         s.planning.retry_now(name, DRAIN_ATTEMPTS if request.drain else 1)
     s.out.note(NoteCode.MAINTENANCE, node=node, drained=request.drain, by=by)

@@ -5,7 +5,7 @@ from typing import assert_never
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import dependence
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators.following import NAMED_MOST, UNSTORED, Done, Result, hung, stored, watch
 from corolistener.core.operators.pending import Followed
@@ -69,16 +69,17 @@ def maintenance(s: OperatorsScope, each: Followed, request: MaintenanceRequest) 
 def _drained(s: OperatorsScope, each: Followed, node: NodeId) -> Result:
     """A drain is done when no VM should run on the node, and no resync needs it.
 
-    It has failed when none of the remaining VMs can be moved.
+    It has failed when none of the remaining VMs can be moved, or when a VM elsewhere works on the node's disk.
     """
     ledger = s.replica.ledger
     for name in sorted({*ledger.moving, *each.moving} & ledger.placements.keys()):
         watch(s, each, ledger.placements[name], node)
     left = [row for name in sorted(ledger.at.get(node, ())) if (row := ledger.placements[name]).on]
-    if knowledge.feeds_resync(s, node):
+    if dependence.awaited_by_drain(s, node):
         return None
     if not left:
-        return Done(node)
+        danger = dependence.danger(s, node)
+        return f"no VM runs on {presence.called(s, node)}, but {danger}" if danger else Done(node)
     if any(row.to and not row.frozen and not hung(s, row) for row in left):
         return None
     stay = _staying(s, each, left, node)

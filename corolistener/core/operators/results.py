@@ -13,6 +13,7 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import copies, member_reports, replication, wishes
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence
 from corolistener.core.model import arming, needs
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
@@ -70,7 +71,7 @@ def answer(s: OperatorsScope, now: Instant) -> Iterable[Instant | None]:
         result = _result(s, each) if s.quorate and s.replica.open else None
         if result is not None or now >= each.until or len(followed) > FOLLOWED_MOST:
             s.out.do(_answer(number, followed.pop(number), result))
-    return [at for each in followed.values() for at in (each.until, each.stale_until)]
+    return [at for each in followed.values() for at in (each.until, each.stale_until, dependence.settles_at(s))]
 
 
 def abandon(s: OperatorsScope) -> None:

@@ -6,6 +6,7 @@ from corolistener.core.fencing.holds import is_astray
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence
 from corolistener.core.model import needs
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
@@ -29,6 +30,8 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
     row = _started(s, _cleared(s, before, request), request.node)
     admission.start(before, row)
     admission.warning = _unforced(s, before, request) or _blank(s, before, request) or admission.warning
+    if request.force and (mirror := dependence.unserved(s, row.vm)):
+        admission.warn(f"--force accepts no stale copy of the mirror {mirror.name}; `corolistener status` shows what helps")
     _note_start(s, before, row)
     if row.node != before.node:
         return homes.ordered(s, wishes.cleared(row))

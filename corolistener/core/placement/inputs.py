@@ -8,7 +8,7 @@ from dataclasses import replace
 from corolistener.core.disk import paths
 from corolistener.core.ledger import member_reports, state_disk, wishes
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import knowledge
+from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import needs
 from corolistener.core.model.levels import COPIES_SINCE
@@ -97,11 +97,17 @@ def leaves(s: MirrorsScope, node: NodeId) -> bool:
 
 
 def choose(
-    s: MirrorsScope, rows: Collection[Placed], without: Collection[NodeId] = (), live: bool = False, sure: bool = False
+    s: MirrorsScope,
+    rows: Collection[Placed],
+    without: Collection[NodeId] = (),
+    live: bool = False,
+    sure: bool = False,
+    resynced: bool = False,
 ) -> Plan:
     """Choose nodes for these VMs, ignoring their current placements. Nodes in `without` are excluded.
 
     If `live` is True, plan live migrations. `Plan.owed` then also lists the VMs that cannot be migrated live.
+    With `resynced`, a copy of a mirror that is catching up counts already.
 
     A node on which a VM's trial start has failed is the last resort, because the trial may be wrong. It is not chosen if `sure`
     is True, or if the attempt would cost the memory of an instance.
@@ -112,6 +118,8 @@ def choose(
     if not vms:
         return Plan((), bound)
     nodes = takers(s, without)
+    if resynced:
+        nodes = [replace(each, lacks=each.lacks - dependence.soon_met(s, each.node)) for each in nodes]
     there = occupied(s, vms.keys())
     planned = planner.plan(nodes, there, [vms[name] for name in sorted(vms)])
     if planned.owed and not sure:
@@ -207,7 +215,7 @@ def what_if(s: MirrorsScope, lost: Collection[NodeId], drained: bool = False) ->
     """Plan where the VMs of these nodes would go if the nodes were lost or `drained` now, for `corolistener plan`."""
     rows = [row for _, row in sorted(s.replica.ledger.placements.items()) if row.on and not row.frozen and row.node in lost]
     rows = [row for row in rows if wishes.goal_of(s, row) is not Goal.STOP]
-    return choose(s, rows, lost, live=drained, sure=True)
+    return choose(s, rows, lost, live=drained, sure=True, resynced=drained)
 
 
 def shown(refusals: Iterable[Refusal]) -> str:

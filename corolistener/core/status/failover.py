@@ -18,6 +18,7 @@ from corolistener.core.mastership import database_hosts, election, mastership
 from corolistener.core.mastership.replicas import LAGGING, REPLAY_LAGGING
 from corolistener.core.membership import uplink, verdict
 from corolistener.core.membership.verdict import Absence, Members, Need, NeedsOperator, Verdict, Votes
+from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.model import arming, databases, needs
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.levels import ALONE_SINCE, CONSOLES_SINCE, UNABLE_SINCE
@@ -60,6 +61,7 @@ class Lack(Enum):
     DEFINITION = "no-definition"
     FINDING = "finding"
     HOLD = "hold-ends"
+    MIRROR = "mirror-behind"
     UNKNOWN = "not-known-yet"
 
 
@@ -118,6 +120,7 @@ def _interchangeable(s: StatusScope) -> list[list[NodeId]]:
     sets = (frozenset(replicas), frozenset(eligible), frozenset(quorum.unserved), *quorum.without, *sync.voters(s))
     sets += frozenset(state_disk.unwritable(s)), _with_replica(s), _fit(s), _broken_standbys(database)
     sets += (frozenset(node for node in present if s.group.peers[node].health.uplinks),)
+    sets += tuple({frozenset({node}) for row in s.mirrors.rows.values() for node in row.hosts})
     votes = (quorum.votes, *(dict(whole.votes) for whole in quorum.wholes))
     kinds = defaultdict[Hashable, list[NodeId]](list)
     for node in present:
@@ -163,6 +166,27 @@ def keeps_quorum(s: StatusScope, lost: frozenset[NodeId]) -> bool:
 
 def gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool = False) -> list[Gap]:
     """Return what would prevent or spoil the failover after the loss of these nodes. `any_time`: see `survey`."""
+    return _cluster_gaps(s, lost, any_time) + mirror_gaps(s, lost)
+
+
+def mirror_gaps(s: StatusScope, lost: frozenset[NodeId]) -> list[Gap]:
+    """Return a gap if a VM would be left without a current copy of a mirror, wherever that VM runs."""
+    needed = set[NodeId]()
+    awaited = set[NodeId]()
+    for row, _ in dependence.in_use(s):
+        rest = set(row.hosts) - lost
+        if lost.isdisjoint(row.hosts) or any(knowledge.counts(s, row, node) for node in rest):
+            continue
+        if any(dependence.may_count(s, row, node) for node in rest):
+            awaited |= rest
+        else:
+            needed.update(node for node in row.hosts if node in lost and not row.excludes(node))
+    if needed:
+        return [_gap(Lack.MIRROR, needed)]
+    return [_gap(Lack.UNKNOWN, awaited)] if awaited else []
+
+
+def _cluster_gaps(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> list[Gap]:
     found, rest = basic_gaps(s, lost, any_time), frozenset(s.group.present) - lost
     if found:
         return found
@@ -201,7 +225,8 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
     """Return the verdict that the other members would have after the loss of these nodes."""
     rest = frozenset(s.group.present) - lost
     awaited = {node for node in lost if _needs_proof(s, node, any_time)}
-    half = bool(awaited) and not replication.enough(s, rest)
+    commits = bool(awaited or dependence.stalled_by(s, lost))
+    half = commits and not replication.enough(s, rest)
     if half:
         awaited = {*lost, *sync.missing(s)}
     absent = tuple(sorted(awaited))
@@ -210,7 +235,7 @@ def verdict_after(s: StatusScope, lost: frozenset[NodeId], any_time: bool) -> Ve
     members = Members(
         missing=absent,
         voted=True,
-        stores=not (awaited and unwritable) or replication.enough(s, rest - unwritable),
+        stores=not (commits and unwritable) or replication.enough(s, rest - unwritable),
         commits=not half,
         complete=not half or (sync.halves(s) and replication.told(s, rest)),
         current=not half or not _behind(s, rest),

@@ -2,11 +2,13 @@
 
 from typing import assert_never
 
-from corolistener.answers.vms import Placement, Plan
+from corolistener.answers.vms import Placement, Plan, Stall
 from corolistener.core.fencing import holds, proofs
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import endangered, held_nodes
+from corolistener.core.ledger import replication
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence
 from corolistener.core.model import needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import inputs, networks, planner
@@ -31,7 +33,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
     targets = {each.node for each in plan.placements}
     vms = [each.vm for each in plan.placements]
     starts = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, nodes, vms)
-    return {
+    forecast: Plan = {
         "placements": [_placement(each, rows[each.vm.name].node) for each in plan.placements],
         "owed": [
             {"vm": each.vm.name, "from": rows[each.vm.name].node, "refusals": listed(each.refusals)} for each in plan.owed
@@ -41,6 +43,32 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
         "gaps": [] if drained else failover.hold_gaps(s, nodes) + failover.gaps(s, nodes) + starts,
         "endurance": None if drained else outages.after_loss(s, nodes),
         "local_networks": networks.crossed(s, plan.placements),
+    }
+    _add_mirrors(s, forecast, nodes, drained)
+    return forecast
+
+
+def _add_mirrors(s: StatusScope, forecast: Plan, nodes: frozenset[NodeId], drained: bool) -> None:
+    if not drained:
+        if stall := _stall(s, nodes):
+            forecast["stall"] = stall
+        return
+    node = min(nodes)
+    if resyncs := dependence.awaited_by_drain(s, node):
+        forecast["resyncs"] = resyncs
+    if danger := dependence.danger(s, node):
+        forecast["danger"] = danger
+
+
+def _stall(s: StatusScope, lost: frozenset[NodeId]) -> Stall | None:
+    vms = dependence.stalled_by(s, lost)
+    if not vms:
+        return None
+    times = [figures["failover_ms"] for node in lost if (figures := outages.of_node(s, node))]
+    return {
+        "vms": list(vms),
+        "needs_proof": not replication.enough(s, frozenset(s.group.present) - lost),
+        "proof_ms": None if None in times else max(filter(None, times), default=None),
     }
 
 
@@ -76,6 +104,8 @@ def against_reset(s: StatusScope, node: NodeId, rows: list[Placed]) -> str:
     plan = inputs.choose(s, [*rows, *_rivals(s)], lost, sure=True)
     if owed := [each for each in plan.owed if each.vm.name in names]:
         return f"{owed[0].vm.name} could not start elsewhere: {inputs.shown(owed[0].refusals)}"
+    if failover.mirror_gaps(s, lost):
+        return "it may have the only current copy of a mirror"
     vms = [row.vm for row in rows]
     targets = {each.node for each in plan.placements}
     gaps = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, lost, vms)

@@ -1,8 +1,11 @@
-"""The mirrored disks, for `status`."""
+"""The mirrored disks, for `status` and `vms`."""
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
-from corolistener.core.mirrors import deciding, knowledge, tending
-from corolistener.core.model.mirrors import CopyState, Disk, Mirror, path_of
+from corolistener.answers.vms import Vm
+from corolistener.core.membership import presence
+from corolistener.core.mirrors import deciding, dependence, knowledge, tending
+from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorStage, path_of
+from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.mirrors import CopyReport
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
@@ -19,6 +22,7 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
         "id": row.id,
         "path": path_of(row.name),
         "slot": row.slot,
+        "port": FIRST_PORT + row.slot,
         "size": row.size,
         "stage": row.stage.value,
         "source": row.source,
@@ -43,6 +47,8 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "address": row.side(node).address,
         "state": _word(s, row, node, report),
         "disk": state.disk.value,
+        "reported": report is not None,
+        "awaited": dependence.is_awaited(s, row, node),
         "primary": state.primary,
         "published": state.published,
         "connected": state.connected,
@@ -71,3 +77,38 @@ def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) 
     if row.excludes(node) or report.state.disk is Disk.INCONSISTENT:
         return "behind"
     return "current" if report.state.good or knowledge.counts(s, row, node) else "unconfirmed"
+
+
+def describe(s: StatusScope, vm: Vm, placed: Placed) -> None:
+    """Add what its mirrors mean for a VM. The history records each change, so this has no progress."""
+    if not s.mirrors.rows:
+        return
+    frozen = [row.name for row in knowledge.of_vm(s, placed.vm) if _is_frozen(s, row, placed.node)]
+    if frozen and vm["instances"]:
+        vm["writes_frozen"] = True
+        vm["mirror_problem"] = f"its writes to the mirror {frozen[0]} are frozen; `corolistener status` says why"
+    elif problem := _problem(s, placed):
+        vm["mirror_problem"] = problem
+
+
+def _is_frozen(s: StatusScope, row: Mirror, node: NodeId) -> bool:
+    state = knowledge.state_of(s, row, node)
+    return state.frozen and state.primary
+
+
+def _problem(s: StatusScope, placed: Placed) -> str:
+    for row in knowledge.of_vm(s, placed.vm):
+        if row.stage in (MirrorStage.CREATING, MirrorStage.FILLING):
+            return f"the mirror {row.name} is not finished"
+        if row.sole:
+            return f"it depends on {presence.called(s, row.sole)}, which has the only current copy of the mirror {row.name}"
+    return ""
+
+
+def conditions(s: StatusScope) -> list[object]:
+    """Return a value that changes when the mirrors mean something else for VMs and forecasts."""
+    return [
+        (row, knowledge.counts(s, row, node), _is_frozen(s, row, node), dependence.is_awaited(s, row, node))
+        for row in s.mirrors.rows.values()
+        for node in row.hosts
+    ]

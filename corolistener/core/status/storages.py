@@ -2,6 +2,7 @@
 
 from corolistener.answers.status import FailedDevice, FailedStorage
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind
 from corolistener.core.model.reports import Trouble
 from corolistener.core.model.rows import Placed
@@ -54,6 +55,8 @@ def problem_of(s: StatusScope, row: Placed) -> str:
     what = "; ".join(f"{name} has failed on {where}: {why}" for name, why in failed)
     if not lost:
         return what
+    if mirror := dependence.unserved(s, row.vm, {row.node}):
+        return f"{what}; no other member has a current copy of the mirror {mirror.name}, so the VM stays"
     if not all(storage.refuges(s, row.node, each) for each in lost):
         return f"{what}; no other member reaches it, so the VM stays"
     return "; ".join(filter(None, (what, _outlook(s, row, where) if row.on and not row.frozen else "")))

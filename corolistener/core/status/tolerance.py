@@ -40,13 +40,18 @@ def objection(s: StatusScope, change: Rows) -> Objection | None:
     work -= losses.SETUP_PER_VM * len(s.replica.ledger.placements)
     if work <= 0:
         return Objection(f"the master has too many VMs to check that they survive {promise}; {plan}", binding=False)
+    uncertain = Objection(f"it is already uncertain that all VMs survive {promise}; {plan}", binding=False)
     if failover.bearable(s, wanted, failover.basic_gaps).losses == wanted:
         if _fits(layout_of(s, replace(change, placed=tuple(_settled(s, row) for row in change.placed))), wanted, work):
-            return None
+            return uncertain if _lacks_copy(s) else None
         if _fits(layout_of(s, EMPTY), wanted, work):
             why = f"it would no longer be certain that all VMs survive {promise}"
             return Objection(why, s.config.vms.refuses_overcommit, caused=True)
-    return Objection(f"it is already uncertain that all VMs survive {promise}; {plan}", binding=False)
+    return uncertain
+
+
+def _lacks_copy(s: StatusScope) -> bool:
+    return any(failover.mirror_gaps(s, frozenset({node})) for node in s.group.present)
 
 
 def kept(s: StatusScope, change: Rows) -> bool:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 from corolistener.core.model.reports import Inventory
 from corolistener.core.model.rows import Placed, Version
 from corolistener.core.placement.breaches import ruled
+from corolistener.core.status import mirrors
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId, VmName
 
@@ -30,7 +31,7 @@ def sources_of(s: StatusScope, before: Sources | None) -> Sources:
     rows = before.rows if before is not None and before.version == replica.version else dict(replica.ledger.placements)
     common = [(node, at.capacity, at.inventory.complete, at.inventory.blocked) for node, at in peers.items()]
     inventories = {node: at.inventory for node, at in peers.items()}
-    return Sources(replica.version, replica.open, replica.committed, rows, inventories, common)
+    return Sources(replica.version, replica.open, replica.committed, rows, inventories, (common, mirrors.conditions(s)))
 
 
 def changed(old: Sources, new: Sources) -> set[VmName] | None:

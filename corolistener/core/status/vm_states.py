@@ -7,6 +7,7 @@ from corolistener.answers.vms import Lack
 from corolistener.core.hold.shown import has_stopped, held_nodes
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence
 from corolistener.core.model import arming
 from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
@@ -263,6 +264,8 @@ def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) ->
         return _not_started(s, row, members), ()
     if any(ledger.proven(node) is None for node in row.holders):
         return "no-proof", ()
+    if dependence.unserved(s, row.vm):
+        return "mirror", ()
     if members.refused is None:
         members.refused = _refused(s)
     refusals = members.refused.get(row.vm.name)
@@ -274,7 +277,7 @@ def _not_started(s: StatusScope, row: Placed, members: MemberReports) -> str:
     if not s.quorate:
         return "no-quorum"
     if _without_storage(s, row):
-        return "storage"
+        return "mirror" if dependence.unserved(s, row.vm) else "storage"
     return "disks" if own(row.vm, LAST_DISKS) else "given-up" if _given_up(row, members) else ""
 
 

@@ -12,6 +12,7 @@ from corolistener.core.fencing import agents, vm_witness
 from corolistener.core.hold.shown import has_stopped
 from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
+from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.model import addresses
 from corolistener.core.model.needs import LAST_DISKS, SAVED, own
 from corolistener.core.model.reports import Pause, Report, VmState
@@ -19,7 +20,7 @@ from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import listed
-from corolistener.core.status import rules, storages
+from corolistener.core.status import mirrors, rules, storages
 from corolistener.core.status.candidates import candidates_of
 from corolistener.core.status.carriers import carriers_of
 from corolistener.core.status.scope import StatusScope
@@ -112,7 +113,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
     pause = _first(each.pause for each in held)
     instances = list(starmap(_instance, sorted(reports.items())))
-    return {
+    described: Vm = {
         "name": vm.name,
         "node": row.node,
         "node_name": entry.name if entry is not None else "",
@@ -159,6 +160,8 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "kind": why or kind_of(s, row, state, members),
         "refusals": listed(refusals),
     }
+    mirrors.describe(s, described, row)
+    return described
 
 
 def _wish(s: StatusScope, row: Placed) -> str:
@@ -206,7 +209,8 @@ def _advice(s: StatusScope, row: Placed, why: str) -> str:
 def _blocked(s: StatusScope, row: Placed, state: str) -> str:
     """Return which other node keeps a VM from starting by an active volume, or which mirror does; else ''."""
     if state == "starting" and (why := mirrored.why_stalled(s, row)):
-        return f"it waits: {why}"
+        awaited = any(dependence.may_count(s, each, row.node) for each in knowledge.of_vm(s, row.vm))
+        return "" if awaited else f"it waits: {why}"
     return next((f"it waits: {each.why}" for each in activation.blockers(s, row)), "") if state == "starting" else ""
 
 

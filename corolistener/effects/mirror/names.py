@@ -2,7 +2,9 @@
 
 from pathlib import Path
 
-FIRST = 7400
+from corolistener.core.model.mirrors import FIRST_PORT
+
+FIRST = FIRST_PORT
 """DRBD's minor and the TCP port of slot 0."""
 PREFIX = "mirror-"
 META_SUFFIX = ".meta"

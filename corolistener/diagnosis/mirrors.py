@@ -1,0 +1,256 @@
+"""Rules about mirrored disks. Each yields one problem for a host, however many of its mirrors have it."""
+
+import shlex
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from corolistener.answers.diagnosis import Answers
+from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
+from corolistener.core.model.levels import MIRRORS_SINCE
+from corolistener.core.model.mirrors import WHOLE
+from corolistener.diagnosis.rule import ERROR, NOTE, WARNING, Fault, Names, rule
+from corolistener.text import hold_text, mirror_text, render, vm_text
+
+LIST = "`corolistener mirror list`"
+WITH_DATA = ("filling", "ready", "closing")
+"""The stages in which both copies should be current."""
+MEETING = ("current", "behind", "unconfirmed")
+"""The states in which the daemons connect two copies."""
+
+
+class Seen(NamedTuple):
+    """A mirror from the side of one host."""
+
+    mirror: MirroredDisk
+    copy: MirrorCopy
+    other: MirrorCopy
+
+
+def _sides(answers: Answers, stages: tuple[str, ...] = WITH_DATA) -> Iterator[Seen]:
+    for mirror in answers.get("mirrors", ()):
+        if mirror["stage"] in stages:
+            first, second = mirror["copies"]
+            yield Seen(mirror, first, second)
+            yield Seen(mirror, second, first)
+
+
+def _by_host(
+    answers: Answers, has: Callable[[Seen], bool], stages: tuple[str, ...] = WITH_DATA
+) -> list[tuple[int, list[Seen]]]:
+    found = defaultdict[int, list[Seen]](list)
+    for each in filter(has, _sides(answers, stages)):
+        found[each.copy["node"]].append(each)
+    return sorted(found.items())
+
+
+def _listed(found: list[Seen]) -> str:
+    return mirror_text.listed([each.mirror["name"] for each in found])
+
+
+def _copies_are(found: list[Seen], names: Names) -> str:
+    host = names(found[0].copy["node"])
+    return f"{host}'s copy of {_listed(found)} is" if len(found) == 1 else f"{host}'s copies of {_listed(found)} are"
+
+
+def _likewise(found: list[Seen]) -> str:
+    return f"; {LIST} shows the others" if len(found) > 1 else ""
+
+
+def _discard(seen: Seen, names: Names) -> str:
+    return f"`corolistener mirror discard {seen.mirror['name']} --on {names.word(seen.copy['node'])}`"
+
+
+def _members(answers: Answers) -> set[int]:
+    return {each["id"] for each in answers["nodes"] if each["member"]}
+
+
+def are_awaited(answers: Answers) -> bool:
+    """Return whether a host is about to report its copies. Until then, a forecast knows no place for their VMs."""
+    return any(each.copy["awaited"] for each in _sides(answers))
+
+
+@rule("mirror-frozen", ERROR, local=True)
+def _frozen(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, lambda it: it.copy["frozen"]):
+        why, remedy = _thaw(answers, found[0], names)
+        text = f"writes to {_listed(found)} on {names(node)} are frozen: they wait {why}"
+        yield Fault(text, remedy, node, hosts=(found[0].other["node"],))
+
+
+def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
+    """Return what frozen writes wait for, and the remedy."""
+    peer = names(seen.other["node"])
+    back = f"bring {peer} or the mirror's link back"
+    if seen.copy["state"] != "current":
+        remedy = "repair the failed disk" if seen.other["state"] == "failed" else back
+        return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
+    if seen.other["node"] in hold_text.held(answers):
+        return f"for the mirror's link, or for the daemon of {peer}", f"bring that link back; on {peer}, {hold_text.REPAIR}"
+    if not answers["quorate"]:
+        return f"for {peer}, or for a quorum", back
+    if seen.other["node"] not in _members(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
+        return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.waits(answers) else back
+    return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
+
+
+@rule("mirror-unusable", ERROR)
+def _unusable(answers: Answers, names: Names) -> Iterator[Fault]:
+    """The problem belongs to the host that has, or may have, the newest data. A host without a daemon may be using it."""
+    daemonless = {each["id"] for each in answers["nodes"] if each["status"] == "joined" and not each["member"]}
+    daemonless.update(hold_text.held(answers))
+    for node, found in _by_host(answers, _is_missed) if answers["quorate"] else ():
+        if node in daemonless:
+            continue
+        first = found[0]
+        states = "; ".join(mirror_text.sentence(first.mirror, each, names.by_id) for each in (first.copy, first.other))
+        yield Fault(f"no member has a current copy of {_listed(found)}: {states}", _way_out(answers, first, names), node)
+
+
+def _is_missed(seen: Seen) -> bool:
+    copies = seen.mirror["copies"]
+    if _are_apart(seen) or any(each["state"] == "current" or each["awaited"] for each in copies):
+        return False
+    if seen.mirror["sole"] is not None:
+        return seen.mirror["sole"] == seen.copy["node"]
+    return seen.copy is min(copies, key=lambda each: (each["reported"], _is_whole(each)))
+
+
+def _is_whole(copy: MirrorCopy) -> bool:
+    return any(copy["disk"] == each.value for each in WHOLE) and copy["state"] != "missing"
+
+
+def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
+    host = names(seen.copy["node"])
+    remedy = f"bring {host} back"
+    if seen.copy["state"] == "failed":
+        remedy = f"mend the disk of {host}, then run `corolistener mirror repair {seen.mirror['name']}`"
+    elif seen.copy["node"] in _members(answers):
+        remedy = f"see `corolistener check` and `journalctl -k` on {host}"
+    if seen.other["disk"] == "inconsistent":
+        return f"{remedy}; if its data is gone for good, only a backup helps, because the other copy is incomplete"
+    is_off = seen.copy["state"] == "removed" or any(each["node"] == seen.copy["node"] for each in answers["proven"])
+    if not _is_whole(seen.other) or not (seen.copy["reported"] or is_off):
+        return remedy  # the master would refuse a discard
+    cost = f"goes on with the other copy, and LOSES every write that only {host} has"
+    return f"{remedy}; only if its data is gone for good, {_discard(seen, names)} {cost}"
+
+
+@rule("mirror-disk-failed", ERROR)
+def _disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, lambda it: it.copy["state"] == "failed"):
+        text = f"the disk of {_listed(found)} on {names(node)} has FAILED: DRBD has detached it"
+        repair = f"`corolistener mirror repair {found[0].mirror['name']}`"
+        yield Fault(text, f"see `journalctl -k` there, mend or replace the disk, then run {repair}{_likewise(found)}", node)
+
+
+@rule("mirror-apart", WARNING)
+def _apart(answers: Answers, names: Names) -> Iterator[Fault]:
+    pairs = defaultdict[tuple[int, ...], list[Seen]](list)
+    for each in filter(_are_apart, _sides(answers)):
+        if each.copy["node"] < each.other["node"]:
+            pairs[each.copy["node"], each.other["node"]].append(each)
+    for hosts, found in pairs.items():
+        first = found[0]
+        ends = " and ".join(f"{names(each['node'])} ({each['address']})" for each in (first.copy, first.other))
+        text = f"the copies of {_listed(found)} are not connected: DRBD has no link between {ends}"
+        ports = sorted(each.mirror["port"] for each in found)
+        which = f"port {ports[0]}" if len(ports) == 1 else f"ports {ports[0]} to {ports[-1]}"
+        remedy = f"repair that network, and open TCP {which} in both firewalls{_after_split(first, names)}"
+        yield Fault(text, remedy, subject=names.listed(hosts), hosts=hosts)
+
+
+def _are_apart(seen: Seen) -> bool:
+    return all(each["reported"] and each["state"] in MEETING and not each["connected"] for each in seen.mirror["copies"])
+
+
+def _after_split(seen: Seen, names: Names) -> str:
+    """Only the kernel's log tells a split brain from a cut link."""
+    if seen.mirror["sole"] is None:
+        return "; `journalctl -k` has DRBD's reason"
+    if seen.mirror["sole"] == seen.copy["node"]:
+        seen = Seen(seen.mirror, seen.other, seen.copy)
+    cost = f"ends it, and LOSES every write that only {names(seen.copy['node'])} has"
+    return f"; only if `journalctl -k` reports a split brain, {_discard(seen, names)} {cost}"
+
+
+@rule("mirror-behind", WARNING)
+def _behind(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, lambda it: it.copy["state"] == "behind"):
+        text = f"{_copies_are(found, names)} behind"
+        remedy = f"if no resync begins, see {LIST} and `journalctl -k`"
+        sources = sorted({each.other["node"] for each in found})
+        if progress := mirror_text.joint_progress([each.copy for each in found]):
+            text += f": {progress}"
+            remedy = f"wait, and keep {names.listed(sources)} running until the resync has ended"
+        elif node not in _members(answers):
+            remedy = f"bring {names(node)} back, and it catches up by itself"
+        kind = "apart" if all(map(_are_apart, found)) else ""
+        yield Fault(text, remedy, node, kind=kind, hosts=tuple(sources))
+
+
+@rule("mirror-missing", WARNING)
+def _missing(answers: Answers, names: Names) -> Iterator[Fault]:
+    members = _members(answers)
+
+    def lacks(seen: Seen) -> bool:
+        is_silent = seen.copy["node"] in members and not (seen.copy["reported"] or seen.copy["awaited"])
+        return is_silent or seen.copy["state"] == "missing"
+
+    for node, found in _by_host(answers, lacks):
+        why = "the volume is not there"
+        remedy = "the daemon makes a new one from a current copy; if that does not begin, run `corolistener check` there"
+        if not found[0].copy["reported"]:
+            why = "its daemon reports no mirrors"
+            remedy = "run `corolistener check` there: it needs [vms] mirror_group, and LVM must answer"
+        yield Fault(f"{_copies_are(found, names)} missing: {why}", remedy, node)
+
+
+@rule("mirror-kept", WARNING)
+def _kept(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, lambda it: it.copy["state"] == "kept"):
+        text = f"{_copies_are(found, names)} kept from before a recovery: that data may be newer, so nothing is mirrored"
+        cost = f"resumes the mirroring, and LOSES every write that only {names(node)} has"
+        yield Fault(text, f"save what you need from it; then {_discard(found[0], names)} {cost}{_likewise(found)}", node)
+
+
+@rule("mirror-host-removed", WARNING)
+def _host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
+    """A successor needs the other copy. Without it, `mirror-unusable` has the remedy."""
+    if found := [each for each in _sides(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
+        room = vm_text.memory(sum(each.mirror["size"] for each in found) >> 20)
+        text = f"there is no second copy of {_listed(found)}: its host was removed, and no member can succeed it"
+        yield Fault(text, f"join a host whose [vms] mirror_group has more than {room} free, and it gets the data by itself")
+
+
+@rule("mirror-step-failed", WARNING)
+def _step_failed(answers: Answers, names: Names) -> Iterator[Fault]:
+    """A failure of `close` only refuses a removal."""
+    for node, found in _by_host(answers, lambda it: it.copy["step"] not in ("", "close"), (*WITH_DATA, "creating", "removing")):
+        copy = found[0].copy
+        alike = [each for each in found if each.copy["step"] == copy["step"]]
+        text = f"the step {copy['step']!r} fails for {_listed(alike)} on {names(node)}: {copy['why']}"
+        yield Fault(text, "remove that cause, and the daemon tries again; `journalctl -k` there has DRBD's reasons", node)
+
+
+@rule("mirror-old-member", WARNING)
+def _old_member(answers: Answers, names: Names) -> Iterator[Fault]:
+    if answers.get("mirrors") and answers["level"] is not None and answers["level"] < MIRRORS_SINCE:
+        old = names.listed(answers["held_back_by"])
+        text = f"the release on {old} knows no mirrors: under such a master, the loss of a copy freezes the writes to the other"
+        yield Fault(text, f"upgrade corolistener on {old}")
+
+
+@rule("mirror-unfinished", NOTE)
+def _unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
+    """The daemons do not know whether the command still runs."""
+    for node, found in _by_host(answers, lambda it: it.copy["node"] == it.mirror["owner"], ("creating", "filling")):
+        mirror = found[0].mirror
+        text = f"the creation of {_listed(found)} is not finished"
+        if progress := mirror_text.joint_progress([copy for each in found for copy in each.mirror["copies"]]):
+            text += f": {progress}"
+        words = ["corolistener", "mirror", "create", mirror["name"], f"{mirror['size'] >> 20}M"]
+        if mirror["source"]:
+            words += ["--from", mirror["source"]]
+        again = f"if its command has ended, `{shlex.join(words)}` on {names(node)} continues"
+        yield Fault(text, f"{again}, and `corolistener mirror remove {mirror['name']}` gives it up{_likewise(found)}", node)
