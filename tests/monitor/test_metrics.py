@@ -24,8 +24,8 @@ from corolistener.monitor.snapshot import Watcher
 from .served import Recorded, site
 
 needs_promtool = pytest.mark.skipif(shutil.which("promtool") is None, reason="no promtool here")
-CLUSTER = ("nodes 3 disk database postgresql commits=1", "vms boots=never watchdog=off memory=16G", "boot", "advance 12s")
-CLUSTER += ("vm create a b on n3", "vm create c on n1", "advance 12s")
+CLUSTER = ("nodes 3 disk database postgresql commits=1", "vms boots=never watchdog=off memory=16G mirrors", "boot")
+CLUSTER += ("advance 12s", "mirror n1 create web with=n2", "vm create a b on n3", "vm create c on n1", "advance 12s")
 LOSS = ("kill n3", "advance 8s")
 STATISTICS: Any = {
     "loop_delay": {"bounds_ms": BOUNDS_MS, "counts": [7, 0, 2, *[0] * (len(BOUNDS_MS) - 3), 1], "sum_ms": 9010.0},
@@ -225,3 +225,11 @@ def test_each_query_of_the_dashboard_finds_data(complete: Metrics, tmp_path: Pat
     )
     assert len(checks) > 20
     promtool("test", "rules", tmp_path / "cases.yml")
+
+
+def test_the_copies_of_mirrors_are_counted_for_their_nodes(tmp_path: Path) -> None:
+    start = ("nodes 2 device=1", "vms mirrors resync=100s", "boot", "settle", "mirror n1 create web", "settle")
+    cut = ("vm create a on n1 mirrors=web", "settle", "fault mirror-cut n1", "advance 15s", "fault-ends mirror-cut n1")
+    found = values(Metrics(Completed(tmp_path, *start, *cut, "advance 20s")))
+    assert found["node_mirror_copies n1 current"] == found["node_mirror_copies n2 behind"] == 1
+    assert found["node_mirror_resync_seconds n2"] > found["node_mirror_resync_seconds n1"] == 0

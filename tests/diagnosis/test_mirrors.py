@@ -1,0 +1,63 @@
+"""The problems of a simulated pair with mirrors, and the mails about them."""
+
+import pytest
+from history.test_alerts import Notified
+from sequences.reader import diagnosis_of
+
+from corolistener.core.model.levels import PROTOCOL
+from corolistener.diagnosis.causes import folded
+from corolistener.diagnosis.problems import problems
+from corolistener.sim.runs.script import Teller
+
+from .examples import answers
+
+PAIR = ("nodes 2 device=1", "vms mirrors isolation=10s resync=150s boots=never tolerate=1", "boot", "settle")
+WEB = ("mirror n1 create web", "settle", "vm create a on n1 mirrors=web", "settle")
+
+
+def after(*story):
+    teller = Teller()
+    teller.play([*PAIR, *WEB, *story])
+    return teller
+
+
+@pytest.mark.parametrize(
+    "work", ["mirror n2 create db", "mirror n1 grow web size=2G", "order n1 move a n2 live", f"install {PROTOCOL} n2"]
+)
+def test_healthy_work_raises_no_alarm(work):
+    teller = after(work)
+    for _ in range(150):
+        teller.w.pass_time(40)
+        status = diagnosis_of(teller.w.daemons[1])
+        alarms = [each for each in status["problems"] if each["level"] != "note"]
+        assert not [each for each in alarms if "mirror" in each["code"] + each["text"] or "room" in each["code"]]
+    assert not alarms
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause", "consequences"),
+    [
+        ("fault mirror-cut n1", "mirror-apart", {"mirror-behind", "failover-blocked"}),
+        ("fault mirror-disk-fails n1", "mirror-disk-failed", {"failover-blocked"}),
+        ("kill n2", "node-absent", {"mirror-frozen"}),
+    ],
+)
+def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequences):
+    (group,) = folded(diagnosis_of(after(fault, "advance 15s").w.daemons[1])["problems"])
+    assert group.cause["code"] == cause
+    assert consequences <= {each["code"] for each in group.consequences}
+
+
+def test_fifty_copies_of_a_host_are_one_problem():
+    given = answers("mirror-behind")
+    assert [each["text"] for each in problems(given)] == ["gamma's copy of web is behind: 43 %, 4 minutes left"]
+    given["mirrors"] = [given["mirrors"][0] | {"name": f"m{number}"} for number in range(50)]
+    (problem,) = problems(given)
+    assert problem["text"].endswith("m4 and 45 more are behind: the slowest has 43 %, 4 minutes left")
+
+
+def test_a_lost_host_is_one_mail_and_its_long_resync_is_another(tmp_path):
+    cluster = Notified(tmp_path / "store.db", *PAIR, "mirror n1 create db", *WEB)
+    assert cluster.run("kill n2", "advance 130s") == ["incident"]
+    assert cluster.run("power n2", "advance 150s") == ["incident", "problem"]
+    assert cluster.run("advance 120s") == ["incident", "problem", "problem-over"]
