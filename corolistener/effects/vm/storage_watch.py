@@ -200,7 +200,7 @@ class StorageWatch:
                 if path := self._path_of(storage):
                     if inputs is not self.rows:
                         disks, inputs = await detached(partial(self._disks, storage, self.rows))
-                    why = await worker.test(path, disks) if disks or path.startswith("/") else ""
+                    why = await worker.test(path, disks) if disks or path.startswith(("/", storage_probe.BACKING)) else ""
                     if why == storage_probe.NO_DEVICE and storage in self._settings.volume_groups:
                         why = ""  # no volume is active here; the storage hook reports whether the group is reached
                     # A single error may be an image that is being replaced.
