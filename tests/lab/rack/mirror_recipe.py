@@ -1,0 +1,163 @@
+"""The cluster of docs/mirrors.md: two hosts with a disk each, and qnetd, set up by the commands of the page.
+
+The ring, qnetd and migrations use the switch RING, and the mirrors use STORAGE. The VM `web` begins on n1, and `db` on n2.
+"""
+
+import re
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+from lab import guest, manual, qdevice
+from lab.rack import scribe
+from lab.rack.computer import LIMIT_S, STORAGE, Computer
+from lab.rack.rack import INSTALL, on_all
+from lab.rack.recipe import Recipe
+from lab.rack.scribe import WROTE, Scribe
+
+VMS = ("web", "db")
+FIRST_PORT = 5000
+SECTORS = 4 << 20
+HIDDEN = 2048
+"""The volume group begins at this sector, so that LVM finds it only through the device mapper."""
+WORKING = f"0 {SECTORS} linear /dev/ubdb {HIDDEN}"
+DISK_UNIT = f"""
+[Unit]
+DefaultDependencies=no
+After=systemd-udev-trigger.service
+Before=sysinit.target
+[Service]
+Type=oneshot
+ExecStart=modprobe dm-mod
+ExecStart=dmsetup create disk --table '{WORKING}'
+[Install]
+WantedBy=sysinit.target
+"""
+UNUSED = "rpcbind.service rpcbind.socket nfs-client.target open-iscsi.service iscsid.socket"
+
+
+def fail_disk(node: Computer) -> None:
+    """Let every request to the host's disk fail, until `mend_disk` or a boot."""
+    _load(node, f"0 {SECTORS} error")
+
+
+def hang_disk(node: Computer) -> None:
+    """Let every request to the host's disk wait, until `mend_disk` or a boot."""
+    node.sh("dmsetup suspend --nolockfs --noflush disk")
+
+
+def mend_disk(node: Computer) -> None:
+    _load(node, WORKING)
+
+
+def _load(node: Computer, table: str) -> None:
+    node.sh(f"dmsetup load disk --table '{table}'; dmsetup resume --nolockfs --noflush disk")
+
+
+class MirrorRecipe(Recipe):
+    """The hosts install `package`; without one, they run the checkout. `scribes` has the record of each VM."""
+
+    def __init__(self, package: Path | None = None, nodes: int = 2) -> None:
+        super().__init__(package, nodes=nodes)
+        self._commands = manual.commands("mirrors", "Set it up")
+        self.scribes: dict[str, Scribe] = {}
+
+    def command(self, beginning: str) -> str:
+        """Return the page's command that begins so, with the rack's addresses, and sizes that it can resync and migrate."""
+        (command,) = (each for each in self._commands if each.startswith(beginning))
+        if command.startswith("corolistener init"):
+            command += f" --mirror-network {STORAGE.prefix}.0/24"
+        for shown, used in (("192.0.2.9", qdevice.ADDRESS), (" 20G", " 16M"), ("--memory 1024", "--memory 32")):
+            command = command.replace(shown, used)
+        return re.sub(r"192\.0\.2\.1\b", self.nodes[0].address(), command)
+
+    def _boot(self) -> None:
+        directory = self.lab.directory
+        (directory / "scribe.img").write_bytes(scribe.image())
+        subprocess.run(["qemu-img", "convert", "-O", "qcow2", "scribe.img", "web.qcow2"], cwd=directory, check=True)
+        if self._package:
+            shutil.copy(self._package, directory)
+        self.qnetd = qdevice.Qnetd(self.lab, at_boot=False)
+        for node in self.nodes:
+            with (node.directory / "data").open("wb") as disk:
+                disk.truncate((HIDDEN + SECTORS) * guest.SECTOR)
+            node.options += ["mem=2G", "lsm=apparmor", f"ubd1={disk.name}"]
+            node.power_up()
+        on_all(self.nodes, self._install)
+
+    def _install(self, node: Computer) -> None:
+        node.await_up()
+        node.write("/etc/systemd/system/rack-disk.service", DISK_UNIT)
+        node.sh(f"""
+            cp /mnt/web.qcow2 /root
+            systemctl mask --no-reload {UNUSED}
+            systemctl enable --now rack-disk libvirtd libvirt-guests
+            vgcreate vg0 /dev/mapper/disk
+        """)
+        if self._package:
+            node.sh("cp /mnt/*.deb /root")
+            self.typed(node, "apt-get install ./", "y")
+        else:
+            node.sh(INSTALL)
+
+    def found(self) -> None:
+        """Make the cluster, and start a VM on each host. Return when they write."""
+        self.form()
+        for name, node in zip(VMS, self.nodes, strict=False):
+            self.add_vm(name, node)
+        self.repair()
+
+    def add_vm(self, name: str, node: Computer) -> None:
+        """Make a mirror and a VM of this name."""
+        if name not in self.scribes:
+            self.scribes[name] = Scribe(self.lab, FIRST_PORT + len(self.scribes))
+        install = f"{self.command('virt-install')} {self.scribes[name].option}"
+        for command in (self.command("corolistener mirror create"), install):
+            self.run(node, re.sub(r"\bweb\b(?!\.)", name, command))
+
+    # -- observation
+
+    def other(self, node: Computer) -> Computer:
+        return next(each for each in self.nodes if each is not node)
+
+    def hosts(self, *without: Computer) -> dict[str, Computer]:
+        """Return the host of each VM that the cluster calls running."""
+        answer = self.ask("vms", *without)
+        named = {node.name: node for node in self.nodes}
+        nodes = {each["id"]: named[each["name"]] for each in answer.get("nodes", [])}
+        return {vm["name"]: nodes[vm["node"]] for vm in answer.get("vms", []) if vm["state"] == "running"}
+
+    def holder(self, *without: Computer) -> Computer | None:
+        """Return the host of `web`."""
+        return self.hosts(*without).get("web")
+
+    def writes(self, limit_s: float = LIMIT_S, vms: tuple[str, ...] = ()) -> None:
+        """Wait until these guests, or else all, have written three more times."""
+        since = time.time()
+        for name in vms or self.scribes:
+            self.wait_for(lambda name=name: self.scribes[name].reports(WROTE, since)[2:], f"{name} writes", limit_s, 1)
+
+    def is_whole(self) -> bool:
+        """Return whether each mirror has two current copies and one primary."""
+        mirrors = self.ask("status").get("mirrors", [])
+        copies = [copy for each in mirrors for copy in each["copies"]]
+        current = all(each["state"] == "current" and each["connected"] for each in copies)
+        shared = all(each["sole"] is None and each["committed"] for each in mirrors)
+        return bool(mirrors) and current and shared and sum(each["primary"] for each in copies) == len(mirrors)
+
+    def stored(self, node: Computer, name: str) -> int:
+        """Return the guest's count in a host's volume, below DRBD."""
+        sector = f"dd if=/dev/vg0/mirror-{name} iflag=direct skip=1 count=1 status=none"
+        return int(node.sh(f"{sector} | od -An -tu4 -j12 -N4"))
+
+    def repair(self) -> Computer:
+        """Give both hosts their power and their links, and wait until the mirrors are whole. Return the host of `web`."""
+        for node in self.nodes:
+            node.heal()
+            if not node.on:
+                node.power_up()
+        self.wait_for(lambda: self.members() == len(self.nodes) and self.is_whole(), "the mirrors are whole")
+        holder = self.settle()
+        on_all(self.nodes, lambda node: node.sh("sync"))
+        return holder

@@ -1,0 +1,72 @@
+"""What every story on the mirrored rack begins with, and what must be true at its end."""
+
+import sys
+import time
+from collections.abc import Collection
+
+from lab.rack.computer import Computer
+from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.scribe import BOOTED, FAILED, WROTE
+
+LIMIT_S = 240
+
+
+class Story:
+    """The mirrors are whole. `web` runs on `host`, and `db` on `peer`."""
+
+    def __init__(self, rack: MirrorRecipe) -> None:
+        self.rack = rack
+        self.host = rack.repair()
+        self.peer = rack.other(self.host)
+        if rack.hosts()["db"] is self.host:
+            self.host.sh(f"corolistener vm migrate db --to {self.peer.name}")
+            rack.repair()
+        rack.await_short_watchdogs()
+        self._boots = {node: node.boots() for node in rack.nodes}
+        self.at = time.time()
+
+    def boots(self, name: str) -> int:
+        return len(self.rack.scribes[name].reports(BOOTED, self.at))
+
+    def await_boot(self, name: str) -> None:
+        self.rack.wait_for(lambda: self.boots(name), f"{name} boots again", LIMIT_S, 1)
+
+    def await_writes(self, *names: str) -> None:
+        self.rack.writes(LIMIT_S, names)
+
+    def await_log(self, text: str, node: Computer) -> None:
+        journal = f"journalctl -u corolistener --since @{self.at:.3f} | grep -F ']: {text}'"
+        self.rack.wait_for(lambda: node.succeeds(journal), f"{node.name} logs {text}", LIMIT_S, 3)
+
+    def copy(self, name: str, node: Computer, asked: Computer) -> dict:
+        """Return what one host says about a copy; {} if its daemon does not answer."""
+        copies = (copy for each in asked.ask("status").get("mirrors", []) if each["name"] == name for copy in each["copies"])
+        return next((each for each in copies if each["address"].endswith(f".{node.number}")), {})
+
+    def assert_still(self, name: str, for_s: float) -> None:
+        """Watch that the guest neither boots nor writes."""
+        since = time.time()
+        time.sleep(for_s)
+        scribe = self.rack.scribes[name]
+        assert scribe.reports(WROTE, since) + scribe.reports(BOOTED, since) == []
+
+    def end(self, guests: Collection[str] = (), hosts: Collection[Computer] = ()) -> None:
+        """Repair the rack. No write may be lost, and only these guests and hosts may have booted, each once."""
+        rack = self.rack
+        rack.repair()
+        for name, scribe in rack.scribes.items():
+            print(f"{name}: {scribe.lost(self.at)} writes lost, stalled {scribe.stall_s(self.at):.1f} s", file=sys.stderr)
+        for name in rack.scribes:
+            self._assert_intact(name)
+        booted = {name: self.boots(name) for name in rack.scribes}
+        booted |= {node.name: node.boots() - before for node, before in self._boots.items()}
+        expected = [*guests, *(node.name for node in hosts)]
+        assert booted == {name: expected.count(name) for name in booted}, f"boots: {booted}\n{rack.tails()}"
+
+    def _assert_intact(self, name: str) -> None:
+        scribe = self.rack.scribes[name]
+        assert scribe.lost(self.at) == 0
+        assert not scribe.ran_twice(self.at)
+        assert scribe.reports(FAILED, self.at) == []
+        acknowledged = scribe.reports(WROTE)[-1].count
+        assert all(self.rack.stored(node, name) >= acknowledged for node in self.rack.nodes)
