@@ -437,7 +437,8 @@ class Settings:
         mgrctl = [self.vmmgr.mgrctl] if "vmmgr.mgrctl" in self.lines else []
         storage = [self.vms.storage_hook] if self.vms.volume_groups() or self.vms.release_locks else []
         xapi = [self.xapi.health_check, self.xapi.restart[0]] if self.xapi.config is not None else []
-        return (*self.hooks(), *mgrctl, *storage, *xapi, *(agent.program for agent in self.agents))
+        mirror = [shipped_hook("mirror")] if self.vms.mirror_group else []
+        return (*self.hooks(), *mgrctl, *storage, *mirror, *xapi, *(agent.program for agent in self.agents))
 
     def least_lease_ms(self, token_ms: int, consensus_ms: int, device_ms: int = 0) -> int:
         """Return the minimum lease duration in ms. A lease must outlast a membership change (docs/safety.md, "The numbers")."""

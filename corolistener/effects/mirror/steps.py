@@ -11,10 +11,12 @@ from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
 from corolistener.effects.mirror.watch import MODULE, Watch
+from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
 KNOWN_SIZES = Path("/var/lib/drbd")
+TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
 
@@ -97,7 +99,12 @@ class Steps:
         if state.disk is Disk.DOWN:
             await self._adm(row, "new-resource")
             await self._adm(row, "new-minor")
-        await self._adm(row, "attach")
+        try:
+            await self._adm(row, "attach")
+        except EffectError as error:
+            if TOO_SMALL not in error.why:
+                raise
+            await self._with(replace(record, size=0), "attach")  # DRBD sees larger metadata only after an attach
 
     async def connect(self, row: Mirror) -> None:
         state = self._state(row)
@@ -240,7 +247,7 @@ class Steps:
 
     async def _allow_size(self, row: Mirror, *options: str) -> None:
         self._keep(replace(self._record(row), size=row.size))
-        await self._adm(row, "resize", *options)
+        await self._tools.run("drbdsetup", "resize", str(names.minor(row.slot)), f"--size={row.size >> 10}K", *options)
 
     def _text(self, record: Record, secret: str = "") -> str:
         return resource_file.text(record, self._site.group, self._site.handler, secret, _is_nine())

@@ -72,6 +72,10 @@ class Volumes:
                     await group.call("lvremove", "--yes", self._full(spare))
                 if more <= 0:
                     return
+                self._require_no_snapshot([names.volume(row.name)])
+                meta = names.meta_volume(row.name)
+                if group.volumes[meta].size < meta_size(row.size):
+                    await group.call("lvextend", "--size", f"{meta_size(row.size)}b", self._full(meta))
                 await self._create(row, spare, more)
             await self._zero(row, spare, 0, stop)
             async with group.changing():
@@ -79,9 +83,6 @@ class Volumes:
 
     async def _hand_over(self, row: Mirror, spare: str) -> None:
         group = self._group
-        meta = names.meta_volume(row.name)
-        if group.volumes[meta].size < meta_size(row.size):
-            await group.call("lvextend", "--size", f"{meta_size(row.size)}b", self._full(meta))
         extents = (await group.call("lvs", *REPORT, "seg_pe_ranges", self._full(spare))).split()
         await group.call("lvremove", "--yes", self._full(spare))
         await group.call("lvextend", "--size", f"+{group.volumes[spare].size}b", self._full(names.volume(row.name)), *extents)
@@ -116,6 +117,11 @@ class Volumes:
             room = f"has room for {self._group.free >> 20} MiB, and {size >> 20} MiB are needed"
             raise failure(f"the volume group {self._group.name} {room}; add a disk with vgextend")
 
+    def _require_no_snapshot(self, ours: list[str]) -> None:
+        for name, volume in self._group.volumes.items():
+            if volume.origin in ours:
+                raise failure(f"the volume {self._full(name)} is a snapshot of this mirror; remove it with lvremove")
+
     async def _create(self, row: Mirror, name: str, size: int) -> None:
         tag = f"{ID_TAG}={row.id}"
         await self._group.call("lvcreate", "--yes", "--name", name, "--size", f"{size}b", "--addtag", tag, self._group.name)
@@ -125,9 +131,7 @@ class Volumes:
         volumes = self._group.volumes
         wanted = (names.volume(row.name), names.meta_volume(row.name), names.spare_volume(row.name))
         ours = [name for name in wanted if name in volumes and volumes[name].id == row.id]
-        for name, volume in volumes.items():
-            if volume.origin in ours:
-                raise failure(f"the volume {self._full(name)} is a snapshot of this mirror; remove it with lvremove")
+        self._require_no_snapshot(ours)
         if ours:
             await self._group.call("lvremove", "--yes", *map(self._full, ours))
 
