@@ -19,6 +19,7 @@ License: BSD-3-Clause and Python-2.0 and Apache-2.0 and MIT and LGPL-2.1-or-late
 Group: System Environment/Daemons
 AutoReqProv: no
 Requires: corosync >= 3.1.3
+Suggests: corosync-qdevice, drbd-utils, lvm2, qemu-img
 
 %description
 corolistener is a companion daemon of corosync and runs on every node. The

@@ -64,7 +64,10 @@ class ConsistentReading(FileReading):
             self.warn(first, 'vms.shared_storage names no storage: with manage = "shared" the cluster manages no VMs')
 
     def check_mirrors(self) -> None:
-        """Warn about settings for mirrors that no managed VM could use."""
+        """Reject a heartbeat disk on a mirror, and warn about settings for mirrors that no managed VM could use."""
+        device = self.made("disk").device or ""
+        if self.made("vms").mirror_group is not None and device.startswith(f"{DIRECTORY}/"):
+            self.refuse(self.given["disk"]["device"].line, "disk.device: only one host can open a mirror; use a shared storage")
         given = self.given["vms"]
         if self.problems or "uri" not in given or self.made("vms").has_mirrors():
             return

@@ -1,10 +1,12 @@
 """Checks of the setup for mirrors. The diagnosis judges the state of their copies. No check opens a mirror."""
 
+import contextlib
 import os
 from collections.abc import Iterator
 
-from corolistener.cli.checks import mirror_host
+from corolistener.cli.checks import drbd, mirror_host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
+from corolistener.effects.vm.settings import has_libvirt
 from corolistener.host import lvm_filter
 from corolistener.settings.schema import Settings
 
@@ -21,7 +23,7 @@ def checks(found: Found) -> list[Check]:
     vms = found.settings.vms
     if vms.mirror_group is None and not vms.has_mirrors():
         return []
-    return [Check(TOPIC, _host, "LVM"), Check(TOPIC, _filter, "LVM"), Check(TOPIC, _tie)]
+    return [Check(TOPIC, _host, "LVM"), Check(TOPIC, _filter, "LVM"), Check(TOPIC, _tie), Check(TOPIC, _vms, "libvirt")]
 
 
 def lacks_tie_breaker(settings: Settings, nodes: int, device: bool) -> bool:
@@ -56,3 +58,16 @@ def _tie(found: Found) -> Iterator[Finding]:
     facts = found.facts
     if facts is not None and len(facts.nodes) == 2 and lacks_tie_breaker(found.settings, 2, facts.qdevice):
         yield Finding(WARNING, TOPIC, f"without a tie-breaker, {UNTIED}: add fence agents, or run `{QDEVICE}`")
+
+
+def _vms(found: Found) -> Iterator[Finding]:
+    vms = found.settings.vms
+    mirrors = found.status.get("mirrors") if found.status is not None else None
+    if not mirrors or vms.uri is None or vms.mirror_group is None or not has_libvirt() or os.geteuid() != 0:
+        return
+    from corolistener.effects.vm.audit import uses
+    from corolistener.effects.vm.connections import Fault
+
+    with contextlib.suppress(Fault):  # another check reports that libvirt does not answer
+        disks = [(each.vm, each.path) for each in uses(vms.uri, ())]
+        yield from drbd.bypasses(disks, mirrors, vms.mirror_group)

@@ -10,9 +10,11 @@ from urllib.parse import urlsplit
 from corolistener.cli.checks.findings import OK, WARNING, Finding, Found
 from corolistener.cli.checks.patience import remote_s
 from corolistener.cli.common import tls
+from corolistener.core.model.mirrors import MIRRORS_MOST
 from corolistener.coroconf.facts import Facts, NodeFacts, read_facts
 from corolistener.coroconf.tree import Document
 from corolistener.effects.keys import certificates
+from corolistener.effects.mirror import names
 from corolistener.effects.vm.settings import kind_of
 from corolistener.errors import EffectError, RequestRefused
 from corolistener.host.hypervisor import libvirt_conf
@@ -84,8 +86,15 @@ def migration(settings: Settings) -> list[Port]:
     ]
 
 
+def mirrors(settings: Settings) -> list[Port]:
+    """Return DRBD's ports. They are never probed, because DRBD would take the connection for its peer's."""
+    if not settings.vms.has_mirrors():
+        return []
+    return [Port("TCP", names.port(0), names.port(MIRRORS_MOST - 1), "mirrors")]
+
+
 def table(settings: Settings, document: Document) -> list[Port]:
-    """Return all ports that must be open between the nodes. Raises ConfigError."""
+    """Return the ports that must be open between the nodes, except those of `mirrors`. Raises ConfigError."""
     return [*ring(document), pull(settings), *migration(settings)]
 
 

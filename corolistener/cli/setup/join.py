@@ -180,7 +180,7 @@ def _again(args: argparse.Namespace, present: Facts) -> int:
     print(f"this machine already has the files of cluster {present.cluster_name}: no file is changed")
     vms = steps.settings(args).vms
     if args.mirror not in (None, vms.mirror_group or NONE):
-        complain(f"--mirror is not applied, because this node has joined: see `corolistener init --mirror {args.mirror}`")
+        complain("--mirror is not applied, because this node has joined: `corolistener init --mirror GROUP` adds a group")
     if args.vms == NONE and vms.uri is not None:
         complain(f"--vms is not applied, because this node has joined: set [vms] enabled in {steps.settings_file(args)}")
     if args.dry_run:

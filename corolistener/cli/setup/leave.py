@@ -16,12 +16,13 @@ from corolistener.cli.checks import ring
 from corolistener.cli.common import dry_runs, session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, exclude
 from corolistener.cli.common.waiting import Seen
-from corolistener.cli.setup import originals, steps
+from corolistener.cli.setup import last_copies, originals, steps
 from corolistener.client import Client, ClientError
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import read_facts
 from corolistener.corosync.errors import CsError
 from corolistener.effects.keys import certificates
+from corolistener.effects.mirror.names import volume_path
 from corolistener.effects.peer import old_nodes, settings_files
 from corolistener.effects.peer.pull import Pull, ask_removal
 from corolistener.effects.peer.pull_server import ADMIT_S
@@ -43,7 +44,7 @@ def arguments(parser: Parser) -> None:
         help="with --remove, or on the last node: also undo `init` or `join`; the cluster's files are renamed",
     )
     parser.add_argument(
-        "--force", action="store_true", help="leave even if a program votes no or the other nodes would lose quorum"
+        "--force", action="store_true", help="leave even if a program votes no, or the quorum or a mirror needs this node"
     )
     wait = parser.add_argument(
         "--wait", action="store_true", default=True, help="wait until corosync has stopped (the default)"
@@ -74,7 +75,10 @@ def run(args: argparse.Namespace) -> int:
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
         _warn(args, daemon, me)
-    if not steps.confirmed(args, _plan(args, found, unmanaged)):
+    plan = list(_plan(args, found, unmanaged))
+    if args.remove and (remains := last_copies.remains(status.get("mirrors", ()), me, "this machine")):
+        plan.append(remains)
+    if not steps.confirmed(args, plan):
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
         return failed
@@ -103,6 +107,9 @@ def _dissolve(args: argparse.Namespace) -> int:
     found = steps.settings(args)
     plan = ["end the cluster, because this is its last node; its VMs go on under libvirt alone"]
     plan.append("stop and disable corolistener and corosync")
+    if found.vms.mirror_group is not None:
+        _refuse_for_mirrors(args, found.vms.mirror_group)
+        plan.append(f"keep the data of each mirror as the raw disk {volume_path(found.vms.mirror_group, 'NAME')}")
     if not steps.confirmed(args, [*plan, *_forget_plan(args, found)]):
         return 0 if args.dry_run else 1
     with contextlib.suppress(ClientError):
@@ -118,6 +125,16 @@ def _dissolve(args: argparse.Namespace) -> int:
     if found.disk.device:
         print(f"the heartbeat disk {found.disk.device} is no longer used")
     return 0
+
+
+def _refuse_for_mirrors(args: argparse.Namespace, group: str) -> None:
+    """Without the daemon, nothing brings a mirror up. Raises RequestRefused."""
+    names = []
+    with contextlib.suppress(ClientError), session.reader(args.config) as daemon:
+        names = [each["name"] for each in daemon.status().get("mirrors", ())]
+    if names and not args.force:
+        mend = f"stop their VMs, give --force, and then use {volume_path(group, 'NAME')} as their disks"
+        raise RequestRefused("needed", f"mirrors end with the cluster ({vm_text.enumerated(names)}): {mend}")
 
 
 def _release_vms(args: argparse.Namespace) -> None:
@@ -158,6 +175,8 @@ def objection(daemon: Client, status: Status) -> str:
         return "this is the only node: to shut the cluster down, stop corolistener and corosync; `leave --forget` undoes `init`"
     if not status["quorate"]:
         return f"this node has no quorum: start the others first, or type `corolistener node remove {word}` on a quorate node"
+    if why := last_copies.objection(status.get("mirrors", ()), me, vm_text.called(names, me)):
+        return why
     planned = session.plan(daemon, lose=[me])
     if not planned["quorate"]:
         others = [commands.node_word(node, names) for node in names if node != me]

@@ -11,6 +11,7 @@ from corolistener.cli.common import session
 from corolistener.cli.common.outputs import ListedNode
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain, optional, some_words
 from corolistener.cli.common.printing import print_lines
+from corolistener.cli.setup import last_copies
 from corolistener.errors import CorolistenerError, RequestRefused
 from corolistener.settings.words import NONE
 from corolistener.text import render, vm_text
@@ -39,6 +40,7 @@ def arguments(parser: Parser) -> None:
     _facts(edit)
     remove = verbs.add_parser("remove", help="remove a node from the nodelist; it must not be a current member")
     remove.add_argument("node", metavar="NODE", help="id or name")
+    remove.add_argument("--force", action="store_true", help="also if it has the only current copy of a mirror")
 
 
 def _facts(parser: argparse.ArgumentParser) -> None:
@@ -197,5 +199,14 @@ def _edit(args: argparse.Namespace) -> int:
 
 def _remove(args: argparse.Namespace) -> int:
     session.tell_names(args.config, [args.node])
-    session.change(args.config, "node-remove", {"id": session.node_id(args.config, args.node)})
+    node = session.node_id(args.config, args.node)
+    with session.admin(args.config) as daemon:
+        status = daemon.status()
+    mirrors = status.get("mirrors", ())
+    name = vm_text.called(vm_text.names_of(status["nodes"]), node)
+    if not args.force and (why := last_copies.objection(mirrors, node, name)):
+        raise RequestRefused("needed", f"{why}; if {name} is lost for good, see `corolistener mirror discard`")
+    session.change(args.config, "node-remove", {"id": node})
+    if remains := last_copies.remains(mirrors, node, name):
+        print(remains)
     return 0

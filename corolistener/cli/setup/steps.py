@@ -400,7 +400,7 @@ def _by_hand(first: str) -> str:
 def tell_join(args: argparse.Namespace) -> None:
     """Print the `join` command to run on the other nodes, and a new join token. Raises ClientError, RequestRefused."""
     answer: JoinToken = session.request(args.config, "join-token", {"adds": JOINING})
-    open_ports = ports.table(settings(args), corosync_conf(args))
+    open_ports = [*ports.table(settings(args), corosync_conf(args)), *ports.mirrors(settings(args))]
     print(f"These ports must be open between the nodes: {', '.join(f'{port} ({port.purpose})' for port in open_ports)}")
     print("On each other node, as root:")
     print(f"  {render.join_command(answer['from'])}")

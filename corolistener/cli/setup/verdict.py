@@ -22,6 +22,9 @@ AGENT = "corolistener fence agent add NODE PROGRAM NAME=VALUE"
 
 def lines(found: Settings, status: Diagnosed, weak: str, device: bool = False) -> Iterator[str]:
     """Yield the verdict. `weak` says why this node's watchdog is weak, or is ''. `device`: True with a quorum device."""
+    if not found.vms.enabled:
+        yield "This node votes, and runs no VMs. `corolistener plan --lose NODE` shows whether those of another fail over."
+        return
     yield from _failover(found, status, weak, device)
     if mirrors.lacks_tie_breaker(found, len(status["nodes"]), device):
         yield f"Without a tie-breaker, {mirrors.UNTIED}."

@@ -96,5 +96,6 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
     assert "join another node" in n2.cli("node", "remove", "n1").stdout
     n3.power_on(start=False)
     join(n3, n2, n2.run([daemon_argv()[0], "init", "--yes"]).stdout.split()[-1])
+    n2.cli("leave", "--remove", "--forget", "--yes")
     n2.power_off()
     master_is(cluster, n3)
