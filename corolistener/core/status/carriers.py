@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from corolistener.answers.vms import Capacity, Carrier
 from corolistener.core.disk import paths
+from corolistener.core.ledger import replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.model.rows import Maintenance
 from corolistener.core.placement import inputs
@@ -23,7 +24,7 @@ UNKNOWN: Capacity = {
 
 
 def carriers_of(s: StatusScope) -> list[Carrier]:
-    """Return each node that is in the nodelist, may have VMs, or is in maintenance, sorted by id."""
+    """Return each node that is in the nodelist, may have VMs, is in maintenance, or holds up a half, sorted by id."""
     used, count = Counter[NodeId](), Counter[NodeId]()
     for row in s.replica.ledger.placements.values():
         for node in row.holders if row.on else ():
@@ -31,7 +32,8 @@ def carriers_of(s: StatusScope) -> list[Carrier]:
             count[node] += 1
     open_to = {each.node for each in inputs.takers(s)} if s.quorate else set[NodeId]()
     names = {entry.id: entry.name for entry in s.in_force.nodes}
-    nodes = sorted({*names, *s.replica.ledger.holders(), *s.replica.ledger.maintenance})
+    awaited = sync.missing(s) if replication.stranded(s) else []  # `fence --confirm` must find a node that was removed
+    nodes = sorted({*names, *awaited, *s.replica.ledger.holders(), *s.replica.ledger.maintenance})
     return [_carrier(s, node, names.get(node, ""), node in open_to, used[node], count[node]) for node in nodes]
 
 
