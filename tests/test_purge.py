@@ -7,6 +7,7 @@ import pytest
 
 from corolistener.cli.common.libvirt_defaults import LINES
 from corolistener.effects.keys.certificates import ALL, MARK
+from corolistener.host import lvm_filter
 
 CHECKOUT = Path(__file__).parents[1]
 LEFTOVERS = (
@@ -73,3 +74,12 @@ def test_only_the_last_node_gets_its_autostart_back(tmp_path, nodes, started):
     files = {"etc/corosync/autostart.before-init": b"my web\ndeleted\n", "etc/libvirt/qemu/my web.xml": b""}
     purged(tmp_path, {**files, CONF: b"\tring0_addr: 192.0.2.1\n" * nodes})
     assert [link.name for link in autostart.iterdir()] == started
+
+
+@pytest.mark.parametrize("later", [b"", b"log { }\n"])
+@pytest.mark.parametrize("edited", [False, True])
+def test_only_our_filter_of_lvm_is_removed(tmp_path, later, edited):
+    lines = lvm_filter.LINES.replace(b'" ]', b'", "r|sdz|" ]') if edited else lvm_filter.LINES
+    purged(tmp_path, {"etc/lvm/lvmlocal.conf": b"# mine" + lines + later})
+    left = (tmp_path / "etc/lvm/lvmlocal.conf").read_bytes()
+    assert left.splitlines() == (b"# mine" + (lines if edited else b"\n") + later).splitlines()

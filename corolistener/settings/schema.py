@@ -193,7 +193,6 @@ class Vms:
     """[vms]: the hypervisor, and which of its VMs the cluster manages. Without a `uri` there is no hypervisor."""
 
     uri: Annotated[str | None, kinds.URI, RESTART | SAME] = None
-    enabled: Annotated[bool, kinds.FLAG, RESTART | LOCAL] = True
     migrate_uri: Annotated[str, kinds.PEER_URI, RESTART | SAME] = "qemu+tls://{address}/system"
     manage: Annotated[Literal["shared", "tagged", "all"], RESTART | SAME] = "shared"
     shared_storage: Annotated[tuple[str, ...], kinds.STORAGES, RESTART | SAME] = ()
@@ -221,6 +220,7 @@ class Vms:
     balance: Annotated[Literal["off", "rules", "memory"], LIVE | SAME] = "off"
     balance_threshold_percent: Annotated[int, kinds.whole(1, 100, "percent"), LIVE | SAME] = VoluntaryConfig().threshold_percent
     hold_off_s: Annotated[int, kinds.whole(1, 86_400, "seconds"), LIVE | SAME] = VoluntaryConfig().hold_off_ms // 1000
+    enabled: Annotated[bool, kinds.FLAG, RESTART | LOCAL] = True
 
     def volume_groups(self) -> tuple[str, ...]:
         """Return the shared storages whose volumes are active only where their VMs run. Each is /dev/VG."""

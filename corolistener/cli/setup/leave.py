@@ -75,10 +75,8 @@ def run(args: argparse.Namespace) -> int:
             raise RequestRefused("needed", why)
         unmanaged = [each["name"] for each in session.summary(daemon)["unmanaged"] if each["node"] in (None, me)]
         _warn(args, daemon, me)
-    plan = list(_plan(args, found, unmanaged))
-    if args.remove and (remains := last_copies.remains(status.get("mirrors", ()), me, "this machine")):
-        plan.append(remains)
-    if not steps.confirmed(args, plan):
+    remains = last_copies.remains(status.get("mirrors", ()), me, "this machine")
+    if not steps.confirmed(args, _plan(args, found, unmanaged, remains)):
         return 0 if args.dry_run else 1
     if failed := _leave(args, found, me, vm_text.names_of(status["nodes"])):
         return failed
@@ -231,7 +229,7 @@ def put_aside(places: Sequence[Path]) -> None:
         print(f"kept {place} as {kept.name}")
 
 
-def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str]) -> Sequence[str]:
+def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str], remains: str) -> Sequence[str]:
     lines = ["let the local programs that use corolistener vote" + (", and overrule them" if args.force else "")]
     lines += ["migrate the VMs to other nodes, or shut them down and start them elsewhere"] if found.vms.uri is not None else []
     lines += [f"leave {vm_text.enumerated(unmanaged)} here, because corolistener does not manage them"] if unmanaged else []
@@ -239,6 +237,8 @@ def _plan(args: argparse.Namespace, found: Settings, unmanaged: Sequence[str]) -
     if args.remove:
         lines.append("remove this node from the nodelist of all others")
         lines += ["disable corosync and corolistener"] if systemd.systemd() else []
+        if remains:
+            lines.append(remains)
     if args.forget:
         lines += _forget_plan(args, found)
     return lines

@@ -84,7 +84,12 @@ def _forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> It
             yield f"{_missing('corolistener init --softdog')} (or, safer, a hardware watchdog or fence agents)"
         else:
             yield f"{_missing(AGENT)} (after the nodes have joined)"
-    elif device or found.agents or found.disk.device is not None:
+    else:
+        yield from _nodes_needed(found, device)
+
+
+def _nodes_needed(found: Settings, device: bool) -> Iterator[str]:
+    if device or found.agents or found.disk.device is not None:
         yield f"{YES}, as soon as a second node{'' if found.agents else ' with a watchdog'} has joined."
     else:
         yield f"{YES} with three nodes that have a watchdog, but not with two."

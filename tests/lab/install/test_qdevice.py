@@ -2,6 +2,7 @@
 
 import pytest
 
+from corolistener.core.protocol.log_codes import NoteCode
 from lab import qdevice
 from lab.cluster import Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
@@ -94,6 +95,8 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
     n1.power_off()
     master_is(cluster, n2)
     assert "join another node" in n2.cli("node", "remove", "n1").stdout
+    n2.cli("fence", "--confirm", "1")  # these nodes have no watchdog
+    wait_for(lambda: noted(n2, NoteCode.DISMISSED.value), "the ledger no longer counts n1")
     n3.power_on(start=False)
     join(n3, n2, n2.run([daemon_argv()[0], "init", "--yes"]).stdout.split()[-1])
     n2.cli("leave", "--remove", "--forget", "--yes")

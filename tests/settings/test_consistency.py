@@ -1,0 +1,37 @@
+"""The settings for mirrors, together with the others."""
+
+import pytest
+
+from corolistener.settings import schema, shared
+
+VMS = '[service]\nunit = "none"\n[vms]\nuri = "qemu:///system"\n'
+
+
+def examined(tmp_path, own, common=""):
+    path = tmp_path / "corolistener.toml"
+    path.write_text(f"[vms]\n{own}\n")
+    return schema.examine(str(path), shared.stamped(VMS + common, 1, "test"))
+
+
+@pytest.mark.parametrize("name", ["", "-a", "a b", "vg0/lv", "..", "mirror", "v" * 128])
+def test_a_bad_group_is_refused(tmp_path, name):
+    (problem,) = examined(tmp_path, f'mirror_group = "{name}"').problems
+    assert "the name of a volume group" in problem.why
+
+
+def test_a_group_is_not_shared_and_needs_the_storage(tmp_path):
+    assert "cannot be shared" in examined(tmp_path, "", 'mirror_group = "vg0"').problems[0].why
+    (warning,) = examined(tmp_path, 'mirror_group = "vg0"', 'shared_storage = ["/srv"]').warnings
+    assert "/dev/mirror" in warning.text
+
+
+@pytest.mark.parametrize(("storages", "group"), [('"/dev/san", "/dev/mirror"', "/dev/san"), ('"/dev/mirror"', "/dev/mirror")])
+def test_the_mirrors_are_no_volume_group(tmp_path, storages, group):
+    found = examined(tmp_path, "", f'activation = "lvm"\nshared_storage = [{storages}]').settings
+    assert found.vms.volume_groups() == (group,)
+
+
+def test_the_network_is_a_comment_for_earlier_releases(tmp_path):
+    line = 'mirror_network = "10.0.0.0/24"'
+    assert shared.marked(line.encode()).startswith(b"#")
+    assert examined(tmp_path, "", line).settings.vms.mirror_network == "10.0.0.0/24"
