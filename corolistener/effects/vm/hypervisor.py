@@ -16,10 +16,11 @@ import libvirt
 
 from corolistener.core.model import origin
 from corolistener.core.model.backoff import Backoff
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Capacity
-from corolistener.core.protocol.actions import EditVm, StartVm
+from corolistener.core.protocol.actions import EditVm, StartVm, StopVm
 from corolistener.core.protocol.events import (
     Event,
     HypervisorLost,
@@ -99,7 +100,7 @@ class Hypervisor:
         self._driver = driver_of(settings.uri)
         self.room = Room(settings, me, self._driver)
         self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
-        self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded, told)
+        self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded, told, self._loses_mirror)
         self._opened: Lines | None = None
         self.lines: Lines | None = None
         self._life = 0
@@ -427,6 +428,13 @@ class Hypervisor:
     def _stranded(self, name: VmName) -> bool:
         failed = any(row.vm.name == name and self._storages.fails(row.vm.storages) for row in self.managed.values())
         return failed or self._devices.hangs(name)
+
+    def _loses_mirror(self, action: StopVm) -> bool:
+        observed = self._sights[action.name].observed if action.name in self._sights else None
+        if observed is None or observed.state is not VmState.SUSPENDED or not mirrors_of(observed.vm):
+            return False
+        row = self.managed.get(observed.vm.uuid)
+        return row is not None and row.node != self._me
 
     def _paths_of(self, name: VmName) -> list[str]:
         return written_paths(self._sights[name], self.pools)

@@ -25,6 +25,7 @@ from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import operations
 from corolistener.effects.vm.connections import Lines, plainly
+from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.operations import Call, Guard, Keep
 from corolistener.effects.vm.settings import VmSettings, target
@@ -60,11 +61,19 @@ class CallsInFlight:
     """Tracks the libvirt calls in flight. The callback `landed` runs after each libvirt call, before the caller continues.
 
     `stranded` returns whether a storage of the VM has failed. `told` receives log entries.
+    `loses_mirror` returns whether a stop ends a paused instance whose mirror belongs to another host.
     """
 
     def __init__(
-        self, landed: Callable[[VmName], None], me: NodeId, driver: Qemu, stranded: Callable[[VmName], bool], told: Tell
+        self,
+        landed: Callable[[VmName], None],
+        me: NodeId,
+        driver: Qemu,
+        stranded: Callable[[VmName], bool],
+        told: Tell,
+        loses_mirror: Callable[[StopVm], bool],
     ) -> None:
+        self._loses_mirror = loses_mirror
         self._told = told
         self._landed, self._me, self._driver, self._stranded = landed, me, driver, stranded
         self._air: dict[VmName, list[Flight]] = {}
@@ -196,8 +205,12 @@ class CallsInFlight:
             each.call.given_up.set()
 
         force = not self._stranded(name)
+        at_once = force and self._loses_mirror(action)
 
         def stop() -> Outcome:
+            if at_once:
+                # After SIGTERM, QEMU reads its disks once more. On a frozen mirror, only a reset would end that read.
+                leftovers.kill_at_once(action.uuid)
             # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
             if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid, force):
                 raise EffectError("StopVm", "its process does not end: it waits for the storage")

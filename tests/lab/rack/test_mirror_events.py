@@ -101,10 +101,17 @@ def test_the_link_is_cut_and_then_the_primary_dies(story):
     story.end(["web"], [story.host])
 
 
-@pytest.mark.parametrize("cables", [(RING, STORAGE), (RING,)], ids=["both", "ring"])
-def test_a_host_is_cut_off(story, cables):
+def test_only_the_ring_is_cut(story):
+    """The loser suspends its guest before the mirror freezes, so no write is pending, and no reset is needed."""
+    story.host.cut(RING)
+    story.await_boot("web")
+    story.await_writes()
+    story.end(["web"])
+
+
+def test_both_cables_of_a_host_are_cut(story):
     boots = story.host.boots()
-    story.host.cut(*cables)
+    story.host.cut(RING, STORAGE)
     story.await_boot("web")
     story.await_writes()
     story.host.heal()

@@ -47,6 +47,16 @@ def end(pid: int, uuid: str) -> bool:
         return _terminate(process)
 
 
+def kill_at_once(uuid: str) -> None:
+    """End a VM's process, if it has one, before QEMU can touch its disks again. Blocks for at most KILL_MS."""
+    pid = processes().get(uuid)
+    process = None if pid is None else _opened(pid, uuid)
+    if process is not None:
+        with process, contextlib.suppress(OSError):
+            process.signal(signal.SIGKILL)
+            process.wait(KILL_MS / 1000)
+
+
 def _opened(pid: int, uuid: str) -> kernel.Process | None:
     """Return a reference to the VM's process, or None if that process is gone."""
     try:
