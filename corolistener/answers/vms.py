@@ -131,7 +131,14 @@ class Wishes(TypedDict):
     breaches: Annotated[list[Breach], "The rules against which the VM runs."]
 
 
-class Vm(Wishes):
+class Mirrored(TypedDict):
+    """What its mirrors mean for a VM."""
+
+    mirror_problem: NotRequired[Annotated[str, "What a mirror keeps the VM from doing. Missing if nothing."]]
+    writes_frozen: NotRequired[Annotated[bool, "True if the guest waits for a frozen mirror. Otherwise missing."]]
+
+
+class Vm(Wishes, Mirrored):
     """A managed VM."""
 
     name: Annotated[str, "Name."]
@@ -175,8 +182,6 @@ class Vm(Wishes):
     ]
     bound: Annotated[str, "The requirement that prevents all other nodes from starting the VM, or an empty string."]
     storage_problem: Annotated[str, "Which storage has failed on the VM's node, and what happens next, or an empty string."]
-    mirror_problem: NotRequired[Annotated[str, "What a mirror keeps the VM from doing. Missing if nothing."]]
-    writes_frozen: NotRequired[Annotated[bool, "True if the guest waits for a frozen mirror. Otherwise missing."]]
     advice: Annotated[str, "Which data keeps the VM from starting, and what an operator can type, or an empty string."]
     lacks: Annotated[list[Lack], "Other nodes that could not start the VM, because of an unmet requirement."]
     networks: Annotated[list[Network], "The VM's networks of libvirt. One that differs between members has several entries."]

@@ -82,6 +82,8 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     """Return what frozen writes wait for, and the remedy."""
     peer = names(seen.other["node"])
     back = f"bring {peer} or the mirror's link back"
+    if _is_deposed(seen.copy):
+        return f"in vain, because only the copy on {peer} counts", _reset(seen.copy, names)
     if seen.copy["state"] != "current":
         remedy = "repair the failed disk" if seen.other["state"] == "failed" else back
         return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
@@ -92,6 +94,15 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     if seen.other["node"] not in _members(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
         return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.waits(answers) else back
     return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
+
+
+def _is_deposed(copy: MirrorCopy) -> bool:
+    """Return whether a guest is frozen on an excluded copy. The daemons then keep the copies apart (safety rule 52)."""
+    return copy["frozen"] and copy["state"] == "behind" and copy["disk"] == "up-to-date"
+
+
+def _reset(copy: MirrorCopy, names: Names) -> str:
+    return f"if that lasts, migrate the other VMs off {names(copy['node'])}, and reset it; no acknowledged write is lost"
 
 
 @rule("mirror-unusable", ERROR)
@@ -121,6 +132,8 @@ def _is_whole(copy: MirrorCopy) -> bool:
 
 
 def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
+    if _is_deposed(seen.other) and seen.copy["state"] == "unconfirmed":
+        return _reset(seen.other, names)
     host = names(seen.copy["node"])
     remedy = f"bring {host} back"
     if seen.copy["state"] == "failed":
@@ -161,6 +174,8 @@ def _apart(answers: Answers, names: Names) -> Iterator[Fault]:
 
 
 def _are_apart(seen: Seen) -> bool:
+    if _is_deposed(seen.copy) or _is_deposed(seen.other):
+        return False
     return all(each["reported"] and each["state"] in MEETING and not each["connected"] for each in seen.mirror["copies"])
 
 

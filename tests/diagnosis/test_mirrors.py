@@ -9,7 +9,7 @@ from corolistener.diagnosis.causes import folded
 from corolistener.diagnosis.problems import problems
 from corolistener.sim.runs.script import Teller
 
-from .examples import answers
+from .examples import answers, mirror
 
 PAIR = ("nodes 2 device=1", "vms mirrors isolation=10s resync=150s boots=never tolerate=1", "boot", "settle")
 WEB = ("mirror n1 create web", "settle", "vm create a on n1 mirrors=web", "settle")
@@ -54,6 +54,20 @@ def test_fifty_copies_of_a_host_are_one_problem():
     given["mirrors"] = [given["mirrors"][0] | {"name": f"m{number}"} for number in range(50)]
     (problem,) = problems(given)
     assert problem["text"].endswith("m4 and 45 more are behind: the slowest has 43 %, 4 minutes left")
+
+
+def test_the_network_is_not_blamed_if_the_daemons_keep_the_copies_apart():
+    named = {"state": "unconfirmed", "disk": "consistent", "connected": False}
+    deposed = {"state": "behind", "frozen": True, "connected": False}
+    (group,) = folded(problems(answers() | mirror(named, deposed, sole=2)))
+    assert "off gamma, and reset it" in group.cause["remedy"]
+
+
+def test_a_lost_host_is_one_problem_beside_a_third_node():
+    teller = Teller()
+    teller.play(["nodes 3", "vms mirrors=n1,n2 boots=never", "boot", "settle", *WEB, "kill n2", "advance 20s"])
+    groups = folded(diagnosis_of(teller.w.daemons[3])["problems"])
+    assert [each.cause["code"] for each in groups if each.level != "note"] == ["node-absent"]
 
 
 def test_a_lost_host_is_one_mail_and_its_long_resync_is_another(tmp_path):

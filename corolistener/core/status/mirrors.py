@@ -1,7 +1,7 @@
 """The mirrored disks, for `status` and `vms`."""
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
-from corolistener.answers.vms import Vm
+from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import deciding, dependence, knowledge, tending
 from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorStage, path_of
@@ -79,16 +79,16 @@ def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) 
     return "current" if report.state.good or knowledge.counts(s, row, node) else "unconfirmed"
 
 
-def describe(s: StatusScope, vm: Vm, placed: Placed) -> None:
-    """Add what its mirrors mean for a VM. The history records each change, so this has no progress."""
+def of_vm(s: StatusScope, placed: Placed, has_instance: bool) -> Mirrored:
+    """Return what its mirrors mean for a VM. The history records each change, so this has no progress."""
     if not s.mirrors.rows:
-        return
+        return {}
     frozen = [row.name for row in knowledge.of_vm(s, placed.vm) if _is_frozen(s, row, placed.node)]
-    if frozen and vm["instances"]:
-        vm["writes_frozen"] = True
-        vm["mirror_problem"] = f"its writes to the mirror {frozen[0]} are frozen; `corolistener status` says why"
-    elif problem := _problem(s, placed):
-        vm["mirror_problem"] = problem
+    if frozen and has_instance:
+        problem = f"its writes to the mirror {frozen[0]} are frozen; `corolistener status` says why"
+        return {"mirror_problem": problem, "writes_frozen": True}
+    problem = _problem(s, placed)
+    return {"mirror_problem": problem} if problem else {}
 
 
 def _is_frozen(s: StatusScope, row: Mirror, node: NodeId) -> bool:

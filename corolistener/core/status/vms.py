@@ -113,7 +113,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
     held = [reports[node] for node in sorted(reports.keys() & set(row.holders))]
     pause = _first(each.pause for each in held)
     instances = list(starmap(_instance, sorted(reports.items())))
-    described: Vm = {
+    return {
         "name": vm.name,
         "node": row.node,
         "node_name": entry.name if entry is not None else "",
@@ -148,6 +148,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "bound": bound_by(row, members, lacks),
         "advice": lock or _hindrance(s, row, why, state),
         "storage_problem": storages.problem_of(s, row),
+        **mirrors.of_vm(s, row, has_instance=bool(held)),
         "lacks": lacks,
         "networks": networks.of_vm(known, vm),
         "others": [{"node": node, "uuid": uuid} for node, uuid in sorted(members.others[vm.name].items())],
@@ -160,8 +161,6 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "kind": why or kind_of(s, row, state, members),
         "refusals": listed(refusals),
     }
-    mirrors.describe(s, described, row)
-    return described
 
 
 def _wish(s: StatusScope, row: Placed) -> str:
