@@ -16,6 +16,7 @@ from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session
 from corolistener.cli.mirror import changing, images, sizes
 from corolistener.cli.mirror.following import REPEAT, STALL_S, Follower, HostFails, Late, copy_on
+from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
 
 
@@ -119,7 +120,7 @@ def _await_device(follower: Follower, mirror_id: str) -> MirroredDisk:
 
 def _fill(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, zeroed: bool, lock: int) -> None:
     """Write and flush the image. It is examined again, because the zeroing may have taken hours."""
-    path = f"/dev/drbd{7400 + mirror['slot']}"
+    path = names.device(mirror["slot"])
     remedy = f"{follower.name} is unfinished: {REPEAT}, or run `corolistener mirror remove {follower.name}`"
     try:
         image = images.examined(mirror["source"], args.format, mirror["size"])

@@ -7,6 +7,7 @@ from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.cli.common import waiting
 from corolistener.cli.common.parser import nearest
 from corolistener.client import Client
+from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
 from corolistener.text import render, vm_text
 
@@ -137,7 +138,7 @@ class Follower:
         apart = all(each["state"] != "missing" and not each["connected"] for each in mirror["copies"])
         if self.lasts("apart", apart, STALL_S):
             addresses = " and ".join(each["address"] for each in mirror["copies"])
-            remedy = f"allow TCP port {7400 + mirror['slot']} between {addresses}"
+            remedy = f"allow TCP port {names.port(mirror['slot'])} between {addresses}"
             raise HostFails("failed", f"the copies of {self.name} do not connect: {remedy}")
 
     def show_slowest(self, work: str, mirror: MirroredDisk) -> None:

@@ -108,7 +108,7 @@ def _list(args: argparse.Namespace) -> int:
     elif args.names:
         print("".join(f"{each['name']}\n" for each in mirrors), end="")
     elif not mirrors:
-        print("there are no mirrors; `corolistener mirror create` makes one")
+        print("there are no mirrors; `corolistener mirror create NAME 20G` makes one")
     else:
         rows = [("mirror", "size", "stage", "vm", "copies")]
         for each in mirrors:
