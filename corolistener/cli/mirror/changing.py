@@ -49,6 +49,9 @@ def _check_pair(follower: Follower, mirror: MirroredDisk) -> None:
             remedy = f"see `dmesg` there, mend the disk, and run `corolistener mirror repair {follower.name}`"
             raise RequestRefused("failed", f"the disk of {follower.name} on {host} fails: {remedy}")
     follower.check_link(mirror)
+    idle = all(each["connected"] and not each["resyncing"] and each["percent"] is None for each in mirror["copies"])
+    if follower.lasts("idle", idle, STALL_S):
+        raise RequestRefused("failed", f"{follower.name} makes no progress; `corolistener status` shows what it waits for")
 
 
 def _confirm(args: argparse.Namespace, question: str) -> None:
@@ -137,9 +140,6 @@ def _await_current(args: argparse.Namespace, follower: Follower, before: Mirrore
         if mirror["committed"] and all(each["state"] == "current" for each in mirror["copies"]):
             break
         _check_pair(follower, mirror)
-        idle = all(each["connected"] and not each["resyncing"] for each in mirror["copies"])
-        if follower.lasts("idle", idle, STALL_S):
-            raise RequestRefused("failed", f"{args.name} does not catch up; `corolistener status` shows what it waits for")
         follower.show_slowest(f"bringing the copies of {args.name} up to date", mirror)
     return f"both copies of {args.name} are current"
 

@@ -9,12 +9,12 @@ from corolistener.cli.common.parser import nearest
 from corolistener.client import Client
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
-from corolistener.text import render, vm_text
+from corolistener.text import mirror_text, vm_text
 
 PATIENCE_S = 10.0
 """How long a trouble must last to end a command. A host tries a step four times meanwhile."""
 STALL_S = 60.0
-"""How long DRBD may take to connect, or to attach a disk."""
+"""How long DRBD may take to connect, and a host to begin its work."""
 LOG_EVERY_S = 10.0
 """Without a terminal, the pause between two lines about the same work."""
 REPEAT = "repeat the command"
@@ -131,7 +131,10 @@ class Follower:
             if self.lasts(f"away {host}", not self.is_member(copy["node"])):
                 raise RequestRefused("failed", f"{self.name} waits for {host}, which is no member; when it is back, {REPEAT}")
             if self.lasts(f"fails {host}", bool(copy["step"]) and copy["percent"] is None):
-                raise HostFails("failed", f"{host} cannot {copy['step']} its copy of {self.name}: {copy['why']}")
+                raise HostFails("failed", self.failure(self.name, copy))
+
+    def failure(self, name: str, copy: MirrorCopy) -> str:
+        return f"{self.called(copy['node'])} cannot {copy['step']} its copy of {name}: {copy['why']}"
 
     def check_link(self, mirror: MirroredDisk) -> None:
         """Give up if both copies exist, and stay apart."""
@@ -148,7 +151,7 @@ class Follower:
 
     def show(self, work: str, percent: int | None = None, left_s: int | None = None) -> None:
         """Show the progress. A terminal's bar has the percentage already."""
-        left = "" if left_s is None else f", {render.duration(left_s * 1000)} left"
+        left = "" if left_s is None else f", {mirror_text.time_left(left_s)}"
         self.doing = work if percent is None else f"{work}: {percent} %{left}"
         logged, at = self._logged
         if waiting.draws():

@@ -5,13 +5,15 @@ import json
 import os
 from typing import Any
 
+from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.mirror import changing, creating, images, sizes
 from corolistener.cli.mirror.following import REPEAT, Follower, Late
+from corolistener.client import ClientError
 from corolistener.core.model.mirrors import DIRECTORY, NAME
-from corolistener.text import render
+from corolistener.text import mirror_text, render
 from corolistener.wire.control.arguments import shown
 from corolistener.wire.control.mirrors import NAME_RULE
 
@@ -22,6 +24,7 @@ CHANGES = {
     "repair": changing.repair,
     "discard": changing.discard,
 }
+HEADINGS = ("mirror", "size", "stage", "vm", "primary", "copies")
 LIMIT_S = 7 * 86400.0
 """A large disk takes days. A command notices by itself that its work cannot go on."""
 
@@ -91,6 +94,9 @@ def _follow(args: argparse.Namespace, follower: Follower) -> int:
     except Late:
         complain(f"not done after {args.timeout:g} s: {follower.doing}; {rest}")
         return waiting.EX_NOT_YET
+    except ClientError as error:
+        complain(f"{error}; when the daemon is back, {REPEAT}")
+        return 1
     except KeyboardInterrupt:
         if follower.has_waited:
             complain(f"interrupted: {follower.doing}; {rest}")
@@ -110,9 +116,17 @@ def _list(args: argparse.Namespace) -> int:
     elif not mirrors:
         print("there are no mirrors; `corolistener mirror create NAME 20G` makes one")
     else:
-        rows = [("mirror", "size", "stage", "vm", "copies")]
-        for each in mirrors:
-            copies = ", ".join(f"{follower.called(copy['node'])} {copy['state']}" for copy in each["copies"])
-            rows.append((each["name"], sizes.typed(each["size"]), each["stage"], ",".join(each["vms"]) or "-", copies))
-        print_lines(render.table(rows))
+        rows = [_row(follower, each) for each in mirrors]
+        print_lines([*render.table([HEADINGS, *rows]), *_failures(follower, mirrors)])
     return 0
+
+
+def _row(follower: Follower, mirror: MirroredDisk) -> tuple[str, ...]:
+    primaries = ",".join(follower.called(each["node"]) for each in mirror["copies"] if each["primary"])
+    copies = "; ".join(f"{follower.called(each['node'])} {mirror_text.state(mirror, each)}" for each in mirror["copies"])
+    vms = ",".join(mirror["vms"])
+    return mirror["name"], sizes.typed(mirror["size"]), mirror["stage"], vms or "-", primaries or "-", copies
+
+
+def _failures(follower: Follower, mirrors: list[MirroredDisk]) -> list[str]:
+    return [follower.failure(mirror["name"], copy) for mirror in mirrors for copy in mirror["copies"] if copy["step"]]

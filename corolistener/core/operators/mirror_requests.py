@@ -123,17 +123,21 @@ def _is_off(s: OperatorsScope, node: NodeId) -> bool:
 
 
 def _filled(s: OperatorsScope, row: Mirror, node: NodeId) -> Mirror:
-    if row.stage is MirrorStage.CREATING or row.home != node:
+    if row.stage is MirrorStage.CREATING:
+        raise Refusal("refused", f"{row.name} is still being made")
+    if row.home != node:
         raise Refusal("refused", f"a command on {presence.called(s, row.home)} has taken {row.name} over")
     return replace(row, stage=MirrorStage.READY)
 
 
 def _grown(s: OperatorsScope, row: Mirror, size: int) -> Mirror:
+    if row.stage is not MirrorStage.READY:
+        raise Refusal("refused", f"{row.name} is unfinished; repeat the command that creates it")
     if size < row.size:
         raise Refusal("refused", f"{row.name} has {row.size >> 20} MiB, and a mirror cannot shrink")
     if size == row.size:
         return row
-    if row.stage is not MirrorStage.READY or not all(knowledge.counts(s, row, node) for node in row.hosts):
+    if not all(knowledge.counts(s, row, node) for node in row.hosts):
         raise Refusal("refused", f"{row.name} can grow only while both copies are current; see `corolistener mirror list`")
     for node in row.hosts:
         _with_room(s, node, size - knowledge.state_of(s, row, node).volume_size)

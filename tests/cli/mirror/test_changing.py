@@ -1,0 +1,76 @@
+"""`mirror grow`, `remove`, `repair` and `discard`, and the warning of `recover`."""
+
+from cli.mirror.conftest import WEB, fail
+
+VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
+CURRENT = "both copies of web are current\n"
+ON_N2 = ("mirror n2 create web", "advance 4s")
+NO_THIRD = ("nodes 2", "vms mirrors", "boot", "settle")
+
+
+def test_grow(pair, said):
+    scene = pair(*VM)
+    assert said("grow web 2G --dry-run") == "web would grow from 1G to 2G\n"
+    assert "after `virsh blockresize a /dev/mirror/web 2G` on n1" in said("grow web 2G")
+    assert said("grow web 2G") == "web has 2G already\n"
+    fail(scene, 2, "extend", "vg0 is full")
+    assert "n2 cannot extend its copy of web: vg0 is full" in said("grow web 3G", 1)
+
+
+def test_remove_asks(pair, said, keyboard, monkeypatch):
+    pair(*WEB)
+    assert said("remove web --dry-run") == "this destroys all data of web (1G) on n1 and n2\nnothing was changed\n"
+    assert "add --yes" in said("remove web", 1)
+    monkeypatch.setattr("sys.stdout.isatty", lambda: True)
+    keyboard("n\ny\n")
+    assert "cancelled" in said("remove web", 1)
+    assert said("remove web").endswith("web is removed\n")
+    assert "there is no mirror web" in said("remove web", 1)
+
+
+def test_a_late_objection_to_a_removal_is_shown_each_time(pair, said):
+    fail(pair(*WEB), 2, "close", "the VM old names it")
+    for _ in range(2):
+        assert said("remove web --yes", 1) == "corolistener: web is not removed: on n2, the VM old names it\n"
+
+
+def test_repair(pair, said):
+    scene = pair(*VM)
+    assert said("repair web") == f"there is nothing to repair: {CURRENT}"
+    scene.play("fault mirror-disk-fails n2", "advance 4s")
+    assert said("repair web --dry-run") == "web would be repaired on n2\n"
+    assert "n2 cannot make its copy" in said("repair web", 1)
+    scene.play("fault-ends mirror-disk-fails n2")
+    assert said("repair web").endswith(CURRENT)
+
+
+def test_discard_of_a_stale_copy(pair, said):
+    scene = pair(*VM, "fault mirror-cut n2", "advance 10s")
+    assert said("discard web --on n2 --dry-run").splitlines()[:2] == [
+        "this destroys the copy of web on n2, and replaces it by that on n1",
+        "no acknowledged write is lost: the copy on n1 is current",
+    ]
+    assert "add --yes" in said("discard web --on n2", 1)
+    scene.clock.events.append(lambda: scene.play("fault-ends mirror-cut n2"))
+    assert said("discard web --on n2 --yes").endswith(CURRENT)
+
+
+def test_a_recovery_keeps_the_other_copy_until_it_is_discarded(pair, said, typed):
+    scene = pair(*ON_N2, "kill n2", "advance 20s", begin=NO_THIRD)
+    warning = "the mirror web may lose writes that only n2 has; that copy is kept until `corolistener mirror discard web --on"
+    assert warning in typed("recover", "--without", "n2").out
+    assert warning in typed("recover", "--without", "n2", "--json", "--dry-run").err
+    scene.play("recover n1 without n2", "advance 10s", "boot n2", "advance 20s")
+    assert "nothing to repair" in said("repair web", 1)
+    assert "ARE LOST" in said("discard web --on n1 --dry-run")
+    told = said("discard web --on n2 --yes")
+    assert "MAY BE LOST" in told
+    assert told.endswith(CURRENT)
+
+
+def test_a_stale_copy_stays_down_until_the_other_is_discarded(pair, said, typed):
+    scene = pair(*ON_N2, "fault mirror-cut n2", "advance 10s", "kill n2", "advance 20s", begin=NO_THIRD)
+    assert "the mirror web stays down: the copy on n1 is stale" in typed("recover", "--without", "n2").out
+    scene.play("recover n1 without n2", "advance 10s")
+    assert "ARE LOST" in said("discard web --on n2 --yes")
+    assert "is ready on n1" in said("create web 1G")

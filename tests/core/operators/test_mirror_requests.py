@@ -1,0 +1,101 @@
+"""Each refusal of a request about mirrors, in a simulated cluster. A dry run must give the master's answer."""
+
+from dataclasses import replace
+
+from corolistener.core.model.mirrors import MIRRORS_MOST, row_of
+from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
+from corolistener.sim.runs.script import Teller
+
+WEB = ("mirror n1 create web with=n2", "advance 4s")
+VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
+
+
+class Cluster:
+    def __init__(self, *commands: str, nodes: str = "2 device=1", mirrors: str = "mirrors") -> None:
+        self.teller = Teller()
+        self.play(f"nodes {nodes}", f"vms {mirrors} watchdog=60s", "boot", "settle", *commands)
+
+    def play(self, *commands: str) -> None:
+        self.teller.play(list(commands))
+
+    def request(self, verb: str, **fields: object) -> MirrorRequest:
+        row = row_of(self.teller.vm_world.newest(), "web")
+        return replace(MirrorRequest(MirrorVerb(verb), "web", row.id if row else "f" * 16, 1 << 30, node=1), **fields)
+
+    def refusal(self, verb: str, **fields: object) -> str:
+        world = self.teller.w
+        request = self.request(verb, **fields)
+        foretold = world.daemons[1].pump.core.mirror_refusal(request)
+        heard = len(world.told)
+        self.teller.vm_world.request(1, request)
+        world.pass_time(100)
+        (answer,) = (what for _, _, what in world.told[heard:] if isinstance(what, Answer))
+        assert dict(answer.fields).get("why", "") == foretold
+        return foretold
+
+    def offer(self, **fields: object) -> None:
+        daemon = self.teller.w.daemons[2]
+        seen = self.teller.vm_world.mirrors.shown[daemon]
+        daemon.take(replace(seen, host=replace(seen.host, **fields)))
+        self.play("advance 100ms")
+
+
+def test_a_new_mirror_needs_two_able_hosts():
+    alone = Cluster(mirrors="mirrors=n1")
+    assert "needs a second member" in alone.refusal("create")
+    assert "n2 is no member, or has no [vms] mirror_group" in alone.refusal("create", peer=2)
+    three = Cluster(nodes="3", mirrors="mirrors=n1,n2,n3")
+    assert "choose one with --with" in three.refusal("create")
+    assert "two different hosts" in three.refusal("create", peer=1)
+    three.offer(free=5 << 20)
+    assert "vg0 on n2 has room for 5 MiB, and 1024 MiB are needed" in three.refusal("create", peer=2)
+    three.offer(why="the module is missing")
+    assert three.refusal("create", peer=2) == "on n2, the module is missing"
+    three.offer(taken=tuple(range(MIRRORS_MOST)))
+    assert "can have 200 mirrors" in three.refusal("create", peer=2)
+
+
+def test_an_unfinished_mirror():
+    cluster = Cluster("mirror n1 create web from=/a", "advance 200ms")
+    assert "is still being made" in cluster.refusal("filled")
+    assert "nothing would be left" in cluster.refusal("discard")
+    cluster.play("advance 4s")
+    assert "a command on n1 has taken web over" in cluster.refusal("filled", node=2)
+    assert "exists with another" in cluster.refusal("create")
+    assert "is unfinished" in cluster.refusal("grow", size=2 << 30)
+    cluster.play("daemon-stop n2", "advance 3s")
+    assert cluster.refusal("remove") == ""
+    assert cluster.refusal("remove") == ""
+    assert cluster.refusal("create") == "web is being removed"
+
+
+def test_a_mirror_with_a_vm():
+    cluster = Cluster(*VM)
+    for other in ({"size": 2 << 30}, {"source": "/a"}, {"node": 3}, {"peer": 3}):
+        assert "exists with another" in cluster.refusal("create", **other)
+    assert "a disk of the VM a; nothing was written" in cluster.refusal("create")
+    assert "there is no mirror db" in cluster.refusal("repair", name="db")
+    assert "there is no mirror web" in cluster.refusal("remove", id="e" * 16)
+    assert "the VM a names it" in cluster.refusal("remove")
+    assert "cannot shrink" in cluster.refusal("grow", size=4 << 20)
+    assert "vgextend" in cluster.refusal("grow", size=2 << 40)
+    assert "has no copy of web" in cluster.refusal("discard", node=3)
+    assert "that on n2 is current" in cluster.refusal("discard", node=2)
+    cluster.play("fault mirror-cut n2", "advance 10s")
+    assert "only while both copies are current" in cluster.refusal("grow", size=2 << 30)
+    assert "a VM on n1 uses web" in cluster.refusal("discard")
+    core = cluster.teller.w.daemons[1].pump.core
+    assert core.mirror_refusal(cluster.request("discard", node=2)) == ""
+    assert core.state.out.actions == [], "a dry run logs no override"
+    cluster.play("panic n1 smoke", "advance 1s")
+    assert "corolistener recover" in cluster.refusal("repair")
+
+
+def test_a_host_that_is_lost_without_a_proof():
+    cluster = Cluster("mirror n2 create web", "advance 4s", "kill n2", "advance 15s", nodes="3", mirrors="mirrors=n1,n2")
+    assert "may be in use on n2" in cluster.refusal("create")
+    assert "n2 is no member, and a VM there may name it" in cluster.refusal("remove")
+    assert "n2 may still write" in cluster.refusal("discard", node=2)
+    cluster.play("kill n3", "advance 8s")
+    assert "no quorum" in cluster.refusal("repair")
