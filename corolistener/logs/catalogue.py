@@ -1211,7 +1211,7 @@ CATALOGUE: dict[str, Entry] = {
     "mirror-overruled": Entry(
         WARNING,
         "An operator has made this node's copy of a mirror the one that counts. It may lack acknowledged writes.",
-        "Check the guest's data. After a recovery, the other copy is kept until `corolistener mirror discard`.",
+        "Check the guest's data. After a recovery, the other copy is kept until `corolistener mirror discard NAME --on NODE`.",
         fields=("mirror", "node"),
     ),
     "mirror-step": Entry(INFO, "This node has changed its copy of a mirror.", fields=("mirror", "step")),

@@ -86,7 +86,7 @@ def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
 def against_removal(s: MirrorsScope, row: Mirror) -> str:
     """Return why the mirror may be in use, or ''."""
     if users := s.mirrors.users.get(row.name):
-        return f"the VM {users[0].vm.name} names it; detach the disk, or undefine the VM and run `corolistener vm forget`"
+        return f"the VM {users[0].vm.name} names it; detach the disk, or undefine the VM and run `corolistener vm forget NAME`"
     for node in _listed(s, row):
         if node not in s.group.peers:
             return f"{presence.called(s, node)} is no member, and a VM there may name it; bring that host back, or remove it"

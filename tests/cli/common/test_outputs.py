@@ -205,6 +205,8 @@ def test_the_types_have_the_keys_of_all_outputs_and_no_others(typed: Type, root:
         found |= asked(typed, ("plan --any 2",))
     with simulated(str(root / "run"), "nodes 3", "vms", "boot", "vm create a b on n1 apart=g prefer=n2:5", "settle"):
         found |= asked(typed, ("balance --dry-run", "vm list"))
+    with simulated(str(root / "run"), "nodes 2", "vms mirrors", "boot", "settle", "mirror n1 create web", "advance 3s"):
+        found |= asked(typed, ("status", "mirror list"))
     found |= of_absent_nodes(typed, root)
     known = {(name, path) for name, keys in OBJECTS.items() for path in keys}
     known |= {(name, path) for name, (_, own) in OUTPUTS.items() for path in own if not name.startswith(ELSEWHERE)}
