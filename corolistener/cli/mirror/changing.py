@@ -1,7 +1,6 @@
 """`mirror grow`, `remove`, `repair` and `discard`. Each returns its last line, or raises RequestRefused."""
 
 import argparse
-import shlex
 from collections.abc import Sequence
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
@@ -30,10 +29,7 @@ def grow(args: argparse.Namespace, follower: Follower) -> str:
             break
         _check_pair(follower, mirror)
         follower.show_slowest(f"growing {args.name} to {size}", mirror)
-    if not before["vms"]:
-        return f"{args.name} has {size}"
-    command = shlex.join(["virsh", "blockresize", before["vms"][0], before["path"], size])
-    return f"{args.name} has {size}; a running guest sees that after `{command}` on {follower.called(before['owner'])}"
+    return f"{args.name} has {size}"
 
 
 def _has_size(mirror: MirroredDisk, size: int) -> bool:

@@ -9,6 +9,7 @@ from corolistener.ids import NodeId
 from corolistener.wire.control.arguments import Frame, choice_in, node_in, number_in, shown
 
 NAME_RULE = "1 to 48 letters, digits, - and _, beginning with a letter or digit"
+LVM_RESERVED = re.compile(r"_([ctv]data|[cirt]meta|(c|i|wc)orig|cpool|cvol|[mr]image|mlog|pmspare|vorigin)")
 ID = re.compile(r"[0-9a-f]{16}")
 SOURCE_MOST = 500
 """The bytes of an image's path. The ledger and each status contain it."""
@@ -18,6 +19,8 @@ def request_in(args: Frame, me: NodeId) -> MirrorRequest:
     """Return the request that was made on the node `me`. Raises RequestRefused `bad-request`."""
     verb = MirrorVerb(choice_in(args, "action", [each.value for each in MirrorVerb]))
     name = _matching(args, "name", NAME, NAME_RULE)
+    if verb is MirrorVerb.CREATE and (reserved := LVM_RESERVED.search(name)):
+        raise RequestRefused("bad-request", f"name: LVM reserves names with {reserved[0]}; choose another")
     mirror_id = _matching(args, "id", ID, "16 hexadecimal digits in lower case")
     match verb:
         case MirrorVerb.CREATE:

@@ -11,7 +11,7 @@ NO_THIRD = ("nodes 2", "vms mirrors", "boot", "settle")
 def test_grow(pair, said):
     scene = pair(*VM)
     assert said("grow web 2G --dry-run") == "web would grow from 1G to 2G\n"
-    assert "after `virsh blockresize a /dev/mirror/web 2G` on n1" in said("grow web 2G")
+    assert said("grow web 2G").endswith("web has 2G\n")
     assert said("grow web 2G") == "web has 2G already\n"
     fail(scene, 2, "extend", "vg0 is full")
     assert "n2 cannot extend its copy of web: vg0 is full" in said("grow web 3G", 1)

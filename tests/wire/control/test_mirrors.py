@@ -9,7 +9,7 @@ from corolistener.wire.control.mirrors import request_in
 LARGEST = {"action": "create", "name": "a" * 48, "id": "f" * 16, "size": 64 << 40, "peer": 2, "source": "/" * 500}
 BAD = {
     "action": [None, "shrink"],
-    "name": [None, 1, "", "a" * 49, "-a", "a/b", "a\n", "ä"],
+    "name": [None, 1, "", "a" * 49, "-a", "a/b", "a_tmeta1", "a\n", "ä"],
     "id": [None, "", "f" * 17, "F" * 16],
     "size": [None, "4M", True, 3 << 20, (4 << 20) + 1, 65 << 40],
     "peer": [0, "n2"],
