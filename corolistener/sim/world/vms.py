@@ -155,6 +155,8 @@ class VmWorld:
 
     def _locked(self, node: NodeId, vm: Vm) -> bool:
         """Return whether another machine holds the lock on the VM's image."""
+        if mirrors_of(vm):
+            return False
         hypervisors = (each.hypervisor for other, each in self.nodes.items() if other != node)
         others = [each.instances.get(vm.name) for each in hypervisors if self.volumes.locks.are_kept(each)]
         there = (instance for instance in others if instance is not None and not instance.arriving)

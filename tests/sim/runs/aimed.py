@@ -19,7 +19,7 @@ from corolistener.sim.runs.seeds import Plan, with_settings_of_seed
 from corolistener.sim.runs.seeds_vms import hold_words
 from corolistener.sim.world.options import Options, read_options
 from corolistener.sim.world.storage import NOTICE_MS
-from sim.runs import aimed_disarm, aimed_halves, aimed_placement, aimed_site
+from sim.runs import aimed_disarm, aimed_halves, aimed_mirror, aimed_placement, aimed_site
 
 CREATED_MS, BEGIN_MS = 3000, 7000
 """The times at which the VMs are created, and at which the mechanism begins. The cluster is settled by then."""
@@ -27,7 +27,7 @@ FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
 """How long the faults may last. The longest time exceeds the deadlines of sim/checkers/progress."""
 STORAGE_MS = 110_000
 """The faults of storage and of transfers last longer, because the cluster acts only after their limits."""
-LONGER_MS = {"storage": STORAGE_MS, "convergence": STORAGE_MS, "placement": aimed_placement.LONGER_MS}
+LONGER_MS = {"storage": STORAGE_MS, "convergence": STORAGE_MS, "placement": aimed_placement.LONGER_MS, "mirror": aimed_mirror.LONGER_MS}
 GUESTS = (
     *(("150",), ("600",), ("9000",), ("9000", "6000", "40")),
     *(("800", "500", "300"), ("600", "80", "99000"), ("800", "400", "99000"), ("800", "400", "99000")),
@@ -54,6 +54,7 @@ CLUSTERS = {
     "halves": tuple(kind for kind in HALVES if kind.votes != "arbiter"),
     "arbiter": tuple(kind for kind in HALVES if kind.votes == "arbiter"),
     "disk": tuple(kind._replace(disk=True) for kind in KINDS),
+    "mirror": (*PAIRS, Kind(2, "device"), Kind(3)),
 }
 WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site", "hold")
 WITH_ISOLATION = ("site", "site", "site", "site", "storage", "migration", "restart", "disk", "arbiter", "recovery", "disarm")
@@ -405,6 +406,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "site": lambda aim: aimed_site.entries(aim.dice, aim.nodes, CREATED_MS, BEGIN_MS),
     "revert": _revert,
     "wishes": _wishes,
+    "mirror": lambda aim: aimed_mirror.entries(aim.dice, aim.nodes),
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -415,6 +417,8 @@ def _settings(name: str, dice: Random) -> tuple[str, ...]:
         return aimed_placement.settings(dice)
     if name == "site":
         return aimed_site.settings(dice)
+    if name == "mirror":
+        return aimed_mirror.settings(dice)
     return ("storage-timeout=30s", "two-storages") if name == "storage" else ("progress",) * (name == "convergence")
 
 
