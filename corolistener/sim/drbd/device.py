@@ -45,6 +45,7 @@ class Device:
     primary: bool = False
     peer: "Device | None" = field(default=None, repr=False)
     address: NodeId = NodeId(0)
+    route: str = ""
     peer_disk: Disk = Disk.UNKNOWN
     peer_primary: bool = False
     fenced: bool = False

@@ -96,6 +96,7 @@ class Call:
             raise Refused("Unknown resource")
         if self.device.link is Link.ALONE:
             self.device.link = Link.WAITING
+            self.device.route = self.row.route
             self.device.address = self.row.other(self.node)
 
     def _disconnect(self) -> None:
@@ -128,7 +129,7 @@ class Call:
         peer = self._peer()
         if peer is None and device.peer_disk not in BEHIND:
             if not device.permit:
-                raise Waits
+                raise Refused("it has neither a peer nor the permit")
             device.outdate_peer()
         device.promote()
         if peer is not None:

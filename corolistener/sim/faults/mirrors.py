@@ -4,16 +4,13 @@ from collections.abc import Callable, Sequence
 from functools import partial
 
 from corolistener.core.model import mirrors
-from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.mirrors import Disk
-from corolistener.core.protocol.events import StoragesChanged
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.ids import NodeId
 from corolistener.sim.drbd.device import Device, Sync
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.world import vocabulary
 from corolistener.sim.world.options import gib_kib
-from corolistener.sim.world.storage import NOTICE_MS
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import Predicate, World
 
@@ -55,45 +52,28 @@ def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _is_redundant(world: World, node: NodeId) -> bool:
-    """Return whether each mirror has a good copy with all writes on a working disk of another host."""
+    """Return whether no copy of this host leads, as safety rule 52 assumes of a disk that fails."""
     found = _vm_world(world).mirrors
     for resource in found.resources.values():
         others = (each for each in resource.devices.values() if each.node != node and each.good)
         spare = any(not resource.acknowledged & ~each.backing.data for each in others)
-        if resource.devices[node].volume is not None and not spare:
+        own = resource.devices[node]
+        may_lead = own.disk is not Disk.INCONSISTENT and (own.peer_disk is not Disk.UP_TO_DATE or not resource.reached(own))
+        if own.volume is not None and (may_lead or not spare):
             return False
     return not found.hardware.disks
 
 
-def _disk_fails(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Fail the disk of the volume group. It returns with its old data. With `redundant`, the last good copy is spared."""
+def _disk(fault: str, world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
+    """Break the disk of the volume group. It returns with its old data. With `redundant`, a leading copy is spared."""
     disks = _vm_world(world).mirrors.hardware.disks
     if "redundant" in words and not _is_redundant(world, node):
         return None
-    disks[node] = "fails"
+    disks[node] = fault
 
     def works() -> None:
         disks.pop(node, None)
 
-    return works
-
-
-def _disk_hangs(world: World, node: NodeId, words: Sequence[str]) -> Undo:
-    """Let the disk of the volume group hang. The test of the storages finds that."""
-    disks = _vm_world(world).mirrors.hardware.disks
-    disks[node] = "hangs"
-
-    def test() -> None:
-        if disks.get(node) == "hangs":
-            world.observe(node, StoragesChanged((StorageFailure(mirrors.DIRECTORY, "it hangs", hangs=True),)))
-            world.heap.after(NOTICE_MS, test)
-        else:
-            world.observe(node, StoragesChanged(()))
-
-    def works() -> None:
-        disks.pop(node, None)
-
-    world.heap.after(NOTICE_MS, test)
     return works
 
 
@@ -125,8 +105,8 @@ def _host_with(test: Callable[[Device], bool]) -> Predicate:
 
 MIRROR_FAULTS = {
     "mirror-cut": Fault(_cut),
-    "mirror-disk-fails": Fault(_disk_fails),
-    "mirror-disk-hangs": Fault(_disk_hangs),
+    "mirror-disk-fails": Fault(partial(_disk, "fails")),
+    "mirror-disk-hangs": Fault(partial(_disk, "hangs")),
     "mirror-wiped": Fault(_wiped),
     "operator-mirrors": Fault(command),
 }

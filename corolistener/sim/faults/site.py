@@ -15,6 +15,7 @@ BOOTS_MS = (0, 0, 300, 1500, 3000, 8000, 15_000, 30_000)
 DAEMON_LATER_MS = (0, 0, 0, 1000, 5000, 12_000)
 STOP_MS = 330_000
 """When systemd kills a daemon that stops: sooner than by TimeoutStopSec of conf/corolistener.service."""
+MIRRORED_STOP_MS = 1_590_000
 OFF_MS, REBOOT_MS = 500, 5000
 """The time from the daemon's exit to the end of the host's shutdown, and the shortest time from there to its next start."""
 
@@ -133,7 +134,8 @@ def _shuts_down(world: World, node: NodeId, words: Sequence[str]) -> Undo | None
 
     world.ask_to_leave(node, host_stops=True, reboots="reboots" in words)
     world.wait(lambda _: None if daemon is not None and daemon.alive else node, left)
-    world.heap.after(STOP_MS, lambda: off() if daemon is not None and daemon.alive else None)
+    mirrored = world.vm_world is not None and node in world.vm_world.options.mirrors
+    world.heap.after(MIRRORED_STOP_MS if mirrored else STOP_MS, lambda: off() if daemon is not None and daemon.alive else None)
     return back
 
 

@@ -2,10 +2,10 @@
 
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import lru_cache, partial
 
-from corolistener.core.model.mirrors import CopyState, Disk, MirrorHost
+from corolistener.core.model.mirrors import DIRECTORY, CopyState, Disk, Link, MirrorHost
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
@@ -14,10 +14,10 @@ from corolistener.ids import NodeId
 from corolistener.sim.drbd.device import Device, Sync
 from corolistener.sim.drbd.resource import TICK_MS, Hardware, Resource
 from corolistener.sim.drbd.steps import Call, Refused, Waits
-from corolistener.sim.machine.hypervisor import Hypervisor
 from corolistener.sim.machine.instances import Instance
 from corolistener.sim.world.nodes import Daemon, Nodes
 from corolistener.sim.world.options import VmOptions
+from corolistener.sim.world.storage import FAILURES, Path
 from corolistener.sim.world.users import Users
 
 GROUP_SIZE = 1 << 40
@@ -28,8 +28,11 @@ CALL_MS = 30_000
 """The effect gives a call up after this time."""
 LISTING_MS = (10, 1, 300)
 WRITE_MS = (500, 100, 1000)
+PROBE_MS = 5000
 IDLE_SHARE = 0.02
 IDLE_MS = 20_000
+_copy_state = lru_cache(CopyState)
+"""Each tick lists all copies, and few have changed."""
 
 
 @dataclass(slots=True)
@@ -52,11 +55,12 @@ class Override:
 class Mirrors:
     """All mirrors, by id. `cuts` counts the faults of each host's link. `shown`: the last listing for each daemon."""
 
-    def __init__(self, world: Nodes, options: VmOptions, hypervisors: Mapping[NodeId, Hypervisor], users: Users) -> None:
+    def __init__(self, world: Nodes, options: VmOptions, paths: Mapping[NodeId, Path], users: Users) -> None:
         self.world = world
         self.options = options
         self.users = users
-        self.hypervisors = {node: each for node, each in hypervisors.items() if node in options.mirrors}
+        self.paths = paths
+        self.hypervisors = {node: each.hypervisor for node, each in paths.items() if node in options.mirrors}
         self.hardware = Hardware(world.heap, world.chance, self._runs, self._wired, options.resync_ms)
         self.resources: dict[str, Resource] = {}
         self.cuts: Counter[NodeId] = Counter()
@@ -66,10 +70,23 @@ class Mirrors:
         self.posted_at: dict[Daemon, int] = {}
         if self.hypervisors:
             world.heap.after(TICK_MS, self._tick)
+            world.heap.after(PROBE_MS, self._probe)
 
     def named(self, name: str) -> Resource | None:
         """Return the newest mirror of this name."""
         return next((each for each in reversed(self.resources.values()) if each.name == name), None)
+
+    def has_lost_disk(self, node: NodeId) -> bool:
+        """Return whether the host's disk is broken, or a primary there has neither a good copy nor a peer."""
+        devices = (each.devices[node] for each in self.resources.values() if node in each.devices)
+        return node in self.hardware.disks or any(each.primary and each.frozen and not each.good for each in devices)
+
+    def is_current(self, name: str, node: NodeId) -> bool:
+        """Return whether this host's copy is UpToDate, and has all acknowledged writes."""
+        resource = self.named(name)
+        if resource is None or node not in resource.devices:
+            return False
+        return resource.devices[node].good and not resource.acknowledged & ~resource.devices[node].backing.data
 
     def _runs(self, node: NodeId) -> bool:
         machine = self.world.machines[node]
@@ -103,11 +120,23 @@ class Mirrors:
             resource.tick()
         for node, instance, resource in self.guests():
             self._write(node, instance, resource)
+        shown = dict(self.shown)
         for node in self.hypervisors:
             self._offer(node)
             if node in self.world.daemons:
                 self._list(self.world.daemons[node])
-        self.world.changed(pulse=True)
+        if self.world.moments and self.shown != shown:
+            self.world.changed(pulse=True)
+
+    def _probe(self) -> None:
+        """Test the backing volumes."""
+        self.world.heap.after(PROBE_MS, self._probe)
+        for node, path in self.paths.items():
+            fault = self.hardware.disks.get(node)
+            found = (replace(FAILURES[fault], storage=DIRECTORY),) if fault else ()
+            if found != path.local:
+                path.local = found
+                path.tell(path.report())
 
     # Guests
 
@@ -156,7 +185,7 @@ class Mirrors:
             return CopyState(key, permit=device.permit)
         resyncing = device.sync in (Sync.SOURCE, Sync.TARGET)
         tenths_left = -(-10 * device.sync_ms // self.options.resync_ms)
-        return CopyState(
+        return _copy_state(
             key,
             serial=device.volume.serial,
             volume_size=device.volume.size,
@@ -172,6 +201,7 @@ class Mirrors:
             resyncing=resyncing,
             percent=100 - 10 * tenths_left if resyncing else None,
             left_s=tenths_left * self.options.resync_ms // 10_000 if resyncing else None,
+            route="" if device.link is Link.ALONE else device.route,
         )
 
     def start(self, daemon: Daemon, action: ChangeMirror, finish: Finish) -> None:
@@ -184,7 +214,8 @@ class Mirrors:
         def attempt() -> None:
             if not machine.powered or machine.boot != boot or self.world.daemons.get(machine.id, daemon) is not daemon:
                 return
-            outcome = None if machine.frozen else self._carry_out(machine.id, action)
+            hangs = machine.frozen or f"mirror-{action.step.value}" in machine.hung
+            outcome = None if hangs else self._carry_out(machine.id, action)
             if outcome is None and heap.now < until:
                 heap.after(TICK_MS, attempt)
                 return

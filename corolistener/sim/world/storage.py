@@ -38,6 +38,8 @@ class Path:
     wire: str = ""
     blocked: bool = False
     leaks: bool = False
+    local: tuple[StorageFailure, ...] = ()
+    """What the test has found on the machine's own disks."""
 
     @property
     def troubled(self) -> bool:
@@ -78,11 +80,11 @@ class Path:
 
     def repeat(self) -> None:
         """Tell a new daemon of a known failure."""
-        if self.noticed:
+        if self.noticed or self.local:
             self.tell(self.report())
 
     def report(self) -> StoragesChanged:
-        return StoragesChanged((FAILURES[self.noticed],) if self.noticed else ())
+        return StoragesChanged((FAILURES[self.noticed], *self.local) if self.noticed else self.local)
 
     def worked(self, since: int, until: int) -> bool:
         """Return whether the path worked for all of this time."""

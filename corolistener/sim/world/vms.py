@@ -112,7 +112,7 @@ class VmWorld:
         self.belongings = Belongings(world, lambda node: self.nodes[node].hypervisor)
         self.pings = Pings(world.heap, self.executions)
         self.nodes = {node: self._node(node) for node in world.machines}
-        self.mirrors = Mirrors(world, options, {node: at.hypervisor for node, at in self.nodes.items()}, self.users)
+        self.mirrors = Mirrors(world, options, {node: at.path for node, at in self.nodes.items()}, self.users)
         self.off_since: dict[NodeId, int] = {}
         self.said_off: dict[NodeId, int] = {}
         self.maintenance: set[NodeId] = set()

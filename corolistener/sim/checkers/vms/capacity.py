@@ -3,6 +3,7 @@ refused every placement, such a checker would accept that no VM runs."""
 
 from collections.abc import Collection
 
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId
@@ -69,6 +70,8 @@ def _takes(vm_world: VmWorld, node: NodeId, unit: list[Vm], there: list[tuple[Vm
 
 def _may_run(vm_world: VmWorld, node: NodeId, vm: Vm) -> bool:
     """Return whether the VM is allowed on this node, and the node reaches the VM's storage."""
+    if not all(vm_world.mirrors.is_current(name, node) for name in mirrors_of(vm)):
+        return False
     return (vm.nodes is None or node in vm.nodes) and vm.storages <= vm_world.nodes[node].hypervisor.storages
 
 

@@ -136,7 +136,7 @@ class HarmChecker(VmRule):
 
     def _writes(self, node: NodeId) -> bool:
         hypervisor = self.vm_world.nodes[node].hypervisor
-        return bool(hypervisor.writing) or STORAGE not in hypervisor.storages
+        return bool(hypervisor.writing or hypervisor.awaited_mirrors) or STORAGE not in hypervisor.storages
 
     def _beats(self, node: NodeId) -> bool:
         lane, daemon = self.world.shared_disk, self.world.daemons.get(node)
@@ -150,7 +150,8 @@ class HarmChecker(VmRule):
     def _replaceable(self, node: NodeId) -> bool:
         """Return whether the node has lost its quorum or its storage, and other nodes have both. Its own block is no loss."""
         nodes = self.vm_world.nodes
-        if not nodes[node].path.wire and len(self.sides.now) == 1 and self.sides.includes(node):
+        lost = nodes[node].path.wire or self.vm_world.mirrors.has_lost_disk(node)
+        if not lost and len(self.sides.now) == 1 and self.sides.includes(node):
             return False
         return any(not nodes[other].path.state for other in self.sides.heirs(node))
 

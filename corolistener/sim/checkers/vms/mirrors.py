@@ -1,7 +1,7 @@
 """Checks safety rule 52 against the writes that each simulated copy really has.
 
 - A guest finds every acknowledged write, and no write of another instance appears under it.
-- A whole copy has all acknowledged writes. An UpToDate copy that lacks one is excluded in the ledger.
+- A whole copy has all acknowledged writes. An UpToDate copy that lacks one is excluded in the newest stored ledger.
 - DRBD never finds a split brain.
 
 A granted `recover --without` or `mirror discard` gives up the writes that the remaining copy lacked at that moment.
@@ -66,7 +66,8 @@ class MirrorChecker(VmRule):
         stale = [each for each in whole if self._missing(resource, each.backing.data)]
         if (whole and not stale) or not self._missing(resource, 0):
             return None
-        row = mirrors.row_of(self.vm_world.newest(), resource.name)
+        stored = max((each.memory for each in self.world.machines.values()), key=lambda memory: memory.version)
+        row = mirrors.row_of(stored.ledger, resource.name)
         if row is None or row.id != key or row.stage is MirrorStage.REMOVING:
             return None
         if stale == whole:

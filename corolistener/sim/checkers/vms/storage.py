@@ -128,7 +128,8 @@ class StorageChecker(VmRule):
         if not self._others_go_on(node):
             return f"node {node} has itself fenced, and the others lose their quorum"
         hypervisor = self.vm_world.nodes[node].hypervisor
-        healthy = [name for name, each in hypervisor.instances.items() if each.running and not hypervisor.cut(each.vm)]
+        running = (each.vm for each in hypervisor.instances.values() if each.running)
+        healthy = [vm.name for vm in running if not (hypervisor.cut(vm) or hypervisor.hangs(vm))]
         if self._calm() and (healthy or self.world.machines[node].service):
             return f"node {node} has itself fenced while it runs {', '.join(healthy) or 'the service'}"
         return None
