@@ -125,7 +125,7 @@ class Mirrors:
             self._offer(node)
             if node in self.world.daemons:
                 self._list(self.world.daemons[node])
-        if self.world.moments and self.shown != shown:
+        if self.shown != shown:
             self.world.changed(pulse=True)
 
     def _probe(self) -> None:

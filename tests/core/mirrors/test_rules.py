@@ -1,0 +1,75 @@
+"""The guards of safety rule 52 that only a race or several faults reach. Each case differs from an allowed one in one fact."""
+
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.mirrors import rules
+from corolistener.core.mirrors.rules import Facts, MirrorClaim
+from corolistener.core.model.mirrors import CopyState, Disk, Link, Mirror, MirrorStage, Side
+from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
+
+ME = 1
+OTHER = 2
+ROW = Mirror("web", "id", 0, 1 << 30, (Side(ME, "a"), Side(OTHER, "b")), ME, MirrorStage.READY, number="7")
+GOOD = CopyState("id", serial=1, disk=Disk.UP_TO_DATE)
+BOOTED = replace(GOOD, disk=Disk.CONSISTENT)
+DISKLESS = replace(GOOD, disk=Disk.DISKLESS)
+FROZEN = replace(GOOD, frozen=True)
+PRIMARY = replace(GOOD, primary=True)
+PAIRED = replace(GOOD, link=Link.CONNECTED, peer_disk=Disk.UP_TO_DATE)
+
+
+def facts(copy, theirs=GOOD, sole=0, stand=Stand.HOLDS, number="7", claim=MirrorClaim.NONE):
+    row = replace(ROW, sole=sole)
+    other = CopyReport(theirs, stand, number)
+    return Facts(me=ME, row=row, copy=copy, claim=claim, spent=False, other=other, other_here=True, other_owns=True)
+
+
+EXCLUDED = facts(BOOTED, sole=OTHER)
+NAMED = facts(BOOTED, sole=ME)
+MEETINGS = {
+    "the row is returned": (EXCLUDED, facts(BOOTED, sole=OTHER, stand=Stand.RETURNS)),
+    "the report is about another row": (EXCLUDED, facts(BOOTED, sole=OTHER, number="6")),
+    "the named host is frozen": (EXCLUDED, facts(BOOTED, FROZEN, OTHER)),
+    "the excluded host is primary": (NAMED, facts(BOOTED, PRIMARY, ME)),
+    "the excluded host is frozen": (NAMED, facts(BOOTED, FROZEN, ME)),
+    "the named host has no disk": (facts(DISKLESS, GOOD, ME), facts(DISKLESS, BOOTED, ME)),
+    "a good copy has no row": (facts(BOOTED, BOOTED), facts(BOOTED, GOOD)),
+    "the peer has no disk": (facts(BOOTED, BOOTED), facts(BOOTED, DISKLESS)),
+    "the peer's copy is discarded": (facts(GOOD), facts(GOOD, replace(GOOD, serial=0))),
+    "the loser is still primary": (facts(GOOD, PRIMARY, ME), replace(facts(GOOD, PRIMARY, ME), other_owns=False)),
+}
+
+
+@pytest.mark.parametrize("danger", MEETINGS)
+def test_connect(danger):
+    allowed, forbidden = MEETINGS[danger]
+    assert rules.may_connect(allowed)
+    assert not rules.may_connect(forbidden)
+
+
+def test_take():
+    assert rules.stand(facts(PRIMARY, claim=MirrorClaim.RUNS)) is Stand.TAKES
+    assert rules.stand(facts(PRIMARY, sole=OTHER, claim=MirrorClaim.RUNS)) is Stand.NONE
+    assert rules.stand(facts(BOOTED, claim=MirrorClaim.OWNS)) is Stand.NONE
+
+
+def test_return():
+    assert rules.may_return(facts(PAIRED, sole=ME))
+    assert not rules.may_return(facts(replace(PAIRED, disk=Disk.DISKLESS), sole=ME))
+    assert not rules.may_return(facts(GOOD, sole=ME))
+
+
+def test_a_returned_number_is_not_used_again():
+    alone = facts(PRIMARY, sole=ME, claim=MirrorClaim.RUNS)
+    assert rules.stand(alone) is Stand.HOLDS
+    assert rules.stand(replace(alone, spent=True)) is Stand.TAKES
+
+
+def test_promote():
+    assert rules.promotion(facts(PAIRED, claim=MirrorClaim.OWNS)) is MirrorStep.PROMOTE
+    assert rules.promotion(facts(PAIRED, sole=OTHER, claim=MirrorClaim.OWNS)) is None
+    named = facts(replace(BOOTED, permit=True), sole=ME, claim=MirrorClaim.OWNS)
+    assert rules.promotion(named) is None
+    assert rules.promotion(replace(named, row=replace(named.row, accepted=True))) is MirrorStep.FORCE
