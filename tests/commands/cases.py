@@ -22,6 +22,7 @@ CLUSTERS = {
     "pair": Cluster("pair-isolating", home=2, other=1),
     "pair-master": Cluster("pair-isolating", home=1, other=2),
     "three": Cluster("three-agents", home=2, other=3),
+    "mirrored": Cluster("pair-mirrored", home=2, other=1),
 }
 REQUESTS = {
     "start": lambda c: r.StartRequest(VM),
@@ -62,6 +63,17 @@ CALLS = {
     "confirm": "fence --confirm n{home} at n{at}",
 }
 """The commands that are no `OperatorRequest`, in the words of a story."""
+OF_MIRRORS = {
+    "mirror-create": "mirror n{at} create web",
+    "mirror-filled": "mirror n{at} filled web",
+    "mirror-grow": "mirror n{at} grow web size=2G",
+    "mirror-remove": "mirror n{at} remove web",
+    "mirror-repair": "mirror n{at} repair web",
+    "mirror-discard": "mirror n{at} discard web of=n{home}",
+    "mirror-discard-other": "mirror n{at} discard web of=n1",
+}
+"""Only the cluster `mirrored` gets these."""
+CALLS |= OF_MIRRORS
 VIRSH = ("virsh-start", "virsh-start-other", "virsh-shutdown", "virsh-destroy", "virsh-suspend", "virsh-resume")
 NOTHING = "nothing"
 COMMANDS = (NOTHING, *REQUESTS, *CALLS, *VIRSH)
@@ -120,6 +132,15 @@ HOST_STATES = {
     "beside-held": ("other-daemon-dies", "10s"),
 }
 """Beside a host that is `long-held`, the other host of a pair can change the ledger alone."""
+MIRROR_STATES = {
+    "link-just-cut": ("link-cut", "1s"),
+    "link-cut": ("link-cut", "6s"),
+    "resyncing": ("link-cut", "6s", "link-mended", "1s"),
+    "disk-failed": ("disk-fails", "1s"),
+    "other-disk-failed": ("other-disk-fails", "1s"),
+}
+"""The further states of a host with mirrors."""
+ALL_HOST_STATES = HOST_STATES | MIRROR_STATES
 MAIN_VM_STATES = tuple(VM_STATES)[: tuple(VM_STATES).index("booting")]
 MAIN_HOST_STATES = ("member", "restarting", "held", "lost", "disarmed")
 AFTERMATHS = ((), ("daemon-restarts",), ("host-dies",))
@@ -137,7 +158,7 @@ class Case(NamedTuple):
     @property
     def path(self) -> tuple[str, ...]:
         """All steps from a healthy cluster on."""
-        return (*VM_STATES[self.vm], *HOST_STATES[self.host], *self.steps)
+        return (*VM_STATES[self.vm], *ALL_HOST_STATES[self.host], *self.steps)
 
 
 def read(text: str) -> Case:
@@ -146,7 +167,7 @@ def read(text: str) -> Case:
     names = situation.strip().split("/")
     if len(names) != 3 or not steps.strip():
         raise ValueError("a case reads CLUSTER/VM-STATE/HOST-STATE: STEP, ...")
-    for name, known in zip(names, (CLUSTERS, VM_STATES, HOST_STATES), strict=True):
+    for name, known in zip(names, (CLUSTERS, VM_STATES, ALL_HOST_STATES), strict=True):
         if name not in known:
             raise ValueError(f"{name!r} is none of {', '.join(known)}")
     return Case(*names, tuple(steps.replace(",", " ").split()))
@@ -164,13 +185,17 @@ def situations() -> Iterator[tuple[str, str, str]]:
     yield "pair-master", "running", "held"
     for host in ("held", "cut-off", "beside-held"):
         yield "three", "running", host
+    for vm, host in product(("running", "off"), ("member", "held", "lost", *MIRROR_STATES)):
+        yield "mirrored", vm, host
+    for host in ("member", "link-just-cut", "disk-failed"):
+        yield "mirrored", "migrating", host
 
 
 def singles() -> Iterator[Case]:
     for situation in situations():
         yield Case(*situation, CHORES)
         for command in COMMANDS:
-            if command not in CHORES:
+            if command not in CHORES and (situation[0] == "mirrored" or command not in OF_MIRRORS):
                 yield Case(*situation, (command, *SEQUELS.get(command, ())))
 
 

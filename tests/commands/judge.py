@@ -14,7 +14,8 @@ REFUSAL = "a refusal changes nothing"
 LAST = "the last accepted command wins"
 HARM = "nothing else is stopped"
 ONCE = "no VM runs twice"
-RULES = (TRUE, REFUSAL, LAST, HARM, ONCE)
+MIRRORS = "a mirror loses nothing, and becomes whole"
+RULES = (TRUE, REFUSAL, LAST, HARM, ONCE, MIRRORS)
 
 STUCK_MS = 60_000
 """A move must stand still for this long before it ends a hold."""
@@ -31,6 +32,8 @@ def findings(record: Record) -> list[Finding]:
     found = [Finding(ONCE, f"{name} has run twice") for name in sorted(record.twice)]
     found += [Finding(TRUE, text) for step in record.steps if step.succeeded for text in _untrue(record, step)]
     found += [Finding(HARM, text) for text in _harms(record)]
+    if record.lost_writes:
+        found.append(Finding(MIRRORS, record.lost_writes))
     return list(dict.fromkeys(found + owed(record)))
 
 
@@ -44,6 +47,8 @@ def owed(record: Record) -> list[Finding]:
         found.append(Finding(LAST, f"{VM} is {last.condition()}, not {' or '.join(sorted(allowed))}"))
     elif guest is not None and guest.host not in wishes.hosts(record):
         found.append(Finding(LAST, f"{VM} is on the wrong host"))
+    if record.unfinished:
+        found.append(Finding(MIRRORS, record.unfinished))
     return found
 
 

@@ -42,6 +42,11 @@ class Recorder:
         self.record = Record(cluster, room.world.vm_world.executions.ends)
         self.asked = {}
         self.heard = 0
+        self.copies = None
+        if room.mirrored:
+            from sequences.copies import Copies  # PRODUCT may name a checkout without mirrors
+
+            self.copies = Copies(room)
 
     def look(self) -> None:
         world = self.room.world
@@ -60,6 +65,10 @@ class Recorder:
         if not self.record.history or machines != self.record.last:
             self.record.history.append((room.now, machines))
         self.record.errors.update(str(each.pump.broken) for each in room.world.daemons.values() if each.pump.broken)
+        if self.copies:
+            self.copies.tick()
+            self.record.lost_writes = self.copies.wrong
+            self.record.unfinished = self.copies.unfinished(attended)
 
     def loses_power(self, host: int, _how: str) -> None:
         self.record.resets.append((self.room.now, host))
@@ -103,7 +112,8 @@ class Site:
         self.repairs = []
         self.busy_until = 0
         self.vms.options = replace(self.vms.options, locks=False)  # a lock on the image would hide a double run
-        self.vms.create(with_disks(read_vm(VM, ["memory=1G", "needs=bridge:vmbr0"])), self.home)
+        disk = self.room.make_disk(VM, self.home).split()
+        self.vms.create(with_disks(read_vm(VM, ["memory=1G", "needs=bridge:vmbr0", *disk])), self.home)
         self.say(f"guest {VM} ends=3s", f"fault guest-works n1 {VM} 400")
         self.room.advance(15_000)
         del self.record.history[:-1]
@@ -286,6 +296,23 @@ class Site:
 
     def do_cable_pulled(self) -> None:
         self.room.begin(Event(what="cable-long", host=self.home))
+
+    def do_link_cut(self) -> None:
+        self.say("fault mirror-cut n1")
+        self.repairs.append(self.do_link_mended)
+
+    def do_link_mended(self) -> None:
+        self.vms.mirrors.cuts.clear()
+
+    def _fail_disk(self, host: int) -> None:
+        self.room.begin(Event(what="disk-fails", host=host))
+        self.repairs.append(partial(self.room.begin, Event(what="disk-repaired", host=host)))
+
+    def do_disk_fails(self) -> None:
+        self._fail_disk(self.home)
+
+    def do_other_disk_fails(self) -> None:
+        self._fail_disk(self.cluster.other)
 
     def do_switch_work(self) -> None:
         """Take the ring away for longer than the watchdog's timeout, but only if `disarm` has succeeded."""

@@ -34,6 +34,11 @@ def test_always(aim: str, seed: int) -> None:
     passes_aimed(aim, seed, copies=seed != ALWAYS[0])
 
 
+@pytest.mark.parametrize("seed", usual(3)[1:])
+def test_more_with_mirrors(seed: int) -> None:
+    passes_aimed("mirror", seed, copies=False)
+
+
 @pytest.mark.parametrize("name", few(FAILED_ONCE))
 def test_failed_once(name: str) -> None:
     passes_aimed(*FAILED_ONCE[name], copies=True)

@@ -10,6 +10,7 @@ from commands import cases, play
 
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.core.protocol.requests import OperatorRequest
 from corolistener.core.status import vm_states
 from corolistener.core.status.vms import Selection
@@ -94,7 +95,11 @@ def shown_states():
     return sorted({each for each in values if isinstance(each, str)} | {each.value for each in VmState})
 
 
-@pytest.mark.parametrize("kind", get_args(OperatorRequest))
+def test_each_verb_of_mirrors_is_given():
+    assert {line.split()[2] for line in cases.OF_MIRRORS.values()} == {verb.value for verb in MirrorVerb}
+
+
+@pytest.mark.parametrize("kind", [each for each in get_args(OperatorRequest) if each is not MirrorRequest])
 def test_each_request_is_given_with_each_of_its_flags(kind):
     requests = [make(cases.CLUSTERS["pair"]) for make in cases.REQUESTS.values()]
     given = [each for each in requests if isinstance(each, kind)]

@@ -50,7 +50,7 @@ HOLD_PRICES = {daemons.SECOND_FAULT, daemons.STUCK_MOVE, daemons.UNATTENDED_STOP
 BY_CHANCE = {"pair: n1 cable-long, switch-long"}
 """With 0.2.0, n1 does not join again in time, so the switch takes nothing from n2."""
 COMPARED_SEEDS = range(500, 560)
-FIRST = [each for cluster in events.HOSTS for each in events.every(cluster, 1)]
+FIRST = [each for cluster in events.CLUSTERS for each in events.every(cluster, 1)]
 
 
 def soaked(cluster):
@@ -93,7 +93,7 @@ def test_daemons_alone_cost_nothing(text):
     assert not any(ending)
 
 
-@pytest.mark.parametrize("cluster", events.HOSTS)
+@pytest.mark.parametrize("cluster", events.CLUSTERS)
 def test_a_slice(cluster):
     chosen = [each for each in soaked(cluster) if events.checksum(each) % SLICE == 0]
     endings = play.endings(chosen, DIVIDED_BY)

@@ -50,7 +50,7 @@ def play_all(sequences: list[events.Sequence], divided_by: int, jobs: int) -> di
 def main() -> int:
     parser = argparse.ArgumentParser("scripts/sequences", description=ABOUT, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("sequence", nargs="?", help="play only this one")
-    parser.add_argument("--cluster", choices=events.HOSTS, action="append", help="default: all")
+    parser.add_argument("--cluster", choices=events.CLUSTERS, action="append", help="default: all")
     parser.add_argument("--events", type=int, choices=range(5), default=3, help="play all of up to this length (default: 3)")
     parser.add_argument("--daemons", choices=("with", "without"), help="only sequences with, or without, an event of a daemon")
     parser.add_argument("--share", type=int, choices=range(1, 1001), default=1, metavar="N", help="of three or more, one in N")
@@ -86,7 +86,7 @@ def chosen(args: argparse.Namespace) -> list[events.Sequence]:
         return [events.read(args.sequence)]
     if args.list:
         return [events.read(line.partition("=>")[0]) for line in args.list.read_text().splitlines() if "=>" in line]
-    clusters = args.cluster or events.HOSTS
+    clusters = args.cluster or events.CLUSTERS
     drawn = map(events.drawn, range(args.first, args.first + args.drawn))
     every = [each for cluster in clusters for each in events.every(cluster, args.events, args.share)]
     found = every + [each for each in drawn if each.cluster in clusters]

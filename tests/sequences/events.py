@@ -9,6 +9,9 @@ from typing import NamedTuple
 PLAIN = {"pair": 2, "pair-agents": 2, "three": 3, "three-agents": 3}
 HOSTS = PLAIN | {"pair-isolating": 2, "three-isolating": 3}
 """The clusters, each with its number of hosts. `pair-isolating` is the README's. Up to 0.3.0, only the PLAIN ones exist."""
+MIRRORED = "pair-mirrored"
+"""Two hosts with mirrored disks. In place of the NAS, a third machine runs qnetd."""
+CLUSTERS = HOSTS | {MIRRORED: 2}
 OF_A_HOST = ("shuts-down", "reboots", "dies", "cable-brief", "cable-long", "drained")
 """What can happen to a host that is on. A host that is off `boots`, or is `removed` together with all others that are off."""
 OF_THE_ROOM = ("switch-brief", "switch-long", "nas-brief", "nas-long")
@@ -54,6 +57,7 @@ class Intent:
     """What the events so far have made of the hosts. It decides which event can come next.
 
     `dead`, `hung`: the hosts whose daemon has failed in that way, and has not returned.
+    `broken`: the host whose disk for mirrors has failed, or 0.
     """
 
     on: frozenset[int]
@@ -63,10 +67,12 @@ class Intent:
     named: frozenset[int] = frozenset()
     dead: frozenset[int] = frozenset()
     hung: frozenset[int] = frozenset()
+    mirrored: bool = False
+    broken: int = 0
 
     @staticmethod
     def of(cluster: str) -> "Intent":
-        return Intent(frozenset(range(1, HOSTS[cluster] + 1)))
+        return Intent(frozenset(range(1, CLUSTERS[cluster] + 1)), mirrored=cluster == MIRRORED)
 
     @property
     def failed(self) -> frozenset[int]:
@@ -84,7 +90,18 @@ class Intent:
             found += map(Event, OF_THE_ROOM)
         if members and self.off - self.removed and not members & self.failed:
             found.append(Event("removed"))
-        return found + self._of_daemons(hosts)
+        return found + self._of_daemons(hosts) + self._of_mirrors(hosts)
+
+    def _of_mirrors(self, hosts: list[int]) -> list[Event]:
+        """A disk fails only beside another that works."""
+        if not self.mirrored or len(hosts) < 2:
+            return []
+        found = [Event("link-brief"), Event("link-long")]
+        if not self.broken:
+            found += [Event("disk-fails", host) for host in hosts]
+        elif not self.failed:
+            found.append(Event("disk-repaired", self.broken))
+        return found
 
     def _of_daemons(self, hosts: list[int]) -> list[Event]:
         members = self.on - self.removed
@@ -110,6 +127,10 @@ class Intent:
                 return replace(then, removed=self.removed | self.off)
             case "drained":
                 return replace(then, drained=self.drained | host)
+            case "disk-fails":
+                return replace(then, broken=event.host)
+            case "disk-repaired":
+                return replace(then, broken=0)
         return then._after_daemon_event(event)
 
     def _after_daemon_event(self, event: Event) -> "Intent":
@@ -131,8 +152,8 @@ class Intent:
 def read(text: str) -> Sequence:
     """Parse a sequence. Raises ValueError."""
     cluster, _, rest = (part.strip() for part in text.partition(":"))
-    if cluster not in HOSTS:
-        raise ValueError(f"a sequence begins with one of {', '.join(HOSTS)} and a colon, not with {cluster!r}")
+    if cluster not in CLUSTERS:
+        raise ValueError(f"a sequence begins with one of {', '.join(CLUSTERS)} and a colon, not with {cluster!r}")
     intent = replace(Intent.of(cluster), named=frozenset({2}))
     events = []
     for words in (part.strip() for part in rest.split(",")):

@@ -1,4 +1,5 @@
 """Judges a sequence by what the machines did. It reads no ledger, and nothing that a daemon believes.
+Only of mirrors, it asks the ledger which copies count.
 
 Each reason that it accepts is named in safety.md#what-ordinary-events-can-cost.
 """
@@ -43,6 +44,11 @@ class Judge:
         self.memory = Memory(room, self.sides, self.daemons)
         self.writes = Writes(room)
         self.twice = set()
+        self.copies = None
+        if room.mirrored:
+            from .copies import Copies
+
+            self.copies = Copies(room)
 
     # -- what the simulator reports
 
@@ -74,15 +80,24 @@ class Judge:
         self.memory.tick()
         self.sides.tick()
         self.writes.tick()
+        if self.copies:
+            self.copies.tick()
 
     # -- the end
 
     def down(self) -> list[str]:
-        return [name for name in self.memory.instances if not self.executions.now.get(name)]
+        return [name for name in self.memory.instances if not self.executions.now.get(name) or self._is_frozen(name)]
+
+    def _is_frozen(self, name: str) -> bool:
+        return self.copies is not None and self.copies.is_frozen(name)
+
+    def unfinished(self) -> str | None:
+        """Return what a mirror still lacks."""
+        return self.copies.unfinished(self.sides.working()) if self.copies else None
 
     def owes(self) -> bool:
-        """Return whether a VM is down that should run."""
-        return not all(map(self._why_down, self.down()))
+        """Return whether a VM is down that should run, or a mirror is not whole that should be."""
+        return not all(map(self._why_down, self.down())) or bool(self.unfinished())
 
     def _why_down(self, name: str) -> str:
         """Return why the hosts that are on need not run this VM, or ''."""
@@ -91,6 +106,8 @@ class Judge:
         working = self.sides.working()
         if self.sides.why_not(working):
             return TOO_FEW_DAEMONS
+        if self.copies and (why := self.copies.why_down(name, working)):
+            return why
         roomy = {host for host in self.sides.on() if self._has_room(host, name)}
         if not roomy:
             return NO_ROOM
@@ -130,5 +147,7 @@ class Judge:
         wrong += [f"n{host}: {daemon.pump.broken}" for host, daemon in room.world.daemons.items() if daemon.pump.broken]
         wrong += [f"n{host} cannot be removed" for host in sorted(room.intent.removed - room.removed)]
         wrong += sorted(self.daemons.wrong)
+        if self.copies:
+            wrong += filter(None, (self.copies.wrong, self.unfinished()))
         accepted = {*down.values(), *(loss.reason for loss in losses)} - {""}
         return Ending(tuple(wrong), tuple(sorted(accepted)), tuple(down), tuple(sorted(self.memory.rebooted)))

@@ -154,7 +154,7 @@ class Memory:
         """Return whether an agent has just switched the host off, or a poison request for it is on the disk."""
         world = self.room.world
         lately = (what for at, node, what in world.told[-200:] if node == host and at >= self.room.now - NOTICE_MS)
-        poisoned = any(mail.node == host for mail in world.shared_disk.content.read().mail)
+        poisoned = not self.room.mirrored and any(mail.node == host for mail in world.shared_disk.content.read().mail)
         return poisoned or "is switched off by its fence agent" in lately
 
     def _with_reason(self, loss: Loss) -> Loss:

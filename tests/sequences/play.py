@@ -116,6 +116,8 @@ def _may_fail_over(room: Room) -> bool:
 
 def _state(room: Room) -> list[object]:
     instances = [(each, each.running, each.arriving) for host in room.hosts for each in room.instances(host).values()]
+    if room.mirrored:
+        instances.append(room.referee.unfinished())
     return [*instances, *map(room.is_on, room.hosts)]
 
 

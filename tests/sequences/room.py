@@ -13,7 +13,7 @@ from corolistener.core.protocol.events import Departure
 from corolistener.sim.faults.registry import ALL_FAULTS
 from corolistener.sim.runs.script import Teller
 
-from .events import HOSTS, Event, Intent
+from .events import CLUSTERS, MIRRORED, Event, Intent
 
 TICK_MS = 250
 BRIEF_MS = 8000
@@ -53,7 +53,7 @@ class Begun(NamedTuple):
 class Room:
     """Carries out events. A host that the cluster has reset or switched off boots again.
 
-    - `outages`: how many events keep each thing away: the `switch`, the `nas`, or the cable of the host with this number.
+    - `outages`: how many events keep each thing away: the `switch`, the `nas`, the mirrors' `link`, or a host's cable.
     - `stopping`: the hosts that are shutting down, each with the time of the order.
     - `off_since`: the hosts that are off.
     - `removed`: the hosts that the operator has really removed.
@@ -61,7 +61,8 @@ class Room:
 
     def __init__(self, cluster: str, timers: Timers, referee, timing: str = "", options: str = "") -> None:
         self.timers = timers
-        self.isolates = cluster.endswith("isolating")
+        self.mirrored = cluster == MIRRORED
+        self.isolates = cluster.endswith("isolating") or self.mirrored
         self.intent = Intent.of(cluster)
         self.hosts = sorted(self.intent.on)
         self.events = []
@@ -76,8 +77,16 @@ class Room:
         self.world.checker = self.referee = referee(self)
         self.teller.play(["boot", "advance 5s"])
         for host in self.hosts:
-            self.teller.play([f"vm create v{host} on n{host} memory={VM_GIB}G needs=bridge:vmbr0"])
+            disk = self.make_disk(f"v{host}", host)
+            self.teller.play([f"vm create v{host} on n{host} memory={VM_GIB}G needs=bridge:vmbr0 {disk}"])
             self.teller.play([f"fault guest-works n{host} v{host} {USED_MIB}"])
+
+    def make_disk(self, name: str, host: int) -> str:
+        """Create the VM's mirror if the cluster has mirrors. Return the word for `vm create`."""
+        if not self.mirrored:
+            return ""
+        self.teller.play([f"mirror n{host} create {name}", "advance 3s"])
+        return f"mirrors={name}"
 
     @property
     def now(self) -> int:
@@ -147,10 +156,23 @@ class Room:
             case ["daemon" | "daemons", _]:
                 for host in sorted(self.intent.struck_by(event)):
                     self._set_daemon(host)
+            case ["disk", "fails"]:
+                self.teller.play([f"fault mirror-disk-fails n{event.host} redundant"])
+            case ["disk", "repaired"]:
+                self.teller.play([f"fault-ends mirror-disk-fails n{event.host}"])
+                self._repair(event.host)
             case [thing, "brief"]:
                 self._take_away(event.host or thing, BRIEF_MS)
             case [thing, "long"]:
                 self._take_away(event.host or thing, self.timers.long_outage * 1000)
+
+    def _repair(self, host: int) -> None:
+        """Repeat `mirror repair` until each copy of the host is attached."""
+        mirrors = self.world.vm_world.mirrors
+        detached = [each.name for each in mirrors.resources.values() if not each.devices[host].attached]
+        if detached and host not in mirrors.hardware.disks:
+            self.teller.play([f"mirror n{host} repair {name}" for name in detached])
+            self.world.heap.after(TRY_MS, partial(self._repair, host))
 
     def _set_daemon(self, host: int) -> None:
         if host in self.intent.dead:
@@ -185,8 +207,14 @@ class Room:
         self.world.totem.cut([host] for host in self.hosts if not self.has_network(host))
         for host in self.hosts:
             self._fault("uplink-lost", host, not self.has_network(host))
-            self._fault("disk-hangs", host, not self.has_storage(host))
-            self._fault("storage-hangs", host, not self.has_storage(host), "writing", "notice=5000")
+            if self.mirrored:
+                self._fault("port-down", host, not self.has_network(host), "carrier")
+            else:
+                self._fault("disk-hangs", host, not self.has_storage(host))
+                self._fault("storage-hangs", host, not self.has_storage(host), "writing", "notice=5000")
+        if self.mirrored:
+            self._fault("mirror-cut", 1, bool(self.outages["link"]))
+            self._fault("device-lost", 1, bool(self.outages["nas"]))
         self.world.changed()
 
     def _fault(self, name: str, host: int, wanted: bool, *words: str) -> None:
@@ -220,7 +248,13 @@ class Room:
 
 def _set_up(cluster: str, timers: Timers, timing: str, options: str) -> list[str]:
     """Return the commands of a story that make the cluster as `init` and `join` do, with further words for each."""
-    hosts = HOSTS[cluster]
+    hosts = CLUSTERS[cluster]
+    if cluster == MIRRORED:
+        storage = f"mirrors resync=5s storage-timeout={timers.storage}s"
+        return [
+            f"nodes 2 device=1 no-cloud start_grace_ms={timers.start_grace * 1000} {timing}",
+            f"vms watchdog=10s isolation=10s boots=never progress memory={HOST_GIB[hosts]}G {storage} {options}",
+        ]
     arbiter = "device=1 lease_ms=7130" if hosts == 2 else ""
     means = {"agents": "agents", "isolating": "isolation=10s"}.get(cluster.partition("-")[2], "")
     storage = f"locks={timers.lock}s storage-timeout={timers.storage}s disk-on-storage"

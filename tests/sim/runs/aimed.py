@@ -27,7 +27,12 @@ FAULTS_MS = (30_000, 45_000, 45_000, 80_000)
 """How long the faults may last. The longest time exceeds the deadlines of sim/checkers/progress."""
 STORAGE_MS = 110_000
 """The faults of storage and of transfers last longer, because the cluster acts only after their limits."""
-LONGER_MS = {"storage": STORAGE_MS, "convergence": STORAGE_MS, "placement": aimed_placement.LONGER_MS, "mirror": aimed_mirror.LONGER_MS}
+LONGER_MS = {
+    "storage": STORAGE_MS,
+    "convergence": STORAGE_MS,
+    "placement": aimed_placement.LONGER_MS,
+    "mirror": aimed_mirror.LONGER_MS,
+}
 GUESTS = (
     *(("150",), ("600",), ("9000",), ("9000", "6000", "40")),
     *(("800", "500", "300"), ("600", "80", "99000"), ("800", "400", "99000"), ("800", "400", "99000")),
