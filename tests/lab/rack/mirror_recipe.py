@@ -11,10 +11,11 @@ from pathlib import Path
 
 from lab import guest, manual, qdevice
 from lab.rack import scribe
-from lab.rack.computer import LIMIT_S, STORAGE, Computer
+from lab.rack.computer import LIMIT_S, RING, STORAGE, Computer
 from lab.rack.rack import INSTALL, on_all
-from lab.rack.recipe import Recipe
+from lab.rack.recipe import SHARE, Recipe
 from lab.rack.scribe import WROTE, Scribe
+from lab.rack.storages import Nfs
 
 VMS = ("web", "db")
 FIRST_PORT = 5000
@@ -35,6 +36,11 @@ ExecStart=dmsetup create disk --table '{WORKING}'
 WantedBy=sysinit.target
 """
 UNUSED = "rpcbind.service rpcbind.socket nfs-client.target open-iscsi.service iscsid.socket"
+
+
+def _blank_disk(node: Computer) -> None:
+    with (node.directory / "data").open("wb") as disk:
+        disk.truncate((HIDDEN + SECTORS) * guest.SECTOR)
 
 
 def fail_disk(node: Computer) -> None:
@@ -80,9 +86,8 @@ class MirrorRecipe(Recipe):
             shutil.copy(self._package, directory)
         self.qnetd = qdevice.Qnetd(self.lab, at_boot=False)
         for node in self.nodes:
-            with (node.directory / "data").open("wb") as disk:
-                disk.truncate((HIDDEN + SECTORS) * guest.SECTOR)
-            node.options += ["mem=2G", "lsm=apparmor", f"ubd1={disk.name}"]
+            _blank_disk(node)
+            node.options += ["mem=2G", "lsm=apparmor", f"ubd1={node.directory}/data"]
             node.power_up()
         on_all(self.nodes, self._install)
 
@@ -115,6 +120,23 @@ class MirrorRecipe(Recipe):
         install = f"{self.command('virt-install')} {self.scribes[name].option}"
         for command in (self.command("corolistener mirror create"), install):
             self.run(node, re.sub(r"\bweb\b(?!\.)", name, command))
+
+    def reinstall(self, node: Computer) -> None:
+        """Put a fresh machine in the place of a host that is off."""
+        (node.directory / "changes").unlink()
+        _blank_disk(node)
+        node.power_up()
+        self._install(node)
+
+    def add_share(self, options: str) -> None:
+        """Give the cluster a NAS beside its mirrors. `options` are those of the mount."""
+        self.storage = Nfs(self.lab, "")
+        self.storage.start()
+        self.storage.export(f"{RING.prefix}.0/24", self._export)
+        entry = f"{self.storage.server.address()}:{SHARE} {SHARE} nfs {options}"
+        on_all(self.nodes, lambda node: node.sh(f"echo '{entry}' >>/etc/fstab; mkdir -p {SHARE}; mount {SHARE}"))
+        self.run(self.nodes[0], f"""corolistener settings set 'vms.shared_storage=["/dev/mirror", "{SHARE}"]'""")
+        self.run(self.nodes[0], "corolistener settings restart")
 
     # -- observation
 
