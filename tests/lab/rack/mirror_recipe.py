@@ -74,7 +74,7 @@ class MirrorRecipe(Recipe):
         (command,) = (each for each in self._commands if each.startswith(beginning))
         if command.startswith("corolistener init"):
             command += f" --mirror-network {STORAGE.prefix}.0/24"
-        for shown, used in (("192.0.2.9", qdevice.ADDRESS), (" 20G", " 16M"), ("--memory 1024", "--memory 32")):
+        for shown, used in (("192.0.2.9", qdevice.ADDRESS), (" 20G", " 16M"), ("--memory 1024", "--memory 8")):
             command = command.replace(shown, used)
         return re.sub(r"192\.0\.2\.1\b", self.nodes[0].address(), command)
 

@@ -11,6 +11,11 @@ from lab.rack.scribe import BOOTED, FAILED, WROTE
 LIMIT_S = 240
 
 
+def _boots_of(node: Computer) -> int:
+    """`Computer.boots` counts an orderly reboot twice, because User-Mode Linux fails to restart itself."""
+    return node.console().count("Welcome to ")
+
+
 class Story:
     """The mirrors are whole. `web` runs on `host`, and `db` on `peer`."""
 
@@ -22,7 +27,7 @@ class Story:
             self.host.sh(f"corolistener vm migrate db --to {self.peer.name}")
             rack.repair()
         rack.await_short_watchdogs()
-        self._boots = {node: node.boots() for node in rack.nodes}
+        self._boots = {node: _boots_of(node) for node in rack.nodes}
         self.at = time.time()
 
     def boots(self, name: str) -> int:
@@ -59,7 +64,7 @@ class Story:
         for name in rack.scribes:
             self._assert_intact(name)
         booted = {name: self.boots(name) for name in rack.scribes}
-        booted |= {node.name: node.boots() - before for node, before in self._boots.items()}
+        booted |= {node.name: _boots_of(node) - before for node, before in self._boots.items()}
         expected = [*guests, *(node.name for node in hosts)]
         assert booted == {name: expected.count(name) for name in booted}, f"boots: {booted}\n{rack.tails()}"
 

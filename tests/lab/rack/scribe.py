@@ -18,8 +18,11 @@ from lab.machine import CHECKOUT
 from lab.rack.computer import CONTROL
 
 ADDRESS = f"{CONTROL.prefix}.1"
-CALM = "--clock rtc_tickpolicy=delay --controller usb,model=none --graphics vnc"
-"""With virt-install's defaults, the timers of each guest take a fifth of a core."""
+CALM = (
+    "--clock rtc_tickpolicy=delay --controller usb,model=none --graphics none --video none --memballoon none "
+    "--xml ./devices/interface/rom/@enabled=no"
+)
+"""With virt-install's defaults, the timers of each guest take a fifth of a core, and its devices slow every start down."""
 WROTE, BOOTED, FAILED = 0x80, 0x81, 0x82
 """The last byte of each report. WROTE follows the count: three bytes of seven bits, the lowest first."""
 CODE = bytes.fromhex(
