@@ -17,7 +17,7 @@ def users(uri: str, paths: set[str]) -> list[str]:
     with _domains(uri, 0, "cannot list its VMs") as domains:
         for domain in domains:
             for flags in (0, libvirt.VIR_DOMAIN_XML_INACTIVE):
-                if any(_names(each, paths) for each in ElementTree.fromstring(domain.XMLDesc(flags)).iter("source")):
+                if any(_names(domain, each, paths) for each in ElementTree.fromstring(domain.XMLDesc(flags)).iter("source")):
                     found.add(domain.name())
     return sorted(found)
 
@@ -28,13 +28,18 @@ def grown(uri: str, paths: set[str], size: int) -> None:
         for domain in domains:
             for disk in ElementTree.fromstring(domain.XMLDesc()).iterfind("devices/disk/driver[@type='raw']/.."):
                 target = disk.find("target")
-                if target is not None and any(_names(each, paths) for each in disk.iterfind("source")):
+                if target is not None and any(_names(domain, each, paths) for each in disk.iterfind("source")):
                     domain.blockResize(target.get("dev"), size, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
 
 
-def _names(source: ElementTree.Element, paths: set[str]) -> bool:
+def _names(domain: Domain, source: ElementTree.Element, paths: set[str]) -> bool:
     """Links are followed only in /dev, because a share may hang."""
-    path = os.path.normpath(source.get("dev") or source.get("file") or "")
+    path = source.get("dev") or source.get("file") or ""
+    if "pool" in source.attrib:
+        for pool in domain.connect().listAllStoragePools():
+            if pool.name() == source.get("pool"):
+                path = f"{ElementTree.fromstring(pool.XMLDesc()).findtext('target/path')}/{source.get('volume')}"
+    path = os.path.normpath(path)
     return path in paths or (path.startswith("/dev/") and os.path.realpath(path) in paths)
 
 

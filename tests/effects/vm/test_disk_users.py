@@ -1,0 +1,39 @@
+"""Which VMs name a block device."""
+
+import contextlib
+
+import libvirt
+import pytest
+
+from corolistener.effects.vm.disk_users import users
+from corolistener.errors import EffectError
+
+URI = "test:///default"
+DOMAIN = """<domain type='test'><name>user</name><uuid>7d0c1c0e-5d0b-4c55-9d0c-0a5d6a1b7400</uuid><memory>1024</memory>
+<os><type>hvm</type></os><devices><disk type='block'><source dev='{}'/><target dev='vda'/></disk></devices></domain>"""
+
+
+def test_the_instance_and_the_definition_both_count():
+    with contextlib.closing(libvirt.open(URI)) as connection, contextlib.ExitStack() as stack:
+        domain = connection.defineXML(DOMAIN.format("/dev/mirror/old"))
+        stack.callback(domain.undefine)
+        assert users(URI, {"/dev/mirror/old"}) == ["user"]
+        domain.create()
+        stack.callback(domain.destroy)
+        connection.defineXML(DOMAIN.format("/dev//mirror/new"))
+        assert users(URI, {"/dev/mirror/old"}) == users(URI, {"/dev/mirror/new"}) == ["user"]
+        assert users(URI, {"/dev/mirror/ne"}) == []
+
+
+def test_a_volume_of_an_inactive_pool_counts():
+    text = DOMAIN.replace("'block'", "'volume'").replace("dev='{}'", "pool='mirrors' volume='web'")
+    pool = "<pool type='dir'><name>mirrors</name><target><path>/dev/mirror</path></target></pool>"
+    with contextlib.closing(libvirt.open(URI)) as connection, contextlib.ExitStack() as stack:
+        stack.callback(connection.storagePoolDefineXML(pool).undefine)
+        stack.callback(connection.defineXML(text).undefine)
+        assert users(URI, {"/dev/mirror/web"}) == ["user"]
+
+
+def test_no_answer_is_an_error(tmp_path):
+    with pytest.raises(EffectError):
+        users(f"test://{tmp_path}/missing", set())

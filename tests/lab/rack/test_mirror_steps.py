@@ -1,0 +1,379 @@
+"""The effect for mirrors and DRBD's handler on two real kernels, and what safety rule 52 assumes about DRBD."""
+
+import time
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.model.mirrors import CopyState, Disk, Link
+from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
+from lab.machine import poll
+from lab.rack.bare_pair import MIB, BarePair
+from lab.rack.computer import STORAGE
+from lab.rack.rack import on_all
+
+DATA = "/dev/vg0/mirror-web"
+CLEAN = """
+    for device in $(dmsetup ls | grep -o '^vg0-[^[:space:]]*'); do dmsetup resume $device; done
+    rm -f /usr/local/sbin/lvm
+    timeout -s KILL 20 sh -c 'for name in $(drbdsetup status | grep -o "^[^ ]*"); do drbdsetup down $name || exit; done'
+"""
+
+
+@pytest.fixture(scope="module")
+def kernels():
+    with BarePair() as made:
+        yield made
+
+
+def reset(host):
+    host.computer.heal()
+    if not host.computer.succeeds(CLEAN, 30):
+        host.boot()
+    host.sh("lvremove -y vg0; rm -rf /run/corolistener-mirror /dev/mirror /run/acknowledged")
+    host.start()
+
+
+@pytest.fixture
+def pair(kernels):
+    yield kernels
+    on_all(kernels.hosts, reset)
+
+
+@pytest.fixture
+def web(pair):
+    return pair.create([pair.row("web", 0)])[0]
+
+
+def write(host, word):
+    """Begin a write."""
+    dd = "dd of=/dev/mirror/web bs=4096 conv=sync,fsync,nocreat oflag=direct"
+    host.sh(f"rm -f /run/acknowledged; (echo {word} | {dd} && touch /run/acknowledged) >/dev/null 2>&1 &")
+
+
+def acknowledged(host, limit_s=40):
+    return bool(poll(lambda: host.computer.succeeds("test -e /run/acknowledged"), limit_s, 0.5))
+
+
+def stored(host):
+    return host.sh(f"dd if={DATA} bs=1M count=64 iflag=direct status=none | tr -d '\\0' | head -c 40")
+
+
+def soil(host):
+    """Put old data into the next free extents."""
+    host.sh("lvcreate -y -n old -L 32M vg0; yes old | dd of=/dev/vg0/old bs=1M count=32 iflag=fullblock; lvremove -y vg0/old")
+
+
+def cut(pair, row):
+    pair.nodes[0].cut(STORAGE)
+    on_all(pair.hosts, lambda host: host.until(row, lambda copy: not copy.connected))
+
+
+def reunite(pair, row):
+    pair.nodes[0].heal()
+    for host in pair.hosts:
+        host.do(row, "connect")
+    for host in pair.hosts:
+        host.until(row, lambda copy: copy.good and copy.peer_good and not copy.frozen)
+
+
+def renewed(row, host):
+    return replace(row, sides=row.sides_with(host.me, replace(row.side(host.me), serial=2)))
+
+
+def wrap_lvm(host, verb, lines):
+    """Run shell lines before each call of LVM with this verb."""
+    host.computer.write("/usr/local/sbin/lvm", f'#!/bin/sh\ncase $1 in {verb}) {lines};; esac\nexec /sbin/lvm "$@"\n')
+    host.sh("chmod +x /usr/local/sbin/lvm")
+
+
+def test_each_step_can_be_repeated_and_nothing_is_left(pair):
+    a, b = pair.hosts
+    free = a.seen().host.free
+    on_all(pair.hosts, soil)
+    (web,) = pair.create([pair.row("web", 0)])
+    write(a, "one")
+    assert acknowledged(a)
+    copy = a.do(web, "make extend attach connect initialise promote resize permit permit")
+    assert copy.writable
+    assert copy.published
+    assert copy.permit
+    assert copy.device_size == web.size
+    assert stored(a) == stored(b) == "one"
+    assert "secret" not in a.sh("cat /run/corolistener-mirror/*.conf")
+    assert "still primary" in a.why_not(web, "delete")
+    assert "has its disk" in a.why_not(renewed(web, a), "make")
+    reader = a.sh("exec 3</dev/mirror/web; sleep 200 >/dev/null 2>&1 & echo $!")
+    assert "held open" in a.why_not(web, "demote")
+    a.sh(f"kill {reader}")
+    for host in pair.hosts:
+        assert host.do(web, "close close disconnect disconnect down down delete delete") == CopyState(web.id)
+        assert host.sh("lvs; find /run/corolistener-mirror /run/drbd /dev/mirror /var/lib/drbd ! -type d") == ""
+    assert a.seen().host.free == free
+
+
+def test_writes_and_resyncs_wait_for_the_permit(pair, web):
+    a, b = pair.hosts
+    cut(pair, web)
+    write(a, "alone")
+    assert not acknowledged(a, 3)
+    assert "not outdated" in b.why_not(web, "promote")
+    a.start()
+    assert a.do(web, "make").frozen  # LVM does not read the frozen device
+    a.do(web, "permit")
+    assert acknowledged(a)
+    a.do(web, "forbid")
+    a.computer.heal()
+    a.until(web, lambda copy: copy.connected)
+    time.sleep(4)
+    assert stored(b) == ""
+    assert a.do(web, "disconnect").link is Link.ALONE  # the kernel waits for the handler here
+    a.do(web, "permit")
+    reunite(pair, web)
+    assert stored(b) == "alone"
+
+
+@pytest.mark.parametrize("steps", ["permit", "disconnect permit"])
+def test_a_killed_handler_is_called_again(pair, web, steps):
+    a, _ = pair.hosts
+    cut(pair, web)
+    write(a, "late")
+    *before, last = steps.split()
+    a.do(web, " ".join(["forbid", *before]))
+    time.sleep(3)
+    a.sh("for pid in $(pgrep -f '^/bin/sh /.*/mirror fence-peer$'); do kill -9 $pid; done")
+    assert not acknowledged(a, 2)
+    a.do(web, last)
+    assert acknowledged(a)
+    reunite(pair, web)
+
+
+def test_the_handler_needs_neither_the_hosts_name_nor_its_files_of_drbd(pair, web):
+    a, b = pair.hosts
+    a.sh("hostname renamed; echo nonsense >/etc/drbd.d/broken.res; kill $(pgrep -P $(cat /run/agent.pid) -f 'events2 all')")
+    b.do(web, "disconnect")
+    a.until(web, lambda copy: copy.frozen)
+    a.do(web, "permit")
+    a.until(web, lambda copy: copy.writable)
+    reunite(pair, web)
+    a.sh("rm /etc/drbd.d/broken.res")
+
+
+@pytest.mark.parametrize("steps", ["forbid", "promote"], ids=["takeover", "two primaries"])
+def test_a_frozen_primary_without_writes_demotes_and_catches_up(pair, web, steps):
+    a, b = pair.hosts
+    write(a, "first")
+    assert acknowledged(a)
+    b.do(web, steps)
+    cut(pair, web)
+    b.do(web, "permit disconnect promote")
+    write(b, "winner")
+    assert acknowledged(b)
+    assert not a.do(web, "demote").primary
+    reunite(pair, web)
+    assert stored(a) == "winner"
+    b.do(web, "forbid demote")
+    assert a.do(web, "promote").writable
+
+
+def test_a_demoted_frozen_primary_can_go_on_alone(pair, web):
+    a, b = pair.hosts
+    cut(pair, web)
+    a.do(web, "demote permit promote")
+    write(a, "again")
+    assert acknowledged(a)
+    reunite(pair, web)
+    assert stored(b) == "again"
+
+
+def test_an_orderly_down_spares_the_primary_a_freeze(pair, web):
+    a, b = pair.hosts
+    b.do(web, "down")
+    write(a, "alone")
+    assert acknowledged(a)
+    copy = b.do(web, "attach")
+    assert (copy.disk, copy.link) == (Disk.OUTDATED, Link.ALONE)
+    assert "permit" in b.why_not(web, "force")
+    b.do(web, "permit")
+    assert "not up to date" in b.why_not(web, "promote")
+    b.do(web, "force")
+    b.until(web, lambda copy: copy.writable)
+
+
+def test_a_frozen_primary_acknowledges_when_a_rebooted_peer_connects(pair, web):
+    a, b = pair.hosts
+    b.computer.power_off()
+    write(a, "waiting")
+    b.boot()
+    assert b.do(web, "attach").disk is Disk.CONSISTENT
+    assert not acknowledged(a, 3)
+    b.do(web, "connect")
+    assert acknowledged(a)
+    assert stored(b) == ""
+
+
+def test_a_diskless_primary_gets_a_new_and_larger_copy(pair, web):
+    a, b = pair.hosts
+    soil(a)
+    a.sh("dmsetup --noudevsync wipe_table vg0-mirror--web")
+    write(a, "remote")
+    assert acknowledged(a)
+    a.until(web, lambda copy: copy.disk is Disk.DISKLESS)
+    web = replace(renewed(web, a), size=21 * MIB)
+    b.do(web, "permit extend")
+    assert a.do(web, "make attach").serial == 2
+    reunite(pair, web)
+    b.do(web, "forbid")
+    assert a.do(web, "resize").device_size == web.size
+    assert stored(a) == stored(b) == "remote"
+
+
+def test_a_blank_copy_may_be_larger_than_its_peer(pair, web):
+    a, b = pair.hosts
+    on_all(pair.hosts, soil)
+    write(a, "kept")
+    a.do(web, "permit")
+    web = replace(renewed(web, b), size=21 * MIB)
+    assert b.do(web, "make attach").disk is Disk.INCONSISTENT
+    reunite(pair, web)
+    assert a.do(web, "forbid extend resize").device_size == web.size
+    b.until(web, lambda copy: copy.device_size == web.size and copy.good and copy.peer_good)
+    assert stored(a) == stored(b) == "kept"
+
+
+def test_an_interrupted_growth_shows_no_old_data(pair, web):
+    a, b = pair.hosts
+    on_all(pair.hosts, soil)
+    grown = replace(web, size=30 * MIB)
+    a.do(grown, "extend permit")
+    wrap_lvm(b, "lvcreate", 'rm $0; /sbin/lvm "$@"; sync; exit 5')
+    assert b.why_not(grown, "extend")
+    b.boot()
+    assert b.do(grown, "attach").volume_size < grown.size
+    reunite(pair, grown)
+    assert stored(b) == ""
+    b.do(grown, "extend")
+    assert a.do(grown, "forbid resize").device_size == grown.size
+    assert stored(a) == stored(b) == ""
+
+
+def test_a_frozen_primary_connects_during_a_growth(pair, web):
+    a, b = pair.hosts
+    web = replace(web, size=11 * MIB)
+    cut(pair, web)
+    write(a, "waiting")
+    on_all(pair.hosts, lambda host: host.do(web, "disconnect connect"))
+    assert not acknowledged(a, 2)
+    reunite(pair, web)
+    assert acknowledged(a)
+    assert stored(b) == "waiting"
+
+
+def test_a_frozen_secondary_goes_down_and_catches_up_with_progress(pair, web):
+    a, b = pair.hosts
+    cut(pair, web)
+    b.do(web, "permit disconnect promote")
+    b.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M count=8 oflag=direct")
+    assert a.do(web, "demote").frozen
+    assert not a.do(web, "down attach").frozen
+    a.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=700K")
+    b.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=700K")
+    a.computer.heal()
+    on_all(pair.hosts, lambda host: host.do(web, "connect"))
+    on_all(pair.hosts, lambda host: host.until(web, lambda copy: copy.resyncing and copy.percent and copy.left_s))
+    reunite(pair, web)
+    assert a.copy(web).percent is None
+
+
+def test_copies_of_different_sizes_meet_again(pair, web):
+    a, b = pair.hosts
+    web = replace(web, size=11 * MIB)
+    a.do(web, "permit disconnect")
+    b.do(web, "disconnect")
+    a.sh("drbdsetup resize 7400 --size 11M --assume-peer-has-space")
+    reunite(pair, web)
+    assert b.copy(web).device_size == web.size
+
+
+def test_a_copy_attaches_after_it_has_outgrown_its_metadata(pair, web):
+    a, b = pair.hosts
+    web = replace(web, size=140 << 30)
+    on_all(pair.hosts, lambda host: host.sh(f"lvextend -L 8M {DATA}.meta; lvextend -L 140G {DATA}"))  # spares the zeros
+    a.do(web, "extend permit")
+    b.do(web, "extend down attach")
+    reunite(pair, web)
+    assert a.do(web, "forbid resize").device_size == web.size
+    assert b.do(web, "down attach").device_size == web.size
+
+
+def test_a_deletion_ends_a_zeroing(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0)
+    a.do(web, "make")
+    web = replace(web, size=1 << 30)
+    (extended, deleted), seen, _ = a.ask([ChangeMirror(0, step, web) for step in (MirrorStep.EXTEND, MirrorStep.DELETE)])
+    assert "later step" in extended.why
+    assert not deleted.why
+    assert not seen.copies
+
+
+def test_an_interrupted_make_has_no_serial(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0)
+    wrap_lvm(a, "lvchange", "rm $0; exit 5")
+    assert a.why_not(web, "make")
+    assert a.copy(web).serial == 0
+    assert "missing" in a.why_not(web, "attach")
+    assert a.do(web, "make attach").serial == 1
+
+
+def test_what_is_not_ours_stays(pair):
+    a, _ = pair.hosts
+    a.sh("lvcreate -y -n mirror-web -L 4M vg0; drbdsetup new-resource mirror-db; drbdsetup new-minor mirror-db 7402 0")
+    for name, slot, why in (("web", 0, "vg0/mirror-web is not"), ("db", 1, "mirror-db is not"), ("mail", 2, "/dev/drbd7402")):
+        row = pair.row(name, slot)
+        assert why in a.why_not(row, "make")
+        a.do(row, "close delete")
+    assert a.sh("lvs --noheadings -o name") == "mirror-web"
+    server = a.sh("busybox nc -ll -p 7403 -e true >/dev/null 2>&1 & echo $!")
+    a.start()
+    assert a.seen().host.taken == (2, 3)
+    row = pair.row("news", 3)
+    a.do(row, "make attach")
+    assert "port 7403" in a.why_not(row, "connect")
+    a.sh(f"kill {server}; lvcreate -s -n backup -L 4M vg0/mirror-news")
+    assert "vg0/backup is a snapshot" in a.why_not(row, "delete")
+
+
+def test_the_largest_mirror_fills_the_group(pair):
+    a, _ = pair.hosts
+    a.sh("lvcreate -y -n other -l $(($(vgs --noheadings -o free_count) - 5)) vg0")
+    assert poll(lambda: a.seen().host.free == 16 * MIB, 60, 1)
+    assert "has room for 16 MiB" in a.why_not(pair.row("web", 0, 17 * MIB), "make")
+    assert not a.seen().copies
+    web = pair.row("web", 0, 16 * MIB)
+    a.do(web, "make")
+    assert "free" in a.why_not(replace(web, size=17 * MIB), "extend")
+
+
+@pytest.mark.parametrize("fault", ["exit 5", "exec sleep 50"])
+def test_a_takeover_needs_no_lvm(pair, web, fault):
+    _, b = pair.hosts
+    wrap_lvm(b, "*", fault)
+    b.start()
+    copy = b.do(web, "permit disconnect promote")
+    assert copy.primary
+    assert copy.serial == 1
+    assert b.seen().host.why
+
+
+def test_a_new_address_takes_effect(pair, web):
+    for host in pair.hosts:
+        host.sh(f"ip address replace fd00::{host.me}/64 dev vec1 nodad")
+        web = replace(web, sides=web.sides_with(host.me, replace(web.side(host.me), address=f"fd00::{host.me}")))
+    for host in pair.hosts:
+        host.do(web, "disconnect")
+    reunite(pair, web)
+    for host in pair.hosts:
+        assert host.copy(web).route == web.route
+        assert "fd00::" in host.sh("drbdsetup show")
