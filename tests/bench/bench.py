@@ -24,6 +24,7 @@ from bench import (
     history,
     install,
     loss,
+    mirror_writes,
     monitor,
     pacemaker,
     pages,
@@ -242,6 +243,11 @@ PARTS = {
     "storage/short": Part(
         "the README's recipe with a watchdog of 5 s",
         lambda b: short_watchdog.figures(b.turns(storage.ROUNDS), b.progress),
+        (rack.cannot,),
+    ),
+    "storage/mirror-writes": Part(
+        "writes to a mirror, against a hand-made DRBD",
+        lambda b: mirror_writes.figures(b.turns(mirror_writes.ROUNDS), b.progress),
         (rack.cannot,),
     ),
     "xapi": Part("xapi's query, and the time until a host is dead", lambda b: xapi.figures(b.rounds, b.quick, b.progress)),
