@@ -2,7 +2,6 @@
 
 import asyncio
 import contextlib
-import re
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
 
@@ -57,7 +56,10 @@ def overrides(configured: str) -> str:
     names, so one without such a pattern is preferred. A discard would undo the zeros of a volume that grows.
     """
     filters = {"global_filter": "", "filter": ""}
-    filters.update(re.findall(r"^\s*(global_filter|filter)=\[?(.*?)\]?$", configured, re.MULTILINE))
+    for line in configured.splitlines():
+        key, _, value = line.strip().partition("=")
+        if key in filters:
+            filters[key] = value.strip("[]")
     key = min(filters, key=lambda each: '"a' in filters[each])
     patterns = ",".join(filter(None, ('"r|^/dev/drbd|"', filters[key])))
     return f"devices {{ {key}=[{patterns}] issue_discards=0 }}"

@@ -30,7 +30,7 @@ MODULE = Path("/sys/module/drbd")
 BACKUPS = Path("/etc/lvm/backup")
 """LVM replaces a file here after each change of a group."""
 SPACING_S = 0.05
-LOOK_S = 30.0
+LOOK_S = 60.0
 AGAIN_S = 5.0
 FIRST_LOOK_S = 20.0
 

@@ -212,6 +212,28 @@ def test_a_frozen_primary_acknowledges_when_a_rebooted_peer_connects(pair, web):
     assert stored(b) == ""
 
 
+def test_a_source_that_was_lost_in_a_resync_must_meet_its_peer(pair, web):
+    a, b = pair.hosts
+    b.do(web, "down")
+    a.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M count=8 oflag=direct")
+    assert a.do(web, "demote down attach").good  # it was alone
+    b.do(web, "attach")
+    on_all(pair.hosts, lambda host: host.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=50K"))
+    a.do(web, "permit promote connect")
+    b.do(web, "connect")
+    b.until(web, lambda copy: copy.disk is Disk.INCONSISTENT)
+    write(a, "last")
+    assert acknowledged(a)
+    a.boot()
+    assert a.do(web, "attach").disk is Disk.CONSISTENT
+    b.sh("drbdsetup disk-options 7400 --resync-rate=50M")
+    a.do(web, "permit")
+    reunite(pair, web)
+    digest = f"dd if={DATA} bs=1M count=8 iflag=direct status=none | md5sum"
+    assert a.sh(digest) == b.sh(digest)
+    assert b.sh(f"dd if={DATA} bs=4096 count=1 iflag=direct status=none | head -c 4") == "last"
+
+
 def test_a_diskless_primary_gets_a_new_and_larger_copy(pair, web):
     a, b = pair.hosts
     soil(a)
