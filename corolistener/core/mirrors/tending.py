@@ -139,6 +139,7 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
             yield MirrorStep.DOWN
         yield from _volume(f, tending)
         yield from _role(s, f, now)
+        yield from _first_data(f)
         yield from _size(f)
 
 
@@ -186,6 +187,9 @@ def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
         yield MirrorStep.DISCONNECT
     if f.copy.primary and not f.copy.published and f.claim is not MirrorClaim.NONE and f.row.stage is MirrorStage.READY:
         yield MirrorStep.PROMOTE
+
+
+def _first_data(f: Facts) -> Iterator[MirrorStep]:
     blank = f.copy.connected and f.copy.disk is Disk.INCONSISTENT and f.copy.peer_disk is Disk.INCONSISTENT
     if blank and f.row.stage is MirrorStage.CREATING and f.me == f.row.hosts[0]:
         yield MirrorStep.INITIALISE
