@@ -34,8 +34,8 @@ def test_always(aim: str, seed: int) -> None:
     passes_aimed(aim, seed, copies=seed != ALWAYS[0])
 
 
-@pytest.mark.parametrize("seed", usual(3)[1:])
-def test_more_with_mirrors(seed: int) -> None:
+@pytest.mark.parametrize("seed", few([5000000044, 5000000017]))
+def test_failed_once_with_mirrors(seed: int) -> None:
     passes_aimed("mirror", seed, copies=False)
 
 

@@ -27,6 +27,7 @@ from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.fencing.endurance import Means
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Known
 from corolistener.core.protocol.actions import CancelFence, Fence, MigrateVm, ResumeVm, StopVm, TicketedAction
@@ -111,6 +112,8 @@ class HarmChecker(VmRule):
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
         self.moving = {name: move for name, move in self.moving.items() if not self._arrived(name)}
+        if self.vm_world.options.mirrors:
+            self._record_promotions()
         self.unbeaten_at |= {node: now for node in world.machines if not self._beats(node)}
         for node, machine in world.machines.items():
             if machine.service:
@@ -120,6 +123,12 @@ class HarmChecker(VmRule):
             if node == self.served and not self.sides.includes(node) and self.sides.heirs(node):
                 self.succeeded[node] = now
             self._record_faults(machine, now)
+
+    def _record_promotions(self) -> None:
+        """The migration of a VM with mirrors begins with the wait for their promotion on the target."""
+        for name, row in self.vm_world.newest().placements.items():
+            if row.to and row.live and mirrors_of(row.vm):
+                self.moving.setdefault(name, Move(row.to, self.world.daemons.get(row.to), self.world.heap.now))
 
     def _record_fencers(self) -> None:
         self.fenced |= {node for node, daemon in self.misled.items() if not daemon.alive}
