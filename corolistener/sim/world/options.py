@@ -207,7 +207,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
         mirrors=_mirror_hosts(named.get("mirrors")),
         mirror_link="mirror-link" in named,
-        resync_ms=span_ms(named.get("resync", "off")) or usual.resync_ms,
+        resync_ms=max(1, milliseconds(named.get("resync", f"{usual.resync_ms}ms"))),
     )
 
 

@@ -58,6 +58,12 @@ class MirrorChecker(VmRule):
             return f"a write of another instance has landed on {resource.name}, under {instance.vm.name} on node {node}"
         return None
 
+    def _stored_row(self, key: str) -> Mirror | None:
+        """Return the newest row of this mirror on any disk, unless an operator has removed the mirror."""
+        stored = max((each.memory for each in self.world.machines.values()), key=lambda memory: memory.version)
+        rows = mirrors.rows_of(stored.ledger).values()
+        return next((row for row in rows if row.id == key and row.stage is not MirrorStage.REMOVING), None)
+
     def _wrong_copies(self, key: str) -> str | None:
         resource = self.vm_world.mirrors.resources[key]
         if resource.split:
@@ -66,9 +72,8 @@ class MirrorChecker(VmRule):
         stale = [each for each in whole if self._missing(resource, each.backing.data)]
         if (whole and not stale) or not self._missing(resource, 0):
             return None
-        stored = max((each.memory for each in self.world.machines.values()), key=lambda memory: memory.version)
-        row = mirrors.row_of(stored.ledger, resource.name)
-        if row is None or row.id != key or row.stage is MirrorStage.REMOVING:
+        row = self._stored_row(key)
+        if row is None:
             return None
         if stale == whole:
             return f"no copy of {resource.name} has all acknowledged writes"
