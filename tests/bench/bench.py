@@ -25,6 +25,7 @@ from bench import (
     install,
     loss,
     mirror_writes,
+    mirrors,
     monitor,
     pacemaker,
     pages,
@@ -248,6 +249,11 @@ PARTS = {
     "storage/mirror-writes": Part(
         "writes to a mirror, against a hand-made DRBD",
         lambda b: mirror_writes.figures(b.turns(mirror_writes.ROUNDS), b.progress),
+        (rack.cannot,),
+    ),
+    "storage/mirrors": Part(
+        "a pair with qnetd, without and with mirrors",
+        lambda b: mirrors.figures(b.turns(mirrors.ROUNDS), b.progress),
         (rack.cannot,),
     ),
     "xapi": Part("xapi's query, and the time until a host is dead", lambda b: xapi.figures(b.rounds, b.quick, b.progress)),

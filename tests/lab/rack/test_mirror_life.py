@@ -106,14 +106,14 @@ def test_a_disk_hangs(story):
 
 def test_the_source_of_a_resync_dies(story):
     cut_link(story)
-    story.peer.sh("drbdsetup disk-options 7400 --c-plan-ahead=0 --resync-rate=40k")
-    story.host.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M seek=2 count=12 oflag=direct")
+    story.peer.sh("drbdsetup disk-options 7400 --c-max-rate=250k")
+    story.host.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M seek=2 count=14 oflag=direct")
     story.host.heal()
     story.rack.wait_for(lambda: story.copy("web", story.peer, story.peer).get("percent"), "the resync advances", LIMIT_S)
     assert "copy of web is behind" in story.rack.run(story.peer, "corolistener status || true")
     story.host.power_off()
     assert_web_waits(story)
-    story.peer.sh("drbdsetup disk-options 7400 --c-plan-ahead=20 --resync-rate=50M")
+    story.peer.sh("drbdsetup disk-options 7400 --c-max-rate=250M")
     story.end(["web"], [story.host])
 
 
