@@ -1,5 +1,6 @@
 """The master's changes of the mirrors' rows, other than those that operators ask for."""
 
+from collections.abc import Set
 from dataclasses import replace
 
 from corolistener.core.ledger import sync
@@ -9,7 +10,7 @@ from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
 from corolistener.core.model.levels import MIRRORS_SINCE
-from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
+from corolistener.core.model.mirrors import Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.mirrors import MirrorStep, Stand
@@ -22,9 +23,13 @@ def next_rows(s: MirrorsScope) -> Rows:
     for row in s.mirrors.rows.values():
         if row.stage is MirrorStage.REMOVING and _all_have_done(s, row, MirrorStep.DELETE):
             changes.append(Extra(mirrors.KIND, row.name))
-        elif changed := _recovered(s, row) or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row):
+        elif changed := _next_row(s, row):
             changes.append(mirrors.stored(changed))
     return Rows(extras=tuple(changes))
+
+
+def _next_row(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    return _recovered(s, row) or _with_serials(s, row) or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row)
 
 
 def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -> Mirror:
@@ -39,17 +44,36 @@ def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -
 
 
 def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    """After `recover --without`, the survivor's copy counts, unless it is known to be stale."""
-    if row.recovery == s.replica.version.recovery:
-        return None
-    row = replace(row, recovery=s.replica.version.recovery)
-    survivors = set(row.hosts) - sync.named(s.replica.ledger)
+    """Return the row after `recover --without` or `recover --ledger`. The ledger may have lost an exclusion."""
+    if row.recovery != s.replica.version.recovery:
+        return _without(s, replace(row, recovery=s.replica.version.recovery), sync.named(s.replica.ledger))
+    if s.replica.trusted and not row.sole:
+        changed = _without(s, row, {node for node in row.hosts if not presence.here(s, node)})
+        return None if changed == row else changed
+    return None
+
+
+def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
+    """The survivor's copy counts, unless it is known to be stale or unusable. Return None until that host has reported."""
+    survivors = set(row.hosts) - gone
     if len(survivors) != 1 or row.stage is MirrorStage.CREATING:
         return row
     (survivor,) = survivors
-    if row.excludes(survivor):
+    report = knowledge.report_of(s, row, survivor)
+    if report is None:
+        return None if presence.here(s, survivor) else row
+    if row.excludes(survivor) or not report.state.serial or report.state.disk in (Disk.DISKLESS, Disk.INCONSISTENT):
         return row
     return replace(naming(s, row, survivor, accepted=True), kept=row.other(survivor))
+
+
+def _with_serials(s: MirrorsScope, row: Mirror) -> Mirror | None:
+    """A copy with a higher serial was made by an order that a recovery has lost."""
+    for side in row.sides:
+        report = knowledge.report_of(s, row, side.node)
+        if report is not None and report.state.serial > side.serial:
+            return replace(row, sides=row.sides_with(side.node, replace(side, serial=report.state.serial)))
+    return None
 
 
 def _granted(s: MirrorsScope, row: Mirror) -> Mirror | None:

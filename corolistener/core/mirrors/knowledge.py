@@ -8,7 +8,7 @@ from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost
 from corolistener.core.model.rows import Placed, same_term
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.mirrors import CopyReport, MirrorReport
-from corolistener.ids import Instant, NodeId
+from corolistener.ids import Instant, NodeId, VmName
 
 
 def follow(s: MirrorsScope) -> None:
@@ -45,6 +45,12 @@ def user_of(s: MirrorsScope, row: Mirror) -> Placed | None:
     """Return the VM that the mirror follows. Of several, that is one that should run, where the mirror already is."""
     users = (each for each in s.mirrors.users.get(row.name, ()) if not set(each.holders).isdisjoint(row.hosts))
     return max(users, key=lambda each: (each.on, row.home in each.holders), default=None)
+
+
+def sharers(s: MirrorsScope, vm: Vm) -> list[VmName]:
+    """Return the other VMs that should run, and name one of this VM's mirrors."""
+    users = (each for name in needs.mirrors_of(vm) for each in s.mirrors.users.get(name, ()))
+    return sorted({each.vm.name for each in users if each.on} - {vm.name})
 
 
 def owners(s: MirrorsScope, row: Mirror) -> tuple[NodeId, ...]:

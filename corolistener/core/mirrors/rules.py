@@ -7,7 +7,7 @@ Facts come in, and answers go out. core/mirrors/tending gathers the facts, and a
 from dataclasses import dataclass
 from enum import Enum
 
-from corolistener.core.model.mirrors import ATTACHED, WHOLE, CopyState, Disk, Link, Mirror
+from corolistener.core.model.mirrors import ATTACHED, WHOLE, CopyState, Disk, Link, Mirror, MirrorStage
 from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
 from corolistener.ids import NodeId
 
@@ -118,6 +118,16 @@ def must_go_down(f: Facts) -> bool:
     """Return whether this excluded secondary keeps the named copy from connecting. A freeze outlasts a demotion."""
     other_waits = f.other is not None and not f.other.state.good
     return f.row.excludes(f.me) and other_waits and f.copy.good and f.copy.frozen and not f.copy.primary
+
+
+def may_blank(f: Facts) -> bool:
+    """Return whether this host may replace its copy by a blank one. The order may be weeks old, or from a recovered ledger."""
+    if f.copy.serial > f.row.side(f.me).serial:
+        return False
+    if f.row.stage is MirrorStage.CREATING:
+        return True
+    other_has_data = f.other is not None and f.other_made and f.other.state.disk in WHOLE
+    return other_has_data and f.row.excludes(f.me) and not f.row.kept
 
 
 def peer_is_secondary(f: Facts) -> bool:

@@ -163,10 +163,10 @@ def _permit(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
 
 
 def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
-    """A blank copy takes any data, so it is made only while the row names the other host. An attach may be a meeting."""
+    """An attach on a connection is a meeting."""
     side = f.row.side(f.me)
     if not f.made:
-        if f.row.stage is MirrorStage.CREATING or (f.row.excludes(f.me) and not f.row.kept):
+        if rules.may_blank(f):
             yield MirrorStep.MAKE
     elif f.copy.disk is Disk.DOWN:
         yield MirrorStep.ATTACH

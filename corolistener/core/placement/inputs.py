@@ -165,6 +165,8 @@ def immovable(s: MirrorsScope, row: Placed) -> str:
         return f"it is not managed any more: {report.unmanaged}"
     if report.pause == Pause.USER.value:
         return f"its user has suspended it, and `{commands.about_vm('start', row.vm.name)}` resumes it"
+    if others := knowledge.sharers(s, row.vm):
+        return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"
     return report.immovable
 
 

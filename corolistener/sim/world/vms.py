@@ -383,6 +383,7 @@ class VmWorld:
     def open_ledger(self, at: NodeId) -> int:
         """Send an operator request to force the ledger open with the available replicas. Returns the request's number."""
         self.world.requests += 1
+        self.mirrors.recover(tuple(node for node in self.world.machines if node not in self.world.daemons))
         self._event(at, LedgerAsked(self.world.requests, "operator"))
         return self.world.requests
 
