@@ -6,19 +6,39 @@ from corolistener.sim.checkers.vms import mirrors
 from .room import Room
 
 NO_COPY = "no working host has a copy that is known to be current"
+LAPSED = "a host had no quorum for its watchdog's timeout, and has not met the other since"
 
 
 class Copies:
-    """Each VM has one mirror of its own name. `wrong` has the first finding of the simulator's checker."""
+    """Each VM has one mirror of its own name.
+
+    - `wrong`: the first finding of the simulator's checker.
+    - `quorate_at`: when each host last reached the other host or qnetd.
+    - `lapsed`: the hosts about which the other may have had a proof. qnetd remembers no vote (safety rule 25).
+    """
 
     def __init__(self, room: Room) -> None:
         self.room = room
         self.mirrors = room.world.vm_world.mirrors
         self.checker = mirrors.MirrorChecker(Records(room.world))
         self.wrong = None
+        self.quorate_at = dict.fromkeys(room.hosts, 0)
+        self.lapsed = set()
 
     def tick(self) -> None:
         self.wrong = self.wrong or self.checker.look({})
+        room = self.room
+        together = all(room.has_daemon(host) and room.has_network(host) for host in room.hosts)
+        if together:
+            self.lapsed.clear()
+        for host in room.hosts:
+            if together or room.has_storage(host):
+                self.quorate_at[host] = room.now
+            elif room.now > self.quorate_at[host] + self.mirrors.options.watchdog_ms and not self._goes_on_alone(host):
+                self.lapsed.add(host)
+
+    def _goes_on_alone(self, host: int) -> bool:
+        return all(each.devices[host].permit for each in self.mirrors.resources.values())
 
     def is_frozen(self, name: str) -> bool:
         """Return whether the VM's guest executes, and waits for its disk."""
@@ -27,6 +47,8 @@ class Copies:
 
     def why_down(self, name: str, hosts: set[int]) -> str:
         """Return why the mirror lets none of these hosts run the VM, or ''. Two hosts must find their newer copy."""
+        if hosts <= self.lapsed:
+            return LAPSED
         sound = hosts - self.mirrors.hardware.disks.keys()
         current = any(self.mirrors.is_current(name, host) for host in sound)
         return "" if current or len(sound) == 2 else NO_COPY
