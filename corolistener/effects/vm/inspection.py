@@ -339,14 +339,13 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     """Return the VM's description for the placement planner, and the reason why the VM is unmanaged ("" for a managed VM)."""
     policy = written.policy
     disks = tuple(dict.fromkeys((*written.disks, *live.disks, *written.directories, *live.directories)))
-    mirrored = {disk: MIRROR + mirror for disk in disks if (mirror := rules.mirror_of(disk))}
-    lies = {disk: mirrors.DIRECTORY if disk in mirrored else rules.share_of(disk) for disk in disks}
+    lies = {disk: _storage_of_disk(disk, rules) for disk in disks}
     unshared = [str(disk) for disk, storage in lies.items() if storage is None]
     local = next(iter(unshared), "") or written.bound or live.bound
     state = [_storage_of_state(place, rules) for place in _state(written, live).values()]
     needs = (
         *written.needs,
-        *mirrored.values(),
+        *_mirrors(disks, rules),
         *_own_state(written, live, rules),
         *_own_disks(unshared, astray(written, live)),
     )
@@ -367,6 +366,15 @@ def judge(name: VmName, written: Content, live: Content, rules: Rules, definitio
     why = _unmanaged(policy, local, rules.settings.manage)
     # The definition of an unmanaged VM is not shared with other nodes.
     return (replace(vm, definition="") if why else vm), why
+
+
+def _storage_of_disk(disk: Disk, rules: Rules) -> str | None:
+    return mirrors.DIRECTORY if rules.mirror_of(disk) else rules.share_of(disk)
+
+
+def _mirrors(disks: tuple[Disk, ...], rules: Rules) -> list[str]:
+    """Return the needs for the mirrors among these disks."""
+    return [MIRROR + name for name in map(rules.mirror_of, disks) if name]
 
 
 def _loses(written: Content, rules: Rules) -> list[str]:

@@ -64,3 +64,9 @@ def test_the_heartbeat_watches_only_the_shares_of_its_server():
     shares = {"a": near, "b": near._replace(path="/b"), "far": near._replace(server=("192.0.2.11", 2049))}
     assert ability.Ability(shares, (near, ability.User())).unwatched == ("far",)
     assert ability.Ability(shares).unwatched == ("a", "b", "far")
+
+
+def test_mirrors_add_no_share_and_no_obstacle(nas):
+    alone = examined()
+    storages = {"vms": "/srv/vms", "/dev/mirror": "/dev/mirror"}
+    assert asyncio.run(ability.examine(alone, storages, "", ())) == alone

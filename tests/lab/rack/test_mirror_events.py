@@ -149,6 +149,19 @@ def test_a_live_migration(story):
     assert not story.host.succeeds("test -L /dev/mirror/web")
 
 
+def test_a_hot_plugged_mirror_with_qcow2_follows_its_vm(story):
+    story.host.sh("""
+        corolistener mirror create more 8M
+        qemu-img create -f qcow2 /dev/mirror/more 4M
+        virsh attach-disk web /dev/mirror/more vdb --subdriver qcow2 --cache none --persistent
+    """)
+    story.rack.wait_for(lambda: all(each["vms"] for each in story.rack.ask("status")["mirrors"]), "web names the mirror")
+    assert "/dev/mirror/more" not in story.peer.sh("corolistener check")
+    story.host.sh(f"corolistener vm migrate web --to {story.peer.name}")
+    story.end()
+    story.peer.sh("test -b /dev/mirror/more")
+
+
 def test_the_link_is_cut_during_a_migration(story):
     with migrating(story):
         cut_link(story)

@@ -20,3 +20,13 @@ def test_a_process_that_waits_for_its_writes_is_killed_only_by_force(monkeypatch
         assert killer.kill(which, force=True)
         assert process.wait() == -signal.SIGKILL
     assert killer.kill(which, force=False)
+
+
+def test_a_process_that_must_not_touch_its_disks_gets_no_sigterm():
+    which = str(uuid.uuid4())
+    argv = ["sh", "-c", "echo; read line", "guest=web", "-uuid", which]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        leftovers.kill_at_once(which)
+        assert process.wait() == -signal.SIGKILL
+    leftovers.kill_at_once(which)
