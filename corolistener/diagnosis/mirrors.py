@@ -186,7 +186,10 @@ def _after_split(seen: Seen, names: Names) -> str:
     if seen.mirror["sole"] == seen.copy["node"]:
         seen = Seen(seen.mirror, seen.other, seen.copy)
     cost = f"ends it, and LOSES every write that only {names(seen.copy['node'])} has"
-    return f"; only if `journalctl -k` reports a split brain, {_discard(seen, names)} {cost}"
+    split = f"; only if `journalctl -k` reports a split brain, {_discard(seen, names)} {cost}"
+    if seen.copy["disk"] == "up-to-date" and seen.other["disk"] == "consistent":  # a secondary may still be frozen
+        return f"; if `drbdsetup status` on {names(seen.copy['node'])} says suspended, reboot that host{split}"
+    return split
 
 
 @rule("mirror-behind", WARNING)

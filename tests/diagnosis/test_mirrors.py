@@ -63,6 +63,13 @@ def test_the_network_is_not_blamed_if_the_daemons_keep_the_copies_apart():
     assert "off gamma, and reset it" in group.cause["remedy"]
 
 
+def test_a_freeze_that_may_have_outlasted_its_guest_has_a_remedy():
+    named = {"state": "unconfirmed", "disk": "consistent", "connected": False}
+    demoted = {"state": "behind", "connected": False}
+    (group,) = folded(problems(answers() | mirror(named, demoted, sole=2)))
+    assert "on gamma says suspended, reboot" in group.cause["remedy"]
+
+
 def test_a_lost_host_is_one_problem_beside_a_third_node():
     teller = Teller()
     teller.play(["nodes 3", "vms mirrors=n1,n2 boots=never", "boot", "settle", *WEB, "kill n2", "advance 20s"])

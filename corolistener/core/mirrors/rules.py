@@ -114,12 +114,6 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     return not f.row.sole and f.copy.disk in ATTACHED and theirs.disk in ATTACHED and not theirs.good
 
 
-def must_go_down(f: Facts) -> bool:
-    """Return whether this excluded secondary keeps the named copy from connecting. A freeze outlasts a demotion."""
-    other_waits = f.other is not None and not f.other.state.good
-    return f.row.excludes(f.me) and other_waits and f.copy.good and f.copy.frozen and not f.copy.primary
-
-
 def may_blank(f: Facts) -> bool:
     """Return whether this host may replace its copy by a blank one. The order may be weeks old, or from a recovered ledger."""
     if f.copy.serial > f.row.side(f.me).serial:

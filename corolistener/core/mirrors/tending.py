@@ -135,8 +135,6 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
         cut_off = f.row.excludes(s.me) and not (f.made and f.copy.connected)
         if unused and (f.claim is MirrorClaim.NONE or cut_off):
             yield MirrorStep.DEMOTE
-        if rules.must_go_down(f):
-            yield MirrorStep.DOWN
         yield from _volume(f, tending)
         yield from _role(s, f, now)
         yield from _first_data(f)
