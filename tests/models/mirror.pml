@@ -7,9 +7,9 @@
  * Assumed: MAY_FAIL; MAY_BE_MISSING; a daemon sees the present state of its own DRBD; the members learn of a commit at once;
  * a proof is true; DRBD stores its metadata at once; `mirror repair` comes after both hosts have reported the failure.
  * Left out: live migration, creation, growth, the overriding commands, and cycles without progress.
- * The bound matters: with 8 faults, a report can stay old while the peer demotes, goes down, attaches and connects on that report.
  */
 // holds:
+// holds: -DBOUNDED=0                 any number of faults. They never end, so this run does not check the healing
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
 // fails: -DBUG=NO_FREEZE             `fencing resource-only`
 // fails: -DBUG=LEASE_PERMITS         the handler agrees while its host has a lease
@@ -31,10 +31,11 @@
 // fails: -DBUG=STAYS_CONNECTED       a takeover does not disconnect
 // fails: -DBUG=MEETS_OLD_PRIMARY     the new owner connects while the old one is primary
 // fails: -DBUG=NAMED_BLANK           the named host makes a blank copy, and never catches up
+// fails: -DBUG=TRUSTS_SOURCE         a copy that was lost while it fed a resync attaches UpToDate
 //
 // Each part of MAY_FAIL and MAY_BE_MISSING is needed:
 // fails: -DBUG=AHEAD_FAILS           a disk fails whose copy has gone on alone
-// fails: -DBUG=SOURCE_FAILS          the source fails when only the target has seen the end of the resync
+// fails: -DBUG=SOURCE_FAILS          the source fails after a cut, and only the target has seen the end of the resync
 // fails: -DBUG=FROZEN_FAILS          the disk of a frozen primary fails
 // fails: -DBUG=EXCLUDED_MISSING      an excluded copy has gone on alone, and is missing after a boot
 //
@@ -47,6 +48,9 @@
 
 #ifndef FAULTS
 #define FAULTS 4
+#endif
+#ifndef BOUNDED
+#define BOUNDED 1
 #endif
 
 /* The states of a disk, in DRBD's order. GOOD is UpToDate. */
@@ -134,8 +138,7 @@ mtype = {
     HOOK_PROMOTES, NO_FREEZE, LEASE_PERMITS, PROOF_PERMITS, PROMOTES_CONSISTENT, TARGET_RETURNS, FREE_RESYNC, KEEPS_PERMIT,
     DISKLESS_RETURNS, MEETS_FROZEN, MEETS_DISKLESS, MEETS_UNINVITED, MEETS_BEFORE_THAW, NAMED_MEETS_FROZEN, STAYS_FROZEN,
     OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, AHEAD_FAILS, SOURCE_FAILS,
-    FROZEN_FAILS,
-    DISKLESS_MEETS, EXCLUDED_MISSING
+    FROZEN_FAILS, TRUSTS_SOURCE, DISKLESS_MEETS, EXCLUDED_MISSING
 };
 #ifndef BUG
 #define BUG 0
@@ -212,10 +215,12 @@ inline drop_link(next) {
     my.link = next
 }
 
-/* The flags that _drbd_set_state has left in the metadata, as drbd_adm_attach reads them. */
+/* The flags that _drbd_set_state has left in the metadata, as the step ATTACH and drbd_adm_attach read them. */
+#define WAS_ALONE (PEER_FENCED(my) && (!LINKED(my) || BUG == TRUSTS_SOURCE))
+
 inline leave_disk(next) {
     WHEN(ATTACHED(my),
-        my.stored = (my.disk < CONSISTENT -> my.disk : (PEER_FENCED(my) -> GOOD : CONSISTENT));
+        my.stored = (my.disk < CONSISTENT -> my.disk : (WAS_ALONE -> GOOD : CONSISTENT));
         my.crashed = my.crashed || my.primary || (my.peer_primary && my.peer_disk == DISKLESS));
     my.disk = next
 }
@@ -404,7 +409,8 @@ inline repair() {
 
 /* The assumption of rule 52 */
 #define LEADS ((my.uuids == AHEAD && BUG != AHEAD_FAILS) || (my.uuids == FEEDS && BUG != SOURCE_FAILS))
-#define MAY_FAIL (!LEADS && (!my.owes_uuid || BUG == FROZEN_FAILS))
+#define RESYNCS (wire && my.link == SOURCE)
+#define MAY_FAIL ((!LEADS || RESYNCS) && (!my.owes_uuid || BUG == FROZEN_FAILS))
 #define MAY_BE_MISSING (!(LEADS && EXCLUDED) || BUG == EXCLUDED_MISSING)
 
 /* -- What is checked */
@@ -416,8 +422,8 @@ inline repair() {
 #define WORKS (hosts[owner].guest == RUNS && WRITABLE(hosts[owner]))
 #define HEALED (WORKS && sole == NOBODY && wire && my.disk == GOOD && its.disk == GOOD)
 
-/* A failed disk needs a repair. A guest that is frozen on an excluded copy needs a boot if the named copy is only Consistent. */
-#define NEEDS_OPERATOR(n) (hosts[n].broken || (sole == 1 - n && hosts[n].frozen && hosts[n].guest == RUNS))
+/* A failed disk needs a repair. A frozen, excluded copy needs a boot if the named copy is only Consistent. */
+#define NEEDS_OPERATOR(n) (hosts[n].broken || (sole == 1 - n && hosts[n].frozen))
 #define STUCK (NEEDS_OPERATOR(ME) || NEEDS_OPERATOR(OTHER) -> COUNTS && !WORKS : !HEALED)
 
 #define FAILOVER (owner == 1 && WORKS && away == 0 && hosts[0].stale)
@@ -427,7 +433,7 @@ inline repair() {
 #define REST (timeout && HEALED)
 
 #define STEP(what, guard, action) :: d_step { guard -> action; printf("%d ", ME); printf(what); printf("\n") }
-#define FAULT(what, guard, action) STEP(what, faults && guard, faults--; action)
+#define FAULT(what, guard, action) STEP(what, faults && guard, faults = faults - BOUNDED; action)
 #define NEVER(what, condition) :: atomic { condition -> printf(what); assert(false) }
 
 active [2] proctype host() {
@@ -453,7 +459,6 @@ active [2] proctype host() {
     STEP("asks to promote", !my.promoting && PROMOTES, my.promoting = 1)
     STEP("promotes", my.promoting, promote())
     STEP("demotes", my.primary && !my.guest && (owner != ME || (EXCLUDED && !LINKED(my))), demote())
-    STEP("goes down", FROZEN_GOOD && !my.primary && EXCLUDED && HEARS && !its.said_good && !my.promoting, take_down())
 
     /* deciding.py, and the placement */
     STEP("gets the row", my.said_stand == TAKES && (sole == ME || away == OTHER || (its.said && !OTHER_WRITES)), name(ME))

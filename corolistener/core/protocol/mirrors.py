@@ -29,7 +29,10 @@ class MirrorStep(Enum):
     EXTEND = "extend"
     """Add zeros to the volume, up to the row's size."""
     ATTACH = "attach"
-    """Make the device, and attach its disk. It never connects."""
+    """Make the device, and attach its disk. It never connects.
+
+    A copy that was connected when it lost its disk or its power is not UpToDate before it has met its peer.
+    """
     CONNECT = "connect"
     DISCONNECT = "disconnect"
     """Drop the connection by force, so that no copy is outdated."""

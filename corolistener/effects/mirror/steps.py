@@ -19,6 +19,9 @@ KNOWN_SIZES = Path("/var/lib/drbd")
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
+CONNECTED = 7
+PEER_OUTDATED = 9
+"""The places of two flags in the line of `drbdmeta get-gi`. `set-gi` keeps the fields that are left empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,12 +102,23 @@ class Steps:
         if state.disk is Disk.DOWN:
             await self._adm(row, "new-resource")
             await self._adm(row, "new-minor")
+        if not _is_nine():
+            await self._doubt_source(row)
         try:
             await self._adm(row, "attach")
         except EffectError as error:
             if TOO_SMALL not in error.why:
                 raise
             await self._with(replace(record, size=0), "attach")  # DRBD sees larger metadata only after an attach
+
+    async def _doubt_source(self, row: Mirror) -> None:
+        """Make a copy that was lost while it fed a resync attach Consistent. The target may have finished, and gone on."""
+        metadata = (str(names.minor(row.slot)), "v08", names.meta_path(self._site.group, row.name), "flex-external")
+        fields = (await self._tools.run("drbdmeta", *metadata, "get-gi")).strip().split(":")
+        if len(fields) <= PEER_OUTDATED:
+            raise failure("`drbdmeta get-gi` prints no flags; install drbd-utils 9")
+        if fields[CONNECTED] == fields[PEER_OUTDATED] == "1":
+            await self._tools.run("drbdmeta", *metadata, "set-gi", ":" * PEER_OUTDATED + "0", "--force")
 
     async def connect(self, row: Mirror) -> None:
         state = self._state(row)

@@ -104,6 +104,7 @@ class Device:
         volume = self.backing
         volume.state = Disk.CONSISTENT if self.good else self.disk
         volume.peer_outdated = self.peer_disk in BEHIND
+        volume.connected = self.connected
         volume.crashed = self.crashed or self.primary or (self.peer_primary and self.peer_disk is Disk.DISKLESS)
         if self.good:
             self.exposed = volume.current

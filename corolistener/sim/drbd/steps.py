@@ -87,6 +87,8 @@ class Call:
         peer = self._peer()
         if device.primary and device.peer_disk is not Disk.UP_TO_DATE and device.exposed != device.volume.current:
             raise Refused("Can only attach to the data we lost last")
+        if device.volume.connected:
+            device.volume.peer_outdated = False
         device.attach()
         if peer is not None and not self.resource.meet(device, peer):
             device.detach()

@@ -15,6 +15,7 @@ class Volume:
 
     - `data`: one bit for each write that it has.
     - `state`: the state in which it attaches, unless `peer_outdated` makes a Consistent copy UpToDate.
+    - `connected`: True if it had a connection when the metadata was last written.
     - `crashed`: True if its next attach is that of a crashed primary.
     - `current`, `bitmap`, `history`: the generation UUIDs; 0 stands for none.
     """
@@ -25,6 +26,7 @@ class Volume:
     data: int = 0
     state: Disk = Disk.INCONSISTENT
     peer_outdated: bool = False
+    connected: bool = False
     crashed: bool = False
     current: int = BLANK
     bitmap: int = 0

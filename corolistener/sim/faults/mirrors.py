@@ -52,7 +52,7 @@ def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _is_redundant(world: World, node: NodeId) -> bool:
-    """Return whether no copy of this host leads, as safety rule 52 assumes of a disk that fails."""
+    """Return whether no mirror depends on this host alone, as safety rule 52 assumes of a disk that fails."""
     found = _vm_world(world).mirrors
     for resource in found.resources.values():
         others = (each for each in resource.devices.values() if each.node != node and each.good)
@@ -65,7 +65,7 @@ def _is_redundant(world: World, node: NodeId) -> bool:
 
 
 def _disk(fault: str, world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Break the disk of the volume group. It returns with its old data. With `redundant`, a leading copy is spared."""
+    """Break the disk of the volume group. It returns with its old data. With `redundant`, a needed copy is spared."""
     disks = _vm_world(world).mirrors.hardware.disks
     if "redundant" in words and not _is_redundant(world, node):
         return None
