@@ -73,3 +73,11 @@ def test_promote():
     named = facts(replace(BOOTED, permit=True), sole=ME, claim=MirrorClaim.OWNS)
     assert rules.promotion(named) is None
     assert rules.promotion(replace(named, row=replace(named.row, accepted=True))) is MirrorStep.FORCE
+
+
+def test_a_copy_is_made_blank_only_beside_a_named_whole_one():
+    missing = CopyState("id")
+    assert rules.may_blank(facts(missing, sole=OTHER))
+    assert not rules.may_blank(facts(missing))
+    assert not rules.may_blank(facts(missing, DISKLESS, OTHER))
+    assert not rules.may_blank(facts(replace(GOOD, serial=2), sole=OTHER))
