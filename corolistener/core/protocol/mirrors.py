@@ -24,7 +24,7 @@ class MirrorStep(Enum):
     MAKE = "make"
     """Make a blank, Inconsistent copy, unless the volume has the row's serial. In the stage CREATING, zero it.
 
-    It takes a secondary down first, and fails on a primary that has a disk.
+    It takes a secondary down first, and fails on a primary that has a disk, or on a volume with a higher serial.
     """
     EXTEND = "extend"
     """Add zeros to the volume, up to the row's size."""

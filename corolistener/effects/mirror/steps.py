@@ -67,6 +67,8 @@ class Steps:
         volume = watch.group.complete().get(row.id)
         if volume is not None and volume.serial == serial:
             return
+        if volume is not None and volume.serial > serial:
+            raise failure("this copy is newer than the order to replace it, so it stays; see `corolistener mirror list`")
         watch.volumes.require_names(row)
         self._require_slot(row)
         state = self._state(row)

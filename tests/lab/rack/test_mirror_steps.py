@@ -399,3 +399,11 @@ def test_a_new_address_takes_effect(pair, web):
     for host in pair.hosts:
         assert host.copy(web).route == web.route
         assert "fd00::" in host.sh("drbdsetup show")
+
+
+def test_an_old_order_replaces_no_newer_copy(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0)
+    a.do(renewed(web, a), "make")
+    assert "is newer" in a.why_not(web, "make")
+    assert a.copy(web).serial == 2
