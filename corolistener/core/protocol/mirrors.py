@@ -51,13 +51,15 @@ class MirrorStep(Enum):
     DOWN = "down"
     """Take a secondary down in order. A primary peer goes on without waiting, and this copy is then Outdated."""
     DELETE = "delete"
-    """Take a secondary down, and delete all that this host has of the mirror."""
+    """Take a secondary down, and delete all that this host has of the mirror. It ends a zeroing, and awaits other steps."""
 
     @property
     def lane(self) -> str:
         """A permit waits for no call of DRBD, and DRBD's calls do not wait for zeros."""
         if self in (MirrorStep.PERMIT, MirrorStep.FORBID):
             return "permit"
+        if self is MirrorStep.DELETE:
+            return "removal"
         return "extent" if self is MirrorStep.EXTEND else "mirror"
 
 

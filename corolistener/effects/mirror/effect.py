@@ -50,11 +50,17 @@ class MirrorEffect:
 
     async def perform(self, action: ChangeMirror) -> Outcome:
         """Do a step, and post a listing, even after a failure. Raises EffectError."""
+        if action.step is MirrorStep.DELETE:
+            with self._watch.volumes.abandoning(action.mirror):
+                return await self._perform(action, MirrorStep.MAKE.lane)
+        return await self._perform(action, action.step.lane)
+
+    async def _perform(self, action: ChangeMirror, lane: str) -> Outcome:
         step: Callable[[Mirror], Awaitable[None]] = getattr(self._steps, action.step.value)
-        async with self._lanes[action.step.lane, action.mirror.name]:
+        async with self._lanes[lane, action.mirror.name]:
             outcome = Outcome(Result.DONE)
             try:
-                if self._watch.no_listing and action.step.lane != MirrorStep.PERMIT.lane:
+                if self._watch.no_listing and lane != MirrorStep.PERMIT.lane:
                     await self._watch.listed()
                 await step(action.mirror)
             except EffectError as error:

@@ -7,7 +7,7 @@ import os
 import struct
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from threading import Event
 
@@ -33,6 +33,7 @@ class Volumes:
         self._changed = changed
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._stops: dict[str, Event] = {}
+        self._abandoned: set[str] = set()
 
     def require_names(self, row: Mirror) -> None:
         """Fail if another volume has one of the mirror's names."""
@@ -97,6 +98,17 @@ class Volumes:
         if not all(Path("/dev", each).exists() for each in wanted):  # noqa: ASYNC240 - /dev is in memory
             await self._group.call("lvchange", "--activate", "y", *wanted)
 
+    @contextlib.contextmanager
+    def abandoning(self, row: Mirror) -> Iterator[None]:
+        """End the mirror's zeroing, even if that has yet to begin."""
+        self._abandoned.add(row.id)
+        if row.id in self._stops:
+            self._stops[row.id].set()
+        try:
+            yield
+        finally:
+            self._abandoned.discard(row.id)
+
     @contextlib.asynccontextmanager
     async def _alone(self, row: Mirror) -> AsyncIterator[Event]:
         """End other work on this mirror's volumes. Yield the event that ends this work."""
@@ -136,6 +148,8 @@ class Volumes:
             await self._group.call("lvremove", "--yes", *map(self._full, ours))
 
     async def _zero(self, row: Mirror, name: str, start: int, stop: Event) -> None:
+        if row.id in self._abandoned:
+            stop.set()
         progress = Progress()
         self.zeroing[row.id] = progress
         self._changed()

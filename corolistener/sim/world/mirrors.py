@@ -68,6 +68,7 @@ class Mirrors:
         self.overrides: list[Override] = []
         self.shown: dict[Daemon, MirrorsSeen] = {}
         self.posted_at: dict[Daemon, int] = {}
+        self.deletions: Counter[tuple[NodeId, str]] = Counter()
         if self.hypervisors:
             world.heap.after(TICK_MS, self._tick)
             world.heap.after(PROBE_MS, self._probe)
@@ -210,9 +211,16 @@ class Mirrors:
         machine = daemon.machine
         boot = machine.boot
         until = heap.now + CALL_MS
+        copy = (machine.id, action.mirror.id)
+        if action.step is MirrorStep.DELETE:
+            self.deletions[copy] += 1
+        deletions = self.deletions[copy]
 
         def attempt() -> None:
             if not machine.powered or machine.boot != boot or self.world.daemons.get(machine.id, daemon) is not daemon:
+                return
+            if self.deletions[copy] != deletions:
+                self._post(daemon, partial(finish, Outcome(Result.FAILED, "a deletion has ended the step")))
                 return
             hangs = machine.frozen or f"mirror-{action.step.value}" in machine.hung
             outcome = None if hangs else self._carry_out(machine.id, action)

@@ -99,3 +99,10 @@ def test_a_host_that_is_lost_without_a_proof():
     assert "n2 may still write" in cluster.refusal("discard", node=2)
     cluster.play("kill n3", "advance 8s")
     assert "no quorum" in cluster.refusal("repair")
+
+
+def test_a_removal_does_not_wait_for_zeros():
+    cluster = Cluster()
+    cluster.teller.w.machines[2].hung |= {"mirror-make"}
+    cluster.play(*WEB, "mirror n1 remove web", "advance 3s")
+    assert row_of(cluster.teller.vm_world.newest(), "web") is None

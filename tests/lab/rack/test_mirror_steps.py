@@ -407,3 +407,12 @@ def test_an_old_order_replaces_no_newer_copy(pair):
     a.do(renewed(web, a), "make")
     assert "is newer" in a.why_not(web, "make")
     assert a.copy(web).serial == 2
+
+
+def test_a_deletion_ends_the_making_of_a_copy(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0, 1 << 30)
+    (made, deleted), seen, _ = a.ask([ChangeMirror(0, step, web) for step in (MirrorStep.MAKE, MirrorStep.DELETE)])
+    assert "later step" in made.why
+    assert not deleted.why
+    assert not seen.copies
