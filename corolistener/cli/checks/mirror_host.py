@@ -2,12 +2,14 @@
 
 import ipaddress
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 from corolistener.cli.common import modules
+from corolistener.effects.mirror import helper
 from corolistener.effects.vm.settings import XEN, kind_of
 from corolistener.errors import EffectError
 from corolistener.host import lvm_filter
@@ -28,6 +30,8 @@ def lacks(uri: str | None, group: str, network: str | None) -> Iterator[str]:
         yield f"mirrors need {' and '.join(missing)}: `{modules.advice(' '.join(missing))}`"
     if not _has_module():
         yield f"Linux {os.uname().release} has no module drbd, which mirrors need: boot a kernel that has it"
+    elif why := helper.present_objection() or _objection_to_options():
+        yield why
     if installed("lvm") and os.geteuid() == 0 and group not in (groups := _groups()):
         others = f", only {', '.join(groups)}" if groups else ""
         yield f"this machine has no volume group {group}{others}: `vgcreate {group} DEVICE` makes it"
@@ -42,6 +46,13 @@ def _has_module() -> bool:
     if LOADED.exists():
         return True
     return installed("modprobe") and _run("modprobe", "--dry-run", "drbd").returncode == 0
+
+
+def _objection_to_options() -> str:
+    """Judge the helper that the module gets when it is loaded next."""
+    options = _run("modprobe", "--show-depends", "drbd").stdout if installed("modprobe") else ""
+    named = re.findall(r'usermode[_-]helper="?([^\s"]*)', options)
+    return helper.objection(named[-1]) if named else ""
 
 
 def _groups() -> list[str]:

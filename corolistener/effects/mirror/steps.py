@@ -6,7 +6,7 @@ from functools import partial
 from pathlib import Path
 
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
-from corolistener.effects.mirror import names, network, resource_file, run_files
+from corolistener.effects.mirror import helper, names, network, resource_file, run_files
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
@@ -126,6 +126,8 @@ class Steps:
         state = self._state(row)
         if state.link is not Link.ALONE:
             return
+        if why := helper.present_objection():
+            raise failure(why)
         await self._require_port(row)
         secret = resource_file.secret_of(await detached(self._site.key), row.id)
         first, second = (side.address for side in row.sides)

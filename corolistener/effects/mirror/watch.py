@@ -14,7 +14,7 @@ from pathlib import Path
 from corolistener.core.model.health import WHY_MOST
 from corolistener.core.model.mirrors import MIRRORS_MOST, CopyState, Disk, Link, MirrorHost
 from corolistener.core.protocol.mirrors import MirrorsSeen
-from corolistener.effects.mirror import listing, names, network, run_files
+from corolistener.effects.mirror import helper, listing, names, network, run_files
 from corolistener.effects.mirror.group import Group
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.progress import EVERY_S, Progress
@@ -122,7 +122,6 @@ class Watch:
 
     async def follow_network(self) -> None:
         while True:
-            before = self._host()
             self._ports = await detached(network.busy_slots) - {each.slot for each in self.records.values()}
             try:
                 self._address = await detached(self._find_address)
@@ -130,7 +129,7 @@ class Watch:
             except EffectError as error:
                 self._no_address = error.why
             self._network_known.set()
-            if self._host() != before:
+            if self._posted is None or self._host() != self._posted.host:
                 self._due.set()
             await asyncio.sleep(AGAIN_S if self._no_address else LOOK_S)
 
@@ -196,7 +195,7 @@ class Watch:
     def _host(self) -> MirrorHost:
         minors = {minor for each in self.resources.values() for minor in each.minors}
         taken = tuple(slot for slot in range(MIRRORS_MOST) if slot in self._ports or names.minor(slot) in minors)
-        why = self.no_listing or self.group.why or self._no_address
+        why = self.no_listing or self.group.why or self._no_address or helper.present_objection()
         if not why and not self._address:
             why = "the ring address is not resolved yet; try again"
         return MirrorHost(self.group.name, self._address, self.group.free, taken, why[:WHY_MOST])

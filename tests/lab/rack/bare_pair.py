@@ -2,6 +2,7 @@
 
 import pickle
 import secrets
+import shlex
 import shutil
 from collections.abc import Callable
 from dataclasses import replace
@@ -53,6 +54,9 @@ class Host:
             echo $! >/run/agent.pid
         """)
         assert poll(lambda: self.sh(f"ss -Htlnp sport {PORT} | grep pid=$(cat /run/agent.pid)", False), 120, 1), self.tail()
+
+    def python(self, code: str) -> str:
+        return self.sh(f"cd {CHECKOUT}; .venv/bin/python -c {shlex.quote(code)}")
 
     def boot(self) -> None:
         self.computer.power_off()

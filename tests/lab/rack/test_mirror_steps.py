@@ -7,6 +7,7 @@ import pytest
 
 from corolistener.core.model.mirrors import CopyState, Disk, Link
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
+from corolistener.effects.mirror import helper
 from lab.machine import poll
 from lab.rack.bare_pair import MIB, BarePair
 from lab.rack.computer import STORAGE
@@ -79,6 +80,10 @@ def reunite(pair, row):
 
 def renewed(row, host):
     return replace(row, sides=row.sides_with(host.me, replace(row.side(host.me), serial=2)))
+
+
+def lacks(host):
+    return host.python("from corolistener.cli.checks.mirror_host import lacks; print(*lacks(None, 'vg0', None))")
 
 
 def wrap_lvm(host, verb, lines):
@@ -416,3 +421,18 @@ def test_a_deletion_ends_the_making_of_a_copy(pair):
     assert "later step" in made.why
     assert not deleted.why
     assert not seen.copies
+
+
+def test_another_helper_prevents_a_connection(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0)
+    a.do(web, "make attach")
+    a.sh(f"printf /bin/true >{helper.PARAMETER}")
+    reasons = [a.why_not(web, "connect"), a.seen().host.why, lacks(a)]
+    a.sh(f"printf /sbin/drbdadm >{helper.PARAMETER}")
+    a.sh("mkdir -p /run/modprobe.d; echo options drbd usermode_helper=/bin/true >/run/modprobe.d/drbd.conf")
+    reasons.append(lacks(a))
+    a.sh("rm /run/modprobe.d/drbd.conf")
+    assert all("usermode_helper is '/bin/true'" in why for why in reasons), reasons
+    a.do(web, "connect")
+    assert not a.seen().host.why
