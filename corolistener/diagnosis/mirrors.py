@@ -238,7 +238,8 @@ def _host_removed(answers: Answers, names: Names) -> Iterator[Fault]:
     if found := [each for each in _sides(answers) if each.copy["state"] == "removed" and each.other["state"] != "behind"]:
         room = vm_text.memory(sum(each.mirror["size"] for each in found) >> 20)
         text = f"there is no second copy of {_listed(found)}: its host was removed, and no member can succeed it"
-        yield Fault(text, f"join a host whose [vms] mirror_group has more than {room} free, and it gets the data by itself")
+        needed = f"more than {room} free and the same sector size"
+        yield Fault(text, f"join a host whose [vms] mirror_group has {needed}, and it gets the data by itself")
 
 
 @rule("mirror-step-failed", WARNING)

@@ -165,7 +165,7 @@ def _succeeded(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
     if row.home == gone.node:
         return replace(row, home=survivor)
     for node, host in knowledge.offers(s).items():
-        if node != survivor and not host.why and host.free >= row.size:
+        if node != survivor and not host.why and host.free >= row.size and host.sector == row.sector:
             sides = row.sides_with(gone.node, Side(node, host.address, gone.serial + 1))
             return replace(row, sides=sides, kept=node if row.kept else NO_NODE)
     return None

@@ -17,6 +17,7 @@ DIRECTORY = "/dev/mirror"
 NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,47}")
 MIRRORS_MOST = 200
 FIRST_PORT = 7400
+SECTOR = 512
 SIZE_UNIT = 1 << 20
 SIZE_LEAST = 4 << 20
 SIZE_MOST = 64 << 40
@@ -56,6 +57,7 @@ class Mirror:
     - `accepted`: True if an operator has accepted the copy of `sole`, although DRBD does not know it to be current.
     - `source`: the image from which it is or was filled, or ''.
     - `why`: why the last removal was given up, or ''.
+    - `sector`: the logical sector size of both copies. A disk with larger sectors would fail the peer's small writes.
     """
 
     name: str
@@ -72,6 +74,7 @@ class Mirror:
     accepted: bool = False
     source: str = ""
     why: str = ""
+    sector: int = SECTOR
 
     @property
     def hosts(self) -> tuple[NodeId, ...]:
@@ -180,6 +183,7 @@ class MirrorHost:
     - `free`: the size of the largest mirror that fits into its volume `group`.
     - `taken`: the slots whose minor or port is in use.
     - `why`: why it can make no mirror now, with the remedy, or ''.
+    - `sector`: the logical sector size of the group's disks.
     """
 
     group: str
@@ -187,6 +191,7 @@ class MirrorHost:
     free: int = 0
     taken: tuple[int, ...] = ()
     why: str = ""
+    sector: int = SECTOR
 
 
 def path_of(name: str) -> str:

@@ -72,12 +72,15 @@ def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     if peer == request.node:
         raise Refusal("refused", "a mirror needs two different hosts")
     second = _with_room(s, peer, request.size)
+    if first.sector != second.sector:
+        sizes = f"{first.sector} bytes on {presence.called(s, request.node)}, and {second.sector} on {presence.called(s, peer)}"
+        raise Refusal("refused", f"the disks have sectors of {sizes}; use disks with the same logical sector size")
     taken = {*first.taken, *second.taken, *(row.slot for row in s.mirrors.rows.values())}
     slot = min(set(range(mirrors.MIRRORS_MOST)) - taken, default=None)
     if slot is None:
         raise Refusal("refused", f"a cluster can have {mirrors.MIRRORS_MOST} mirrors; remove one first")
     sides = (Side(request.node, first.address), Side(peer, second.address))
-    row = Mirror(request.name, request.id, slot, request.size, sides, home=request.node)
+    row = Mirror(request.name, request.id, slot, request.size, sides, home=request.node, sector=first.sector)
     return replace(row, recovery=s.replica.version.recovery, source=request.source)
 
 

@@ -2,8 +2,10 @@
 
 import asyncio
 import contextlib
+import os
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 from corolistener.core.model.mirrors import SIZE_UNIT
 from corolistener.effects.mirror import names
@@ -13,6 +15,8 @@ from corolistener.errors import EffectError
 ID_TAG = "corolistener.mirror"
 SERIAL_TAG = "corolistener.serial"
 REPORT = ("--noheadings", "--nosuffix", "--units", "b", "--separator", "|", "-o")
+SUMMARY = "pv_name,vg_uuid,vg_seqno,vg_free,vg_extent_size,vg_missing_pv_count"
+"""`vgs` prints a line for each disk."""
 BYTES_PER_BITMAP_BYTE = 8 * 4096
 
 
@@ -65,6 +69,18 @@ def overrides(configured: str) -> str:
     return f"devices {{ {key}=[{patterns}] issue_discards=0 }}"
 
 
+def _sectors(devices: list[str]) -> set[int]:
+    """Return the logical sector sizes of the devices that exist. No device is opened."""
+    found = set()
+    for device in devices:
+        with contextlib.suppress(OSError):
+            number = os.stat(device).st_rdev
+            place = Path(f"/sys/dev/block/{os.major(number)}:{os.minor(number)}").resolve()
+            disk = place.parent if (place / "partition").exists() else place
+            found.add(int((disk / "queue/logical_block_size").read_text()))
+    return found
+
+
 class Group:
     """`volumes` keeps its last value while LVM fails. `why` then has the reason. `changed` is called after each look."""
 
@@ -72,6 +88,7 @@ class Group:
         self.name = name
         self.volumes: dict[str, Volume] = {}
         self.free = 0
+        self.sectors: set[int] = set()
         self.why = "LVM has not answered yet; try `vgs`"
         self._tools = tools
         self._changed = changed
@@ -110,7 +127,7 @@ class Group:
         try:
             if self.why:
                 self._overrides = overrides(await self._tools.run("lvm", "lvmconfig"))
-            summary = await self.call("vgs", *REPORT, "uuid,seqno,free,extent_size,missing_pv_count", self.name)
+            summary = await self.call("vgs", *REPORT, SUMMARY, self.name)
             if summary != self._summary:
                 self.volumes = parse(await self.call("lvs", *REPORT, "name,size,origin,tags", self.name))
                 self._summary = summary
@@ -123,6 +140,9 @@ class Group:
             self._changed()
         free, extent, missing = (int(each.split()[0]) for each in summary.split("|")[-3:])
         self.free = largest(free, extent)
+        self.sectors = _sectors([line.partition("|")[0].strip() for line in summary.splitlines()])
         self.why = ""
+        if len(self.sectors) > 1:
+            self.why = f"the disks of the volume group {self.name} differ in their sector size; see `lsblk -t` and vgreduce"
         if missing:
             self.why = f"the volume group {self.name} lacks a disk; bring it back, or see `vgreduce --removemissing`"

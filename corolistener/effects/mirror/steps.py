@@ -70,6 +70,7 @@ class Steps:
         if volume is not None and volume.serial > serial:
             raise failure("this copy is newer than the order to replace it, so it stays; see `corolistener mirror list`")
         watch.volumes.require_names(row)
+        watch.volumes.require_sector(row)
         self._require_slot(row)
         state = self._state(row)
         if not state.primary:

@@ -42,6 +42,11 @@ class Volumes:
             if volume is not None and volume.id != row.id:
                 raise failure(f"the volume {self._full(name)} is not this mirror's; rename it, or choose another name")
 
+    def require_sector(self, row: Mirror) -> None:
+        if others := self._group.sectors - {row.sector}:
+            found = f"the volume group {self._group.name} has sectors of {max(others)} bytes"
+            raise failure(f"{found}, and the mirror has {row.sector}; use disks with that logical sector size")
+
     async def make(self, row: Mirror, zeros_from: int) -> None:
         """Replace the volumes by new ones without a serial."""
         async with self._alone(row) as stop:
@@ -73,6 +78,7 @@ class Volumes:
                     await group.call("lvremove", "--yes", self._full(spare))
                 if more <= 0:
                     return
+                self.require_sector(row)
                 self._require_no_snapshot([names.volume(row.name)])
                 meta = names.meta_volume(row.name)
                 if group.volumes[meta].size < meta_size(row.size):

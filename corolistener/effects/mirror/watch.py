@@ -12,7 +12,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.mirrors import MIRRORS_MOST, CopyState, Disk, Link, MirrorHost
+from corolistener.core.model.mirrors import MIRRORS_MOST, SECTOR, CopyState, Disk, Link, MirrorHost
 from corolistener.core.protocol.mirrors import MirrorsSeen
 from corolistener.effects.mirror import helper, listing, names, network, run_files
 from corolistener.effects.mirror.group import Group
@@ -198,7 +198,8 @@ class Watch:
         why = self.no_listing or self.group.why or self._no_address or helper.present_objection()
         if not why and not self._address:
             why = "the ring address is not resolved yet; try again"
-        return MirrorHost(self.group.name, self._address, self.group.free, taken, why[:WHY_MOST])
+        sector = max(self.group.sectors, default=SECTOR)
+        return MirrorHost(self.group.name, self._address, self.group.free, taken, why[:WHY_MOST], sector)
 
     def _copies(self, permits: set[str]) -> tuple[CopyState, ...]:
         complete = self.group.complete()

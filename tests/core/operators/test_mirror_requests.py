@@ -52,6 +52,8 @@ def test_a_new_mirror_needs_two_able_hosts():
     assert "vg0 on n2 has room for 5 MiB, and 1024 MiB are needed" in three.refusal("create", peer=2)
     three.offer(why="the module is missing")
     assert three.refusal("create", peer=2) == "on n2, the module is missing"
+    three.offer(sector=4096)
+    assert "sectors of 512 bytes on n1, and 4096 on n2" in three.refusal("create", peer=2)
     three.offer(taken=tuple(range(MIRRORS_MOST)))
     assert "can have 200 mirrors" in three.refusal("create", peer=2)
 

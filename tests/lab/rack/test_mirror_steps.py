@@ -436,3 +436,16 @@ def test_another_helper_prevents_a_connection(pair):
     assert all("usermode_helper is '/bin/true'" in why for why in reasons), reasons
     a.do(web, "connect")
     assert not a.seen().host.why
+
+
+def test_a_disk_with_other_sectors_gets_no_copy(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0)
+    disk = a.sh("modprobe loop; truncate -s 40M /run/disk; losetup --find --show --sector-size 4096 /run/disk")
+    a.sh(f"vgrename vg0 aside; vgcreate vg0 {disk}")
+    try:
+        assert "sectors of 4096 bytes, and the mirror has 512" in a.why_not(web, "make")
+        assert a.seen().host.sector == 4096
+        a.do(replace(web, sector=4096), "make attach delete")
+    finally:
+        a.sh(f"vgremove -y vg0; losetup -d {disk}; rm /run/disk; vgrename aside vg0")
