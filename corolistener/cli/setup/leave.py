@@ -108,6 +108,7 @@ def _dissolve(args: argparse.Namespace) -> int:
     if found.vms.mirror_group is not None:
         _refuse_for_mirrors(args, found.vms.mirror_group)
         plan.append(f"keep the data of each mirror as the raw disk {volume_path(found.vms.mirror_group, 'NAME')}")
+        plan.append("leave these volumes inactive after a boot, until you run `lvchange -kn -ay` on them")
     if not steps.confirmed(args, [*plan, *_forget_plan(args, found)]):
         return 0 if args.dry_run else 1
     with contextlib.suppress(ClientError):

@@ -5,7 +5,14 @@ import asyncio
 from corolistener.errors import EffectError
 from corolistener.host.programs import Programs, how
 
-PACKAGES = {"drbdadm": "drbd-utils", "drbdmeta": "drbd-utils", "drbdsetup": "drbd-utils", "lvm": "lvm2", "modprobe": "kmod"}
+PACKAGES = {
+    "drbdadm": "drbd-utils",
+    "drbdmeta": "drbd-utils",
+    "drbdsetup": "drbd-utils",
+    "lvm": "lvm2",
+    "modprobe": "kmod",
+    "udevadm": "udev",
+}
 LIMIT_S = 60.0
 SPACING_S = 0.001
 NOISE = ("Command '", "WARNING:", "additional info")

@@ -12,10 +12,10 @@ from pathlib import Path
 from threading import Event
 
 from corolistener.core.model.mirrors import Mirror
-from corolistener.effects.mirror import names
+from corolistener.effects.mirror import names, udev
 from corolistener.effects.mirror.group import ID_TAG, REPORT, SERIAL_TAG, Group, meta_size
 from corolistener.effects.mirror.progress import Progress
-from corolistener.effects.mirror.tools import failure
+from corolistener.effects.mirror.tools import Tools, failure
 from corolistener.host import files
 from corolistener.host.threads import detached
 
@@ -27,9 +27,10 @@ CHUNK = 16 << 20
 class Volumes:
     """`zeroing`: the progress by the mirror's id. `changed` is called when a zeroing begins."""
 
-    def __init__(self, group: Group, changed: Callable[[], None]) -> None:
+    def __init__(self, group: Group, tools: Tools, changed: Callable[[], None]) -> None:
         self.zeroing: dict[str, Progress] = {}
         self._group = group
+        self._tools = tools
         self._changed = changed
         self._locks: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._stops: dict[str, Event] = {}
@@ -97,12 +98,14 @@ class Volumes:
     async def delete(self, row: Mirror) -> None:
         async with self._alone(row), self._group.changing():
             await self._remove(row)
+            udev.forget(row.name)
 
     async def activate(self, row: Mirror) -> None:
-        """Make the volumes' devices, unless the boot has done that."""
+        """Make the volumes' devices. A boot skips them, because udev has no rule for them yet."""
         wanted = [self._full(names.volume(row.name)), self._full(names.meta_volume(row.name))]
         if not all(Path("/dev", each).exists() for each in wanted):  # noqa: ASYNC240 - /dev is in memory
-            await self._group.call("lvchange", "--activate", "y", *wanted)
+            await udev.hide(self._tools, self._group.name, row)
+            await self._group.call("lvchange", "--activate", "y", "--ignoreactivationskip", *wanted)
 
     @contextlib.contextmanager
     def abandoning(self, row: Mirror) -> Iterator[None]:
@@ -141,8 +144,9 @@ class Volumes:
                 raise failure(f"the volume {self._full(name)} is a snapshot of this mirror; remove it with lvremove")
 
     async def _create(self, row: Mirror, name: str, size: int) -> None:
-        tag = f"{ID_TAG}={row.id}"
-        await self._group.call("lvcreate", "--yes", "--name", name, "--size", f"{size}b", "--addtag", tag, self._group.name)
+        await udev.hide(self._tools, self._group.name, row)
+        marks = ("--addtag", f"{ID_TAG}={row.id}", "--setactivationskip", "y", "--ignoreactivationskip")
+        await self._group.call("lvcreate", "--yes", "--name", name, "--size", f"{size}b", *marks, self._group.name)
 
     async def _remove(self, row: Mirror) -> None:
         """Remove the mirror's volumes. LVM would remove their snapshots too."""

@@ -45,7 +45,7 @@ class Watch:
     def __init__(self, group: str, tools: Tools, address: Callable[[], str], post: Callable[[MirrorsSeen], None]) -> None:
         self._due = asyncio.Event()
         self.group = Group(group, tools, self._due.set)
-        self.volumes = Volumes(self.group, self._due.set)
+        self.volumes = Volumes(self.group, tools, self._due.set)
         self.records: dict[str, Record] = {}
         self.resources: dict[str, Resource] = {}
         self._tools = tools

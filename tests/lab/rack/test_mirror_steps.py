@@ -31,7 +31,7 @@ def reset(host):
     host.computer.heal()
     if not host.computer.succeeds(CLEAN, 30):
         host.boot()
-    host.sh("lvremove -y vg0; rm -rf /run/corolistener-mirror /dev/mirror /run/acknowledged")
+    host.sh("lvremove -y vg0; rm -rf /run/corolistener-mirror /run/udev /dev/mirror /run/acknowledged")
     host.start()
 
 
@@ -449,3 +449,24 @@ def test_a_disk_with_other_sectors_gets_no_copy(pair):
         a.do(replace(web, sector=4096), "make attach delete")
     finally:
         a.sh(f"vgremove -y vg0; losetup -d {disk}; rm /run/disk; vgrename aside vg0")
+
+
+def test_udev_ignores_the_data_of_guests(pair):
+    a, _ = pair.hosts
+    web = pair.row("web", 0)
+    a.sh("mv /etc/lvm/lvmlocal.conf /run; /lib/systemd/systemd-udevd --daemon >/dev/null 2>&1")
+    labels = "udevadm trigger --sysname-match 'dm-*' --sysname-match 'drbd*'; udevadm settle; ls /dev/disk/by-label"
+    try:
+        a.do(web, "make")
+        a.sh(f"lvcreate -y -n mirror-apt -L 4M vg0; mke2fs -qL users /dev/vg0/mirror-apt; mke2fs -qL guests {DATA}")
+        assert a.sh(labels) == "users"
+        a.sh("vgchange -an vg0; rm /run/udev/rules.d/*; udevadm control --reload; vgchange -ay vg0")
+        assert a.sh("ls /dev/vg0") == "mirror-apt"
+        a.do(web, "attach")
+        a.do(replace(web, size=20 * MIB), "extend")
+        assert a.sh(labels) == "users"
+        a.sh("lvcreate -s -n backup -L 4M vg0/mirror-web; test -b /dev/vg0/backup; lvremove -y vg0/backup")
+        a.do(web, "delete")
+        assert not a.sh("lvremove -y vg0 >/dev/null; ls /run/udev/rules.d")
+    finally:
+        a.sh("udevadm control --exit; rm -rf /run/udev; mv /run/lvmlocal.conf /etc/lvm")
