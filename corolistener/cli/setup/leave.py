@@ -4,6 +4,7 @@ Without --remove, the node stays in the nodelist, and rejoins when corosync and 
 """
 
 import argparse
+import asyncio
 import contextlib
 import time
 from collections.abc import Sequence
@@ -22,6 +23,7 @@ from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import read_facts
 from corolistener.corosync.errors import CsError
 from corolistener.effects.keys import certificates
+from corolistener.effects.mirror import teardown
 from corolistener.effects.mirror.names import volume_path
 from corolistener.effects.peer import old_nodes, settings_files
 from corolistener.effects.peer.pull import Pull, ask_removal
@@ -82,6 +84,7 @@ def run(args: argparse.Namespace) -> int:
         return failed
     if args.remove:
         _disable_units()
+        _end_mirrors(found)
     if args.forget:
         _forget(args, found, last=False)
     return 0
@@ -91,6 +94,13 @@ def _disable_units() -> None:
     if systemd.systemd():
         for unit in systemd.UNITS:
             systemd.disable(unit)
+
+
+def _end_mirrors(found: Settings) -> None:
+    """A daemon that ends leaves its copies up. They would receive writes for ever, and keep their volumes open."""
+    if found.vms.mirror_group is not None:
+        for line in asyncio.run(teardown.all_down()):
+            complain(line)
 
 
 def _is_last(args: argparse.Namespace) -> bool:
@@ -120,6 +130,7 @@ def _dissolve(args: argparse.Namespace) -> int:
     if status := waiting.until(args.timeout, lambda: _stopped(args), "stop both, and repeat the command"):
         return status
     _disable_units()
+    _end_mirrors(found)
     _forget(args, found, last=True)
     if found.disk.device:
         print(f"the heartbeat disk {found.disk.device} is no longer used")

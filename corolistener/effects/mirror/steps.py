@@ -3,10 +3,9 @@
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
-from corolistener.effects.mirror import helper, names, network, resource_file, run_files
+from corolistener.effects.mirror import helper, names, network, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
@@ -15,7 +14,6 @@ from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
-KNOWN_SIZES = Path("/var/lib/drbd")
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
@@ -198,9 +196,7 @@ class Steps:
             return
         if self._state(row).primary:
             raise failure("the copy is still primary")
-        await self._tools.run("drbdsetup", "down", names.resource(row.name))
-        await detached(partial((KNOWN_SIZES / f"drbd-minor-{names.minor(row.slot)}.lkbd").unlink, missing_ok=True))
-        run_files.forget(row.name)
+        await teardown.down(self._tools, self._record(row))
         del self._watch.records[row.name]
 
     async def delete(self, row: Mirror) -> None:

@@ -470,3 +470,14 @@ def test_udev_ignores_the_data_of_guests(pair):
         assert not a.sh("lvremove -y vg0 >/dev/null; ls /run/udev/rules.d")
     finally:
         a.sh("udevadm control --exit; rm -rf /run/udev; mv /run/lvmlocal.conf /etc/lvm")
+
+
+def test_a_host_that_has_left_frees_its_unused_volumes(pair, web):
+    a, b = pair.hosts
+    leave = "import asyncio; from corolistener.effects.mirror.teardown import all_down; print(*asyncio.run(all_down()))"
+    assert "web stays up" in a.python(f"guest = open('/dev/mirror/web', 'r+b'); {leave}")
+    assert a.copy(web).connected
+    assert not b.python(leave)
+    b.sh("lvremove -y vg0")
+    write(a, "alone")
+    assert acknowledged(a)
