@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from corolistener.cli.common import modules
+from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.effects.mirror import helper
 from corolistener.effects.vm.settings import XEN, kind_of
 from corolistener.errors import EffectError
@@ -32,7 +33,15 @@ def lacks(uri: str | None, group: str, network: str | None) -> Iterator[str]:
         yield f"Linux {os.uname().release} has no module drbd, which mirrors need: boot a kernel that has it"
     elif why := helper.present_objection() or _objection_to_options():
         yield why
-    if installed("lvm") and os.geteuid() == 0 and group not in (groups := _groups()):
+    if installed("lvm") and os.geteuid() == 0:
+        yield from _lacks_in_lvm(group)
+
+
+def _lacks_in_lvm(group: str) -> Iterator[str]:
+    groups = _groups()
+    if Path(DIRECTORY).name in groups:
+        yield f"the volume group mirror has {DIRECTORY}, which mirrors need: rename it with vgrename"
+    if group not in groups:
         others = f", only {', '.join(groups)}" if groups else ""
         yield f"this machine has no volume group {group}{others}: `vgcreate {group} DEVICE` makes it"
 

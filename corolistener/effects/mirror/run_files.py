@@ -4,14 +4,16 @@ The files outlast the daemon. They are in memory, so no call waits for a disk. A
 """
 
 import contextlib
+import errno
 import json
 import os
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
-from corolistener.core.model.mirrors import DIRECTORY, Mirror, path_of
+from corolistener.core.model.mirrors import DIRECTORY, MIRRORS_MOST, Mirror, path_of
 from corolistener.effects.mirror import names
 
+DEVICES = frozenset(map(names.device, range(MIRRORS_MOST)))
 NOWHERE = "127.0.0.1 127.0.0.2"
 """A route on which DRBD meets no peer."""
 
@@ -97,7 +99,8 @@ def wake(name: str) -> None:
 
 
 def is_published(name: str) -> bool:
-    return os.path.islink(path_of(name))
+    """A volume group called mirror has its links in the same directory."""
+    return os.path.islink(path_of(name)) and os.readlink(path_of(name)) in DEVICES
 
 
 def publish(row: Mirror) -> None:
@@ -105,6 +108,8 @@ def publish(row: Mirror) -> None:
     if not link.is_symlink() or str(link.readlink()) != names.device(row.slot):
         prepare()
         unpublish(row.name)
+        if os.path.lexists(link):
+            raise OSError(errno.EEXIST, "it is no mirror; rename the volume group mirror with vgrename", str(link))
         link.symlink_to(names.device(row.slot))
 
 

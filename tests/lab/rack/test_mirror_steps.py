@@ -481,3 +481,17 @@ def test_a_host_that_has_left_frees_its_unused_volumes(pair, web):
     b.sh("lvremove -y vg0")
     write(a, "alone")
     assert acknowledged(a)
+
+
+def test_a_volume_group_called_mirror_keeps_its_links(pair, web):
+    a, _ = pair.hosts
+    a.do(web, "demote")
+    disk = a.sh("modprobe loop; truncate -s 40M /run/disk; losetup --find --show /run/disk")
+    a.sh(f"rmdir /dev/mirror; vgcreate mirror {disk}; lvcreate -y -n web -L 4M mirror")
+    try:
+        assert "vgrename" in lacks(a)
+        assert "vgrename" in a.why_not(web, "promote")
+        a.do(web, "demote delete")
+        assert a.sh("readlink /dev/mirror/web") == "/dev/mapper/mirror-web"
+    finally:
+        a.sh(f"vgremove -y mirror; losetup -d {disk}; rm /run/disk")
