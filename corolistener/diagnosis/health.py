@@ -34,7 +34,7 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     failures = answers["health"]["storages"]
     for each in failures:
         text = health_text.storage(each, names.by_id)
-        if each["storage"] == mirrors.DIRECTORY:
+        if each["storage"] == mirrors.DIRECTORY and answers.get("mirrors"):
             yield Fault(text, "repair the disks of that node's [vms] mirror_group", each["node"], each["storage"])
         elif each["reached_by"]:
             yield Fault(text, f"{health_text.RECONNECTS} repair that node's path to it", each["node"], each["storage"])
@@ -47,7 +47,7 @@ def _storage_failed(answers: Answers, names: Names) -> Iterator[Fault]:
 @rule("device-failed", ERROR)
 def _device_failed(answers: Answers, names: Names) -> Iterator[Fault]:
     for each in answers["health"]["devices"]:
-        if each["device"].startswith(f"{mirrors.DIRECTORY}/"):
+        if each["device"].startswith(f"{mirrors.DIRECTORY}/") and answers.get("mirrors"):
             continue  # a stale copy, which the rules about mirrors report once for all VMs
         remedy = f"`{commands.about_vm('show', each['vm'])}` says what the cluster does"
         yield Fault(health_text.device(each, names.by_id), remedy, each["node"], each["vm"])

@@ -69,7 +69,7 @@ class ConsistentReading(FileReading):
         if self.made("vms").mirror_group is not None and device.startswith(f"{DIRECTORY}/"):
             self.refuse(self.given["disk"]["device"].line, "disk.device: only one host can open a mirror; use a shared storage")
         given = self.given["vms"]
-        if self.problems or "uri" not in given or self.made("vms").has_mirrors():
+        if self.problems or "uri" not in given or DIRECTORY in self.made("vms").shared_storage:
             return
         for key in ("mirror_group", "mirror_network"):
             if key in given:

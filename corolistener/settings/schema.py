@@ -207,6 +207,7 @@ class Vms:
     migrate_throttle: Annotated[bool, kinds.FLAG, LIVE] = True
     migrate_downtime_ms: Annotated[int, kinds.milliseconds(0, 60_000), LIVE] = VmConfig().migration.downtime_ms
     activation: Annotated[Literal["none", "lvm"], RESTART | SAME] = "none"
+    mirrors: Annotated[bool, kinds.FLAG, RESTART] = False
     mirror_group: Annotated[str | None, kinds.LVM_GROUP, RESTART | LOCAL] = None
     mirror_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
     storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
@@ -229,10 +230,7 @@ class Vms:
 
     def is_mirrors(self, storage: str) -> bool:
         """Return whether a shared storage stands for the mirrors. A cluster may also have a volume group of that name."""
-        if storage != DIRECTORY:
-            return False
-        groups = [each for each in self.shared_storage if VOLUME_GROUP.fullmatch(each)]
-        return self.mirror_group is not None or self.activation != "lvm" or groups != [DIRECTORY]
+        return storage == DIRECTORY and (self.mirrors or self.mirror_group is not None)
 
     def has_mirrors(self) -> bool:
         """Return whether the cluster uses mirrors. This node may hold none."""

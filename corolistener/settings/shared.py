@@ -23,7 +23,9 @@ HEAD = re.compile(rb"# corolistener: version (\d{1,15}) of the shared settings, 
 MOST = SETTINGS_MOST - 1024
 """Maximum size in bytes, without the first lines."""
 MARK = b"#0.4.0: "
-NEWER_KEY = rb"(?=[ \t]*(?:\w+\.)?(?:isolation_watchdog_ms|self_check_s|hold_s|shutdown_timeout_s|mirror_network)[ \t]*=)"
+NEWER_KEY = (
+    rb"(?=[ \t]*(?:\w+\.)?(?:isolation_watchdog_ms|self_check_s|hold_s|shutdown_timeout_s|mirrors|mirror_network)[ \t]*=)"
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,10 +25,20 @@ def test_a_group_is_not_shared_and_needs_the_storage(tmp_path):
     assert "/dev/mirror" in warning.text
 
 
-@pytest.mark.parametrize(("storages", "group"), [('"/dev/san", "/dev/mirror"', "/dev/san"), ('"/dev/mirror"', "/dev/mirror")])
-def test_the_mirrors_are_no_volume_group(tmp_path, storages, group):
-    found = examined(tmp_path, "", f'activation = "lvm"\nshared_storage = [{storages}]').settings
-    assert found.vms.volume_groups() == (group,)
+BOTH = 'activation = "lvm"\nshared_storage = ["/dev/san", "/dev/mirror"]\n'
+
+
+@pytest.mark.parametrize(("own", "common"), [('mirror_group = "vg0"', ""), ("", "mirrors = true")])
+def test_the_mirrors_are_no_volume_group(tmp_path, own, common):
+    vms = examined(tmp_path, own, BOTH + common).settings.vms
+    assert vms.volume_groups() == ("/dev/san",)
+    assert vms.has_mirrors()
+
+
+def test_a_volume_group_may_be_called_mirror(tmp_path):
+    assert examined(tmp_path, "", BOTH).settings.vms.volume_groups() == ("/dev/san", "/dev/mirror")
+    assert not examined(tmp_path, "", 'shared_storage = ["/dev/mirror"]').settings.vms.has_mirrors()
+    assert shared.marked(b"mirrors = true").startswith(b"#")
 
 
 def test_the_network_is_a_comment_for_earlier_releases(tmp_path):

@@ -69,7 +69,7 @@ def _definitions(found: Found) -> Iterator[Finding]:
     settings, me = found.settings, node_here(found.facts.nodes) if found.facts is not None else None
     vms, texts = {vm["name"]: vm for vm in told["vms"]}, _texts(found, told["vms"])
     try:
-        mirrored = [mirrors.DIRECTORY] if mirrors.DIRECTORY in settings.vms.shared_storage else []
+        mirrored = [mirrors.DIRECTORY] if settings.vms.has_mirrors() else []
         audits = audited(str(settings.vms.uri), texts, [*settings.vms.volume_groups(), *mirrored]) if texts else {}
     except Fault:  # another check reports that libvirt does not answer
         return

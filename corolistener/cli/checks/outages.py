@@ -1,17 +1,16 @@
 """States which outages the VMs survive, and how long the failover of a dead node takes (docs/fencing.md#timers)."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 
 from corolistener.answers.vms import Endurance
 from corolistener.cli.checks.findings import NOTE, OK, Finding, Found
 from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.model.config import UNTIL_BOOT, ProofKind, Timing, VmConfig
-from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.core.model.rows import NO_NODE, Known
 from corolistener.effects.vm.settings import QEMU, kind_of
 from corolistener.effects.vm.storages import POOL, lasting, unlocked
 from corolistener.host.nfs.mounts import on_one_server, suits
-from corolistener.settings.schema import Settings
+from corolistener.settings.schema import Settings, Vms
 from corolistener.text.failover_time import restarted, seconds
 
 TOPIC = "outage"
@@ -57,7 +56,7 @@ def findings(found: Found, timing: Timing) -> Iterator[Finding]:
 def _isolation(found: Found) -> Iterator[Finding]:
     settings = found.settings
     if settings.fencing.isolation_watchdog_ms is None:
-        if could_isolate(settings.vms.uri, settings.vms.shared_storage):
+        if could_isolate(settings.vms):
             yield Finding(NOTE, TOPIC, GAIN)
     elif found.status and "isolation" in found.status and found.status["isolation"]["state"] == "slow":
         usual = seconds(settings.fencing.watchdog_timeout_ms)
@@ -75,13 +74,13 @@ def watchdog_ms_of(found: Found) -> int:
     return fencing.watchdog_timeout_ms
 
 
-def could_isolate(uri: str | None, storages: Collection[str]) -> bool:
+def could_isolate(vms: Vms) -> bool:
     """Return whether the hypervisor and one of the storages suit an isolation. The server is not asked."""
-    return bool(uri) and kind_of(uri) is QEMU and any(map(_can_be_isolated, storages))
+    return bool(vms.uri) and kind_of(vms.uri) is QEMU and any(_suitable(vms))
 
 
-def _can_be_isolated(storage: str) -> bool:
-    return storage == DIRECTORY or suits(storage)
+def _suitable(vms: Vms) -> Iterator[bool]:
+    return (vms.is_mirrors(each) or suits(each) for each in vms.shared_storage)
 
 
 def expected(settings: Settings, timing: Timing, two_node: bool = False, able: bool = True, qnetd: bool = False) -> Endurance:
@@ -93,17 +92,18 @@ def expected(settings: Settings, timing: Timing, two_node: bool = False, able: b
     fencing, storages = settings.fencing, settings.vms.shared_storage
     watchdog_ms = 0 if fencing.watchdog == "off" else fencing.watchdog_timeout_ms
     short_ms = fencing.isolation_watchdog_ms or 0
-    isolates = able and bool(short_ms) and could_isolate(settings.vms.uri, storages) and all(map(_can_be_isolated, storages))
+    isolates = able and bool(short_ms) and could_isolate(settings.vms) and all(_suitable(settings.vms))
     fast = isolates and settings.disk.device is not None and not qnetd
     if fast:
         watchdog_ms = min(watchdog_ms, short_ms)
+    without_locks = unlocked(kind_of(settings.vms.uri), storages, {}, settings.vms.has_mirrors())
     means = endurance.Means(
         timing,
         Known(NO_NODE, "", timing.lease_ms, timing.grace_ms, watchdog_ms, later=offers.offer(isolates, ())),
         kinds.accepted(VmConfig(proofs=fencing.proofs), weak=""),
         exclusive=not two_node,
         agent=bool(settings.agents) and ProofKind.AGENT in fencing.proofs,
-        locks=not storages or not unlocked(kind_of(settings.vms.uri), storages, {}).issuperset(storages),
+        locks=not storages or not without_locks.issuperset(storages),
         heartbeat=settings.disk.device is not None,
     )
     lock_ms = max((ms for _, ms in lasting(kind_of(settings.vms.uri), storages, {})), default=0)

@@ -27,7 +27,6 @@ from corolistener.cli.setup import disk, init_options, mirroring, obstacles, qde
 from corolistener.cli.setup.init_options import CAVEAT, SOFTDOG, TIMERS, Wanted
 from corolistener.client import ClientError
 from corolistener.confchange.apply import config_id
-from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.coroconf.facts import QNETD_PORT, Facts, read_facts
 from corolistener.coroconf.first import first_file
 from corolistener.coroconf.rewrite import DEVICE_SYNC_MS, with_device
@@ -44,7 +43,7 @@ from corolistener.host.nfs.mounts import share_of, suits
 from corolistener.host.nfs.trial import Unsafe, try_server
 from corolistener.host.storage_routes import shares_link
 from corolistener.settings import editing
-from corolistener.settings.schema import Settings, shipped
+from corolistener.settings.schema import Settings, Vms, shipped
 from corolistener.settings.words import NONE
 
 WATCHDOG, ONE_LINK_MS = ("fencing", "watchdog_timeout_ms"), 120_000
@@ -97,15 +96,26 @@ def _with_disk(wanted: Wanted, formatting: Formatting | None) -> Wanted:
     return wanted._replace(settings={**wanted.settings, ("disk", "device"): formatting.path})
 
 
+def _vms(wanted: Wanted, found: Settings) -> Vms:
+    """Return the table [vms] with the hypervisor and the storages that it will have."""
+    return replace(
+        found.vms,
+        uri=wanted.settings.get(("vms", "uri"), found.vms.uri),
+        shared_storage=tuple(wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)),
+        mirrors=wanted.settings.get(mirroring.USED, found.vms.mirrors),
+    )
+
+
 def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
     """Add a watchdog timeout that outlasts the reboot of a switch, if that takes ring and storage together.
 
     A node is reset in such an outage, unless it can isolate its VMs. So add the short timeout too, for the nodes that can.
     Mirrors can always be isolated, so they need no long timeout. A timeout of the user's stays.
     """
-    storages = wanted.settings.get(("vms", "shared_storage"), found.vms.shared_storage)
+    vms = _vms(wanted, found)
+    storages = vms.shared_storage
     init_options.mount_idle(storages)
-    suitable = outages.could_isolate(wanted.settings.get(("vms", "uri"), found.vms.uri), storages)
+    suitable = outages.could_isolate(vms)
     if suitable:
         try:
             for server in sorted({share_of(each).server for each in storages if suits(each)}):
@@ -116,7 +126,7 @@ def _with_watchdog(wanted: Wanted, found: Settings) -> Wanted:
         except OSError as error:
             wanted = wanted._replace(slow=f"the trial of the NFS server fails ({error}); the daemon repeats it")
     settings = dict(wanted.settings)
-    shares = [each for each in storages if each != DIRECTORY]
+    shares = [each for each in storages if not vms.is_mirrors(each)]
     if ".".join(WATCHDOG) in found.lines:
         return wanted
     if len(wanted.addresses) == 1 and shares_link(shares, wanted.addresses[0]):
@@ -133,7 +143,7 @@ def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
         return []
     settings = replace(
         found.with_least_lease(),
-        vms=replace(found.vms, uri=given["vms", "uri"], shared_storage=tuple(given["vms", "shared_storage"])),
+        vms=_vms(wanted, found),
         disk=replace(found.disk, device=given.get(("disk", "device"), found.disk.device)),
     )
     timeout_ms = given.get(WATCHDOG, found.fencing.watchdog_timeout_ms)

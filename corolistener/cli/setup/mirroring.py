@@ -13,6 +13,7 @@ from corolistener.settings.schema import Settings
 from corolistener.settings.words import NONE, clears
 
 GROUP = "vms.mirror_group"
+USED = ("vms", "mirrors")
 
 
 def group_or_none(text: str) -> str:
@@ -55,7 +56,12 @@ def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, 
         raise RequestRefused("bad-request", "--mirror needs --vms, the hypervisor")
     for why in mirror_host.lacks(uri, args.mirror, found.vms.mirror_network or args.mirror_network):
         raise RequestRefused("unfit", why)
+    if DIRECTORY in found.vms.shared_storage and not found.vms.has_mirrors():
+        mend = "rename that group, and take it out of vms.shared_storage"
+        raise RequestRefused("unfit", f"mirrors need {DIRECTORY}, which this cluster uses as a volume group: {mend}")
     settings: dict[tuple[str, str], Any] = {}
+    if not found.vms.mirrors:
+        settings[USED] = True
     storages = given.get(("vms", "shared_storage"), found.vms.shared_storage)
     if DIRECTORY not in storages:
         settings["vms", "shared_storage"] = [*storages, DIRECTORY]

@@ -8,7 +8,9 @@ from functools import lru_cache
 from typing import Any
 
 from corolistener.core.model.later import Extra, OpenEnum
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.rows import NO_NODE, Ledger
+from corolistener.core.model.vm import Vm
 from corolistener.ids import NodeId
 
 KIND = "mirror"
@@ -196,6 +198,13 @@ class MirrorHost:
 
 def path_of(name: str) -> str:
     return f"{DIRECTORY}/{name}"
+
+
+def shares_of(vm: Vm) -> frozenset[str]:
+    """Return the VM's storages without that of its mirrors. A volume group may have the same name."""
+    if DIRECTORY in vm.storages and mirrors_of(vm):
+        return vm.storages - {DIRECTORY}
+    return vm.storages
 
 
 def rows_of(ledger: Ledger) -> dict[str, Mirror]:

@@ -8,7 +8,8 @@ from corolistener.core.hold.shown import has_stopped, held_nodes
 from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
-from corolistener.core.model import arming, mirrors
+from corolistener.core.model import arming
+from corolistener.core.model.mirrors import shares_of
 from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Placed
@@ -295,5 +296,5 @@ def _refused(s: StatusScope) -> dict[VmName, tuple[Refusal, ...]]:
 def unshared(s: StatusScope, row: Placed, members: MemberReports) -> list[str]:
     """Return the VM's storages that are not shared: at most one member reaches them. Empty if there is only one member."""
     alone = members.carriers > 1 and row.vm.storages and not storage.lost(s, row.vm, row.node)
-    storages = row.vm.storages - {mirrors.DIRECTORY}  # a mirror has two hosts, even while one is away
+    storages = shares_of(row.vm)  # a mirror has two hosts, even while one is away
     return sorted(each for each in storages if members.storages[each] < 2) if alone else []

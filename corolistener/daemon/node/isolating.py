@@ -69,7 +69,9 @@ class Isolating:
                 await self._configured.wait()
                 continue
             storages = {each: self._pools().get(each, each) for each in self._settings.vms.shared_storage}
-            if await self.effect.examine(storages, self._settings.disk.device or "", managed()):
+            if await self.effect.examine(
+                storages, self._settings.disk.device or "", managed(), self._settings.vms.has_mirrors()
+            ):
                 changed()
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(AGAIN_S if self.effect.ability.obstacle else SELDOM_S):

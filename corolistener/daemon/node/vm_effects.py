@@ -159,6 +159,7 @@ class VmEffects:
             migrate_network=vms.migrate_network or "",
             volume_groups=vms.volume_groups(),
             locks=self.settings.paths.run,
+            mirrored=vms.has_mirrors(),
             mirror_group=vms.mirror_group or "",
         )
         self._addresses = GuestAddresses(made.uri, self._observe)
@@ -263,6 +264,7 @@ class VmEffects:
     def config(self) -> VmConfig:
         """Return this node's VM settings and capabilities for the core's configuration."""
         kind, storages = kind_of(self.settings.vms.uri), self.settings.vms.shared_storage
+        mirrored = self.settings.vms.has_mirrors()
         return replace(
             self.settings.vm_config(watched=kind.aborts),
             hypervisor=self.hypervisor is not None,
@@ -272,7 +274,7 @@ class VmEffects:
             agents=self.agents.nodes(),
             agents_by_name=self.agents.named(),
             disk_storage=self._disk_storage,
-            unlocked=unlocked(kind, storages, self._pools) if self.hypervisor is not None else frozenset(),
+            unlocked=unlocked(kind, storages, self._pools, mirrored) if self.hypervisor is not None else frozenset(),
             lock_ms=lasting(kind, storages, self._pools),
             weak=self.weak,
             activation=self.volumes is not None,

@@ -46,15 +46,23 @@ class Ability:
         return tuple(sorted(storage for storage, share in self.shares.items() if share.server != watched))
 
 
-async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str]) -> Ability:
-    """Return the ability now. `storages` has the path of each storage, and `uuids` are the managed VMs."""
+def _to_block(storages: Mapping[str, str], mirrored: bool) -> dict[str, str]:
+    """For mirrors, the freezer is enough (safety rule 52)."""
+    return {each: path for each, path in storages.items() if not (mirrored and each == mirrors.DIRECTORY)}
+
+
+async def examine(
+    before: Ability, storages: Mapping[str, str], disk: str, uuids: Collection[str], mirrored: bool = False
+) -> Ability:
+    """Return the ability now. `storages` has the path of each storage, and `uuids` are the managed VMs.
+
+    `mirrored`: True if the cluster uses mirrors.
+    """
     shares = {}
     unsafe = frozenset[Server]()
     tried = frozenset[Share]()
     why = "it has no shared storage"
-    for storage, path in storages.items():
-        if storage == mirrors.DIRECTORY:
-            continue  # the freezer is enough (safety rule 52)
+    for storage, path in _to_block(storages, mirrored).items():
         try:
             share = await detached(partial(share_of, path))
             if share != before.shares.get(storage):
@@ -69,7 +77,7 @@ async def examine(before: Ability, storages: Mapping[str, str], disk: str, uuids
             why = str(error)
         except OSError as error:
             why = error.strerror or str(error)
-    if not shares and mirrors.DIRECTORY not in storages:
+    if not shares and not mirrored:
         return Ability(obstacle=why, unsafe=unsafe, tried=tried)
     addresses = {each.server.address for each in shares.values()}
     heartbeat = None

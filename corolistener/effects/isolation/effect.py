@@ -67,11 +67,11 @@ class IsolationEffect:
         """Leave an isolation in place."""
         self._stop_recovery()
 
-    async def examine(self, storages: Mapping[str, str], disk: str, uuids: Collection[str]) -> bool:
+    async def examine(self, storages: Mapping[str, str], disk: str, uuids: Collection[str], mirrored: bool = False) -> bool:
         """Renew `ability`, and return whether it has changed."""
         if self.record is not None:
             return False
-        found = await ability.examine(self.ability, storages, disk, uuids)
+        found = await ability.examine(self.ability, storages, disk, uuids, mirrored)
         if found == self.ability or self._record_file.exists():
             return False
         self.ability = found

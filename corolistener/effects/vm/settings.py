@@ -93,7 +93,7 @@ class VmSettings:
     - `migrate_network`: the network in which this node receives the memory of migrations, or ''.
     - `volume_groups`: the shared storages that the storage hook activates and watches (effects/vm/volumes).
     - `locks`: the directory of the lock files that bound the number of hanging tests of a storage; '' for no bound.
-    - `mirror_group`: the volume group of this node's mirrors, or ''.
+    - `mirror_group`: the volume group of this node's mirrors, or ''. `mirrored`: True if the cluster uses mirrors.
     """
 
     uri: str = "qemu:///system"
@@ -108,6 +108,7 @@ class VmSettings:
     migrate_network: str = ""
     memory_overcommit_percent: int = 100
     mirror_group: str = ""
+    mirrored: bool = False
 
 
 @dataclass(frozen=True, slots=True)

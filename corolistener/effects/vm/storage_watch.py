@@ -243,7 +243,7 @@ class StorageWatch:
             self._report()
 
     def _report(self) -> None:
-        found = sorted(self._found.items() - {NO_MIRRORS})
+        found = sorted(each for each in self._found.items() if not (self._settings.mirrored and each == NO_MIRRORS))
         failed = (StorageFailure(name, text, text in WAITING) for name, text in found if text)
         self._observe(StoragesChanged(tuple(failed), tuple(sorted(self._slow)), tuple(sorted(self._full))))
 

@@ -119,15 +119,17 @@ def written_disks(text: bytes, pools: Mapping[str, str]) -> list[str]:
     return found
 
 
-def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str]) -> frozenset[str]:
+def unlocked(kind: Kind, declared: Collection[str], pools: Mapping[str, str], mirrored: bool = False) -> frozenset[str]:
     """Return the declared storages without locks between nodes (design.md#image-locks). In doubt, a storage locks.
 
-    Only local files are read, so nothing hangs with a storage.
+    Only local files are read, so nothing hangs with a storage. `mirrored`: True if the cluster uses mirrors.
     """
     if _has_manager(kind):
         return frozenset()
     places = {each: pools.get(each, each) for each in declared}
-    return frozenset(each for each, place in places.items() if not _locks(kind, place))
+    return frozenset(
+        each for each, place in places.items() if (mirrored and place == mirrors.DIRECTORY) or not _locks(kind, place)
+    )
 
 
 def _has_manager(kind: Kind) -> bool:
@@ -136,8 +138,6 @@ def _has_manager(kind: Kind) -> bool:
 
 
 def _locks(kind: Kind, place: str) -> bool:
-    if place == mirrors.DIRECTORY:
-        return False
     if names_devices(place):
         return Path(LVMLOCKD).exists()  # QEMU locks the device node, which is local
     if not kind.locks:

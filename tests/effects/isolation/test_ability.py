@@ -69,4 +69,8 @@ def test_the_heartbeat_watches_only_the_shares_of_its_server():
 def test_mirrors_add_no_share_and_no_obstacle(nas):
     alone = examined()
     storages = {"vms": "/srv/vms", "/dev/mirror": "/dev/mirror"}
-    assert asyncio.run(ability.examine(alone, storages, "", ())) == alone
+    assert asyncio.run(ability.examine(alone, storages, "", (), mirrored=True)) == alone
+
+
+def test_a_volume_group_called_mirror_cannot_be_isolated():
+    assert asyncio.run(ability.examine(ability.Ability(), {"/dev/mirror": "/dev/mirror"}, "", ())).obstacle

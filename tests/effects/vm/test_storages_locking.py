@@ -93,3 +93,10 @@ def test_check_sees_a_lock_as_qemu_takes_it(tmp_path: Path) -> None:
         fcntl.lockf(file, fcntl.LOCK_SH, 1, 101)
         assert locks.tried("/srv", str(image), "n2").level == "ok"
     assert locks.tried("/srv", str(tmp_path / "gone"), "n2").level == "note"
+
+
+def test_lvmlockd_locks_a_group_called_mirror_but_no_mirror(tmp_path: Path) -> None:
+    (tmp_path / "lvmlockd").touch()
+    kind = replace(QEMU, conf=str(tmp_path / "conf"))
+    assert not storages.unlocked(kind, ["/dev/mirror"], {})
+    assert storages.unlocked(kind, ["/dev/mirror"], {}, mirrored=True)

@@ -40,10 +40,10 @@ def obstacle(s: VmsScope, config: IsolationConfig) -> str:
     """Return why this node could not isolate all its VMs, or ''."""
     if config.obstacle:
         return config.obstacle
-    shares = {*dict(config.shares), mirrors.DIRECTORY}
+    shares = set(dict(config.shares))
     placed = (row.vm for row in s.replica.ledger.on(s.me) if row.on)
     present = (each.vm for each in s.instances.vms.values() if each.there and not each.foreign)
-    outside = [vm.name for vm in (*placed, *present) if not vm.storages or not vm.storages <= shares]
+    outside = [vm.name for vm in (*placed, *present) if not vm.storages or not mirrors.shares_of(vm) <= shares]
     return f"{min(outside)} has a storage that cannot be blocked" if outside else ""
 
 
