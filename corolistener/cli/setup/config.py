@@ -203,6 +203,7 @@ def _pull(args: argparse.Namespace) -> int:
     """
     from corolistener.effects.keys.keys import AUTHKEY
     from corolistener.effects.peer.pull import REACH_S, Pull, Pulled, pull
+    from corolistener.settings import machine_keys
     from corolistener.settings.schema import PATH
 
     if (args.token or args.token_file or args.force or args.settings) and not args.source:
@@ -213,6 +214,7 @@ def _pull(args: argparse.Namespace) -> int:
     own = Path(args.config or PATH)
     settings = own if args.settings or (args.source and not own.exists()) else None
     wanted = Pull(Path(cluster.corosync_conf), keys, cluster.pull_port, args.source, token, args.force, settings=settings)
+    wanted = replace(wanted, adapted=lambda copied: machine_keys.kept(own, copied))
     wanted, before = replace(wanted, old_protocol=args.old_protocol), _text(wanted.conf)
     if not args.source:
         wanted = replace(wanted, connect_s=REACH_S)

@@ -94,6 +94,7 @@ class Pull:
     - `force`: if True, an older file or another cluster's file is accepted.
     - `me`: this node's id. Needed only if the id cannot be derived from the machine's addresses.
     - `settings`: if set, the settings of `source` are also fetched, and written to this path and beside it (settings_files).
+    - `adapted`: returns this node's own settings file, given that of `source`.
     - `shared`: the checksum of a version of the shared settings to ask for.
     - `copy`: the UUID of a VM, and the checksum of a copy of its belongings to ask for.
     - `newcomer`: asks the member to add this machine to the nodelist. Requires a token. If `newcomer.ring` is empty, the source
@@ -117,6 +118,7 @@ class Pull:
     timeout_s: float = TIMEOUT_S
     me: NodeId | None = None
     settings: Path | None = None
+    adapted: Callable[[bytes], bytes] = field(default=bytes, kw_only=True)
     newcomer: Newcomer | None = None
     events: bytes = b""
     leaver: NodeId | None = None
@@ -234,7 +236,7 @@ def pull(wanted: Pull) -> PullResult:
         settled = replace(settled, warnings=(*settled.warnings, f"{old}: an earlier release, so the old protocol was used"))
     if wanted.settings is None:
         return settled
-    return replace(settled, settings=settings_files.install(wanted.settings, first.settings, first.shared))
+    return replace(settled, settings=settings_files.install(wanted.settings, wanted.adapted(first.settings), first.shared))
 
 
 def compare(wanted: Pull) -> PullResult:

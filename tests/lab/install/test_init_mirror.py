@@ -87,6 +87,7 @@ def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> N
     token = text.split()[-1]
     assert "will hold no mirrors" in said(n3, *join, token=token)
     assert "with equal settings" in said(n4, *join, "--vms", "none", token=token)
+    n2.cli("config", "pull", "--from", n4.address, "--settings")
     assert [own(node) for node in (n1, n2, n3, n4)] == [
         {"mirror_group": "vg0"},
         {"mirror_group": "vg1"},

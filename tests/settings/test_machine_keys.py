@@ -1,0 +1,20 @@
+"""What `config pull --settings` keeps."""
+
+import tomllib
+
+import pytest
+
+from corolistener.settings.machine_keys import kept
+
+COPIED = b'[vms]\nmirror_group = "vg0"\nenabled = false\nmax_per_node = 3\n'
+
+
+@pytest.mark.parametrize(("text", "values"), [('[vms]\nmirror_group = "vg1"', {"mirror_group": "vg1"}), ("", {}), ("[", {})])
+def test_the_local_values_stay(tmp_path, text, values):
+    (tmp_path / "own").write_text(text)
+    assert tomllib.loads(kept(tmp_path / "own", COPIED).decode()) == {"vms": {"max_per_node": 3, **values}}
+
+
+@pytest.mark.parametrize("copied", [b"", b"[", b"[vms] # ours\n"])
+def test_a_file_without_them_is_copied_as_it_is(tmp_path, copied):
+    assert kept(tmp_path / "missing", copied) == copied
