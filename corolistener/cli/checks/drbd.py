@@ -18,7 +18,7 @@ BLOCK = Path("/sys/class/block")
 NAME = re.compile(r"drbd[0-9]+")
 TEXT = (
     "DRBD is no shared storage: each node has its own copy, and a VM that fails over to a stale copy loses acknowledged writes."
-    " Use NFS, iSCSI, Ceph, or `corolistener mirror`"
+    " Use NFS, iSCSI, Ceph, or `corolistener mirror create NAME 20G`"
 )
 
 

@@ -205,7 +205,7 @@ def _remove(args: argparse.Namespace) -> int:
     mirrors = status.get("mirrors", ())
     name = vm_text.called(vm_text.names_of(status["nodes"]), node)
     if not args.force and (why := last_copies.objection(mirrors, node, name)):
-        raise RequestRefused("needed", f"{why}; if {name} is lost for good, see `corolistener mirror discard`")
+        raise RequestRefused("needed", f"{why}; if {name} is lost for good, see `corolistener mirror discard --help`")
     session.change(args.config, "node-remove", {"id": node})
     if remains := last_copies.remains(mirrors, node, name):
         print(remains)

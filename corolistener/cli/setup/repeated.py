@@ -33,7 +33,8 @@ def judge(args: argparse.Namespace, found: Settings, facts: Facts, added: Mappin
         mend = f"with two nodes, `corolistener config qdevice {args.qdevice} --no-tls` adds it"
         complain(f"--qdevice is not applied, because the cluster exists: {mend}")
     elif args.qdevice and args.qdevice != steps.corosync_conf(args).get("quorum.device.net.host"):
-        complain("--qdevice is not applied, because the cluster has another device: `corolistener config qdevice` replaces it")
+        mend = f"`corolistener config qdevice {args.qdevice} --no-tls` replaces it"
+        complain(f"--qdevice is not applied, because the cluster has another device: {mend}")
     if args.force and args.disk is None:
         complain("--force is not used, because there is no --disk")
 
