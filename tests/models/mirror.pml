@@ -10,6 +10,7 @@
  */
 // holds:
 // holds: -DBOUNDED=0                 any number of faults. They never end, so this run does not check the healing
+// holds: -DPROMPT=1                  a source may fail if its target has all writes, and its daemon is quicker than the link
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
 // fails: -DBUG=NO_FREEZE             `fencing resource-only`
 // fails: -DBUG=LEASE_PERMITS         the handler agrees while its host has a lease
@@ -140,6 +141,9 @@ mtype = {
     OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, AHEAD_FAILS, SOURCE_FAILS,
     FROZEN_FAILS, TRUSTS_SOURCE, DISKLESS_MEETS, EXCLUDED_MISSING
 };
+#ifndef PROMPT
+#define PROMPT 0
+#endif
 #ifndef BUG
 #define BUG 0
 #endif
@@ -163,7 +167,8 @@ mtype = {
 #define BOTH_WAIT (((ATTACHED(my) && its.said_attached) || BUG == MEETS_DISKLESS) && (!its.said_good || BUG == MEETS_FROZEN))
 #define INVITED ((its.said_stand == HOLDS || BUG == MEETS_UNINVITED) && (!its.said_frozen || BUG == MEETS_BEFORE_THAW))
 #define NO_ABORT ((my.disk == OUTDATED && BUG != OUTDATED_WAITS) || !(OTHER_WRITES || its.said_frozen) || BUG == NAMED_MEETS_FROZEN)
-#define NO_UPGRADE (ATTACHED(my) || its.said_good || BUG == DISKLESS_MEETS)
+#define NO_UPGRADE (ATTACHED(my) || (LINKED(my) && its.said_good) || BUG == DISKLESS_MEETS)
+#define STAYS_APART(n) (sole == n && hosts[n].disk == DISKLESS && hosts[n].link == WAITING && BUG != DISKLESS_MEETS)
 #define MAY_CATCH_UP (EXCLUDED -> INVITED : (HOLDING -> NO_ABORT && NO_UPGRADE : sole == NOBODY && BOTH_WAIT))
 #define SHUNS (its.said_primary && owner == ME && sole == ME && BUG != MEETS_OLD_PRIMARY)
 #define MAY_CONNECT (HEARS && !SHUNS && (my.disk == GOOD || MAY_CATCH_UP))
@@ -236,7 +241,8 @@ inline attach() {
 #define RANK(h) (32 * WHOLE(h) + 8 * h.uuids + (my.crashed || its.crashed -> 2 * h.primary + h.crashed : 0))
 #define COMPARES (ATTACHED(my) && ATTACHED(its))
 #define REFUSES(h, p) (h.estranged || (COMPARES && (RANK(h) < RANK(p) -> h.primary && h.disk == GOOD : !WHOLE(h))))
-#define MAY_MEET (my.link == WAITING && its.link == WAITING && !REFUSES(my, its))
+#define PREVENTED (PROMPT && (STAYS_APART(ME) || STAYS_APART(OTHER)))
+#define MAY_MEET (my.link == WAITING && its.link == WAITING && !REFUSES(my, its) && !PREVENTED)
 
 inline compare() {
     my_disk = my.disk;
@@ -410,7 +416,8 @@ inline repair() {
 /* The assumption of rule 52 */
 #define LEADS ((my.uuids == AHEAD && BUG != AHEAD_FAILS) || (my.uuids == FEEDS && BUG != SOURCE_FAILS))
 #define RESYNCS (wire && my.link == SOURCE)
-#define MAY_FAIL ((!LEADS || RESYNCS) && (!my.owes_uuid || BUG == FROZEN_FAILS))
+#define TARGET_HAS_ALL (PROMPT && my.uuids == FEEDS && !its.stale)
+#define MAY_FAIL ((!LEADS || RESYNCS || TARGET_HAS_ALL) && (!my.owes_uuid || BUG == FROZEN_FAILS))
 #define MAY_BE_MISSING (!(LEADS && EXCLUDED) || BUG == EXCLUDED_MISSING)
 
 /* -- What is checked */
@@ -455,7 +462,7 @@ active [2] proctype host() {
     STEP("attaches", my.disk == DOWN && !my.broken, attach())
     STEP("cannot attach", my.disk == DOWN && my.broken, my.disk = DISKLESS)
     STEP("connects", my.link == ALONE && my.disk != DOWN && !my.promoting && !PROMOTES && MAY_CONNECT, my.link = WAITING)
-    STEP("disconnects", !my.promoting && DISCONNECTS, drop_link(ALONE))
+    STEP("disconnects", !my.promoting && (DISCONNECTS || STAYS_APART(ME)), drop_link(ALONE))
     STEP("asks to promote", !my.promoting && PROMOTES, my.promoting = 1)
     STEP("promotes", my.promoting, promote())
     STEP("demotes", my.primary && !my.guest && (owner != ME || (EXCLUDED && !LINKED(my))), demote())

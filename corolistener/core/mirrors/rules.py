@@ -107,11 +107,16 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     if f.row.excludes(f.me):
         return other.stand is Stand.HOLDS and other.number == f.row.number and not (theirs.good and theirs.frozen)
     if f.holds:
-        if f.copy.disk not in ATTACHED and not theirs.good:
+        if f.copy.disk not in ATTACHED and not (f.copy.connected and theirs.good):
             return False
         may_be_frozen = theirs.good and (other.primary or theirs.frozen)
         return f.copy.disk is Disk.OUTDATED or not may_be_frozen
     return not f.row.sole and f.copy.disk in ATTACHED and theirs.disk in ATTACHED and not theirs.good
+
+
+def must_stay_apart(f: Facts) -> bool:
+    """Return whether the only copy that counts has failed, and DRBD would by itself serve the excluded one in its place."""
+    return f.row.sole == f.me and f.copy.disk is Disk.DISKLESS and f.copy.link is Link.WAITING
 
 
 def may_blank(f: Facts) -> bool:

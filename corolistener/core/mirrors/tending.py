@@ -181,7 +181,7 @@ def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
         yield step
     elif f.copy.link is Link.ALONE and f.copy.disk is not Disk.DOWN and rules.may_connect(f):
         yield MirrorStep.CONNECT
-    elif _changes_route(f):
+    elif _changes_route(f) or rules.must_stay_apart(f):
         yield MirrorStep.DISCONNECT
     if f.copy.primary and not f.copy.published and f.claim is not MirrorClaim.NONE and f.row.stage is MirrorStage.READY:
         yield MirrorStep.PROMOTE

@@ -18,6 +18,7 @@ DISKLESS = replace(GOOD, disk=Disk.DISKLESS)
 FROZEN = replace(GOOD, frozen=True)
 PRIMARY = replace(GOOD, primary=True)
 PAIRED = replace(GOOD, link=Link.CONNECTED, peer_disk=Disk.UP_TO_DATE)
+SERVED = replace(PAIRED, disk=Disk.DISKLESS)
 
 
 def facts(copy, theirs=GOOD, sole=0, stand=Stand.HOLDS, number="7", claim=MirrorClaim.NONE):
@@ -34,7 +35,8 @@ MEETINGS = {
     "the named host is frozen": (EXCLUDED, facts(BOOTED, FROZEN, OTHER)),
     "the excluded host is primary": (NAMED, facts(BOOTED, PRIMARY, ME)),
     "the excluded host is frozen": (NAMED, facts(BOOTED, FROZEN, ME)),
-    "the named host has no disk": (facts(DISKLESS, GOOD, ME), facts(DISKLESS, BOOTED, ME)),
+    "the named host has no disk": (facts(SERVED, GOOD, ME), facts(SERVED, BOOTED, ME)),
+    "the named host has neither disk nor link": (facts(SERVED, GOOD, ME), facts(DISKLESS, GOOD, ME)),
     "a good copy has no row": (facts(BOOTED, BOOTED), facts(BOOTED, GOOD)),
     "the peer has no disk": (facts(BOOTED, BOOTED), facts(BOOTED, DISKLESS)),
     "the peer's copy is discarded": (facts(GOOD), facts(GOOD, replace(GOOD, serial=0))),
