@@ -4,11 +4,13 @@ A rule names exactly one mirror, because a volume of the user's may have a simil
 the rules need not outlast one.
 """
 
+import contextlib
 from pathlib import Path
 
 from corolistener.core.model.mirrors import Mirror
 from corolistener.effects.mirror import names
 from corolistener.effects.mirror.tools import Tools
+from corolistener.errors import EffectError
 
 RULES = Path("/run/udev/rules.d")
 CONTROL = Path("/run/udev/control")
@@ -16,10 +18,11 @@ FLAGS = ("DM_UDEV_DISABLE_DISK_RULES_FLAG", "DM_UDEV_DISABLE_OTHER_RULES_FLAG", 
 
 
 async def hide(tools: Tools, group: str, row: Mirror) -> None:
-    """Call this before a volume becomes active. Raises EffectError and OSError."""
+    """Call this before a volume becomes active. Raises OSError."""
     _write(group, row)
     if CONTROL.exists():  # noqa: ASYNC240 - /run is in memory
-        await tools.run("udevadm", "control", "--reload")
+        with contextlib.suppress(EffectError):  # udevd also finds new rules by itself, and no VM should wait for it
+            await tools.run("udevadm", "control", "--reload")
 
 
 def forget(name: str) -> None:

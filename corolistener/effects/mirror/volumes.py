@@ -103,8 +103,8 @@ class Volumes:
     async def activate(self, row: Mirror) -> None:
         """Make the volumes' devices. A boot skips them, because udev has no rule for them yet."""
         wanted = [self._full(names.volume(row.name)), self._full(names.meta_volume(row.name))]
+        await udev.hide(self._tools, self._group.name, row)
         if not all(Path("/dev", each).exists() for each in wanted):  # noqa: ASYNC240 - /dev is in memory
-            await udev.hide(self._tools, self._group.name, row)
             await self._group.call("lvchange", "--activate", "y", "--ignoreactivationskip", *wanted)
 
     @contextlib.contextmanager
