@@ -10,7 +10,7 @@ from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
 from corolistener.core.model.levels import MIRRORS_SINCE
-from corolistener.core.model.mirrors import Disk, Mirror, MirrorStage, Side
+from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.mirrors import MirrorStep, Stand
@@ -29,7 +29,7 @@ def next_rows(s: MirrorsScope) -> Rows:
 
 
 def _next_row(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    return _recovered(s, row) or _with_serials(s, row) or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row)
+    return _with_serials(s, row) or _recovered(s, row) or _granted(s, row) or _next_stage(s, row) or _with_hosts(s, row)
 
 
 def naming(s: MirrorsScope, row: Mirror, sole: NodeId, accepted: bool = False) -> Mirror:
@@ -47,14 +47,14 @@ def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row after `recover --without` or `recover --ledger`. The ledger may have lost an exclusion."""
     if row.recovery != s.replica.version.recovery:
         return _without(s, replace(row, recovery=s.replica.version.recovery), sync.named(s.replica.ledger))
-    if s.replica.trusted and not row.sole:
+    if s.replica.trusted and not row.accepted:
         changed = _without(s, row, {node for node in row.hosts if not presence.here(s, node)})
         return None if changed == row else changed
     return None
 
 
 def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
-    """The survivor's copy counts, unless it is known to be stale or unusable. Return None until that host has reported."""
+    """The survivor's copy counts, unless it is known to be stale or unusable. Return None until that host has attached it."""
     survivors = set(row.hosts) - gone
     if len(survivors) != 1 or row.stage is MirrorStage.CREATING:
         return row
@@ -62,7 +62,10 @@ def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
     report = knowledge.report_of(s, row, survivor)
     if report is None:
         return None if presence.here(s, survivor) else row
-    if row.excludes(survivor) or not report.state.serial or report.state.disk in (Disk.DISKLESS, Disk.INCONSISTENT):
+    state = knowledge.state_of(s, row, survivor)
+    if state.serial and state.disk in (Disk.DOWN, Disk.UNKNOWN) and report.failed is None:
+        return None
+    if row.excludes(survivor) or state.disk not in WHOLE:
         return row
     return replace(naming(s, row, survivor, accepted=True), kept=row.other(survivor))
 

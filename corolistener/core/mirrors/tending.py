@@ -139,6 +139,13 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
         yield from _role(s, f, now)
         yield from _first_data(f)
         yield from _size(f)
+    elif _awaits_attach(s, f):
+        yield MirrorStep.ATTACH
+
+
+def _awaits_attach(s: MirrorsScope, f: Facts) -> bool:
+    """Return whether the master must learn the state of this disk, in order to apply a recovery to the row."""
+    return f.made and f.copy.disk is Disk.DOWN and f.row.recovery != s.replica.version.recovery
 
 
 def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[MirrorStep]:
