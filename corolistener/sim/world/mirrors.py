@@ -130,11 +130,11 @@ class Mirrors:
             self.world.changed(pulse=True)
 
     def _probe(self) -> None:
-        """Test the backing volumes."""
+        """Test the backing volumes. Only a hang counts, as in host/storage_probe."""
         self.world.heap.after(PROBE_MS, self._probe)
         for node, path in self.paths.items():
-            fault = self.hardware.disks.get(node)
-            found = (replace(FAILURES[fault], storage=DIRECTORY),) if fault else ()
+            hangs = self.hardware.disks.get(node) == "hangs"
+            found = (replace(FAILURES["hangs"], storage=DIRECTORY),) if hangs else ()
             if found != path.local:
                 path.local = found
                 path.tell(path.report())
