@@ -36,7 +36,7 @@ class Failover(NamedTuple):
 
 
 def failover(rack: MirrorRecipe) -> Failover:
-    old = rack.settle()
+    old = rack.repair() if "db" in rack.scribes else rack.settle()
     new = rack.other(old)
     if rack.hosts().get("db") is old:
         old.sh(f"corolistener vm migrate db --to {new.name}")
