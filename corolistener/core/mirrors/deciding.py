@@ -13,7 +13,7 @@ from corolistener.core.model.levels import MIRRORS_SINCE
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.protocol.mirrors import MirrorStep, Stand
+from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
 from corolistener.ids import NodeId
 
 
@@ -71,12 +71,27 @@ def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:
 
 
 def _with_serials(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    """A copy with a higher serial was made by an order that a recovery has lost."""
+    """A copy with a higher serial was made by an order that a recovery has lost.
+
+    An order that has come too late is withdrawn. It then counts as a repair, because its command waits for a higher sum.
+    """
     for side in row.sides:
         report = knowledge.report_of(s, row, side.node)
-        if report is not None and report.state.serial > side.serial:
-            return replace(row, sides=row.sides_with(side.node, replace(side, serial=report.state.serial)))
+        if report is None:
+            continue
+        serial = report.state.serial
+        if serial > side.serial:
+            return replace(row, sides=row.sides_with(side.node, replace(side, serial=serial)))
+        if 0 < serial < side.serial and _has_caught_up_in_use(s, row, side.node, report):
+            withdrawn = replace(side, serial=serial, repairs=side.repairs + side.serial - serial)
+            return replace(row, sides=row.sides_with(side.node, withdrawn))
     return None
+
+
+def _has_caught_up_in_use(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
+    """Return whether both hosts call a copy current that cannot be made blank, because a guest uses it."""
+    source = knowledge.state_of(s, row, row.other(node))
+    return report.used and report.state.primary and all(each.good and each.peer_good for each in (report.state, source))
 
 
 def _granted(s: MirrorsScope, row: Mirror) -> Mirror | None:
