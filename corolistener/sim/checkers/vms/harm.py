@@ -11,7 +11,7 @@ It judges by the simulated machines alone. Such a loss is a violation, unless on
   If its daemon dies before that, the agent may have sent its command.
 - An operator or the VM's user caused it: `fence`; a stop or a second instance of the VM; a migration whose target has failed,
   or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
-  keeps its node from the quorum.
+  keeps its node from the quorum; the shutdown of a host whose daemon had died before.
 - The VM or its node has failed: a guest that has crashed, or does not shut down in time; a hypervisor that hangs, fails or has
   no space; a broken core. For a reset also a daemon that is dead or hangs, a service that does not stop, and a leaking block.
 - A timeout is a proof about the node, and the outage was longer than `check` states. That allows the timer that frees image
@@ -322,12 +322,19 @@ class HarmChecker(VmRule):
         if self.world.xapi is not None:
             return self._host_loses_power(self.world.xapi, node, how)
         if "shut down" in how:
+            if self._has_died(node):
+                return None
             instances = self.vm_world.nodes[node].hypervisor.instances
             lost = [name for name, each in sorted(instances.items()) if not self._memory_may_go(node, each)]
             return f"node {node} is shut down, and its guest {lost[0]} is not" if lost else None
         if self._power_may_go(node) or (self._may_fence(node) if "agent" in how else self._must_bite(node)):
             return None
         return f"node {node} loses its power ({how}), {NO_HEIR}"
+
+    def _has_died(self, node: NodeId) -> bool:
+        """Return whether the node's last daemon has ended without a leave, and before any request to leave."""
+        daemon = self.daemons.get(node)
+        return daemon is not None and not (daemon.alive or daemon.left or daemon.asked)
 
     def _may_fence(self, node: NodeId) -> bool:
         return node in self.fenced or (node in self.fencer and self.sides.misled(self.fencer[node], node))
