@@ -1,0 +1,81 @@
+"""The guards about mirrors that need a whole node, in a simulated pair."""
+
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.mirrors import tending
+from corolistener.core.model.mirrors import Disk, Link
+from corolistener.core.protocol.mirrors import MirrorStep
+from corolistener.core.vms import mirrored
+from corolistener.sim.runs.script import Teller
+from corolistener.sim.world.mirrors import Writer
+
+PAIR = ("nodes 2 device=1", "vms mirrors", "boot", "settle", "mirror n1 create web", "advance 4s")
+VM = ("vm create a on n1 mirrors=web", "advance 3s")
+
+
+class Pair:
+    """`state` is that of n1, which owns the mirror."""
+
+    def __init__(self, *commands):
+        self.teller = Teller()
+        self.teller.play([*PAIR, *commands])
+        self.state = self.teller.w.daemons[1].pump.core.state
+        (self.copy,) = self.state.mirrors.copies.values()
+
+    def lists(self, **fields):
+        self.state.mirrors.copies[self.copy.id] = replace(self.copy, **fields)
+
+    def steps(self, lease_left_ms=1):
+        """Return the steps that n1 begins if none is under way."""
+        self.state.mirrors.tending.clear()
+        tending.proceed(self.state, tending.Uses(set(), set(), host_stops=False), self.state.lease.ends - lease_left_ms)
+        return [each.step for each in self.state.mirrors.tending[self.copy.id].asked.values()]
+
+
+@pytest.fixture(scope="module")
+def pair():
+    return Pair(*VM)
+
+
+def test_a_promotion_needs_a_lease(pair):
+    pair.lists(primary=False, published=False)
+    assert pair.steps() == [MirrorStep.PROMOTE]
+    assert pair.steps(lease_left_ms=0) == []
+
+
+def test_no_vm_starts_beside_a_consistent_peer(pair):
+    placed = pair.state.replica.ledger.placements["a"]
+    pair.lists(peer_disk=Disk.INCONSISTENT)
+    assert not mirrored.obstacle(pair.state, placed)
+    pair.lists(peer_disk=Disk.CONSISTENT)
+    assert mirrored.obstacle(pair.state, placed)
+
+
+@pytest.mark.parametrize(
+    ("fields", "drops"),
+    [
+        pytest.param({}, True, id="whole"),
+        pytest.param({"link": Link.WAITING, "peer_disk": Disk.UNKNOWN}, True, id="waiting"),
+        pytest.param({"peer_disk": Disk.INCONSISTENT}, False, id="source"),
+        pytest.param({"disk": Disk.INCONSISTENT}, False, id="target"),
+        pytest.param({"peer_primary": True}, False, id="migrating"),
+    ],
+)
+def test_a_link_to_an_old_address_is_dropped_unless_it_is_needed(pair, fields, drops):
+    pair.lists(**fields)
+    assert MirrorStep.DISCONNECT not in pair.steps()
+    pair.lists(route="an old one", **fields)
+    assert (MirrorStep.DISCONNECT in pair.steps()) == drops
+
+
+def test_a_vm_that_shares_its_mirror_is_not_migrated():
+    pair = Pair(*VM, "vm create b on n1 mirrors=web")
+    simulated = pair.teller.vm_world.mirrors
+    for instance in simulated.hypervisors[1].instances.values():  # they only read: the checker allows no second writer
+        simulated.writers.setdefault((instance, simulated.named("web")), Writer()).next_at = 1 << 40
+    refused = "\n".join(pair.teller.play(["advance 2s", "order n1 move a n2 live", "advance 15s"]))
+    assert "it shares a mirror with b" in refused
+    assert "MigrateVm" not in refused
+    assert "n1 MigrateVm(a, to=n2)" in pair.teller.play(["order n1 stop b", "settle", "order n1 move a n2 live", "advance 2s"])
