@@ -2,7 +2,8 @@
 
 It judges by the simulated machines alone. Such a loss is a violation, unless one of these holds:
 - Another side has a quorum and the storage. A half also needs a public link that has been up for `start_grace_s`, or has
-  carried the whole ring since. After an outage of the quorum, the node has been awaited for `start_grace_s`.
+  carried the whole ring since, unless it has won the disk's vote while the others were off.
+  After an outage of the quorum, the node has been awaited for `start_grace_s`.
   sim/checkers/progress then demands that this side runs the VM, if it fits.
 - Such a side has begun to take over: by a fence agent, a poison request, a stored proof or a placement. It may have failed
   since, or the node may have returned.

@@ -25,6 +25,7 @@ class Sides:
     - `served`, `lacked`: for each node, the last time at which it was in a side, and at which it was in none.
     - `awaited`: the nodes that have been absent since a quorum returned, each with the end of its grace.
     - `unplugged`: for each node, the last time at which its public link was dead.
+    - `unopposed`: the nodes that got the disk's vote with a dead public link, while all others were off (safety rule 41).
     - `deserted`: the nodes that have lost their quorum only because other daemons were asked to leave.
     - `paused_at`: for each node, the last time at which its daemon was paused.
     - `hung_at`: the same for its corosync, which then reports no loss of the quorum.
@@ -41,6 +42,7 @@ class Sides:
         self.lacked: dict[NodeId, int] = {}
         self.awaited: dict[NodeId, int] = {}
         self.unplugged: dict[NodeId, int] = {}
+        self.unopposed: set[NodeId] = set()
         self.deserted: set[NodeId] = set()
         self.paused_at: dict[NodeId, int] = {}
         self.woke_at: dict[NodeId, int] = {}
@@ -141,7 +143,15 @@ class Sides:
         for side in self.now:
             self.deserted |= self._left_behind(side)
         self.deserted -= members
+        self.unopposed = self._unopposed(members)
         self.now, self.since = found, now
+
+    def _unopposed(self, members: set[NodeId]) -> set[NodeId]:
+        machines = self.world.machines
+        disk = self.world.options.disk
+        if disk is None or not disk.arbiter or any(machines[node].powered for node in machines.keys() - members):
+            return set()
+        return {node for node in members if machines[node].ailments.unplugged}
 
     def _left_behind(self, side: Side) -> set[NodeId]:
         """Return the rest of a side if its only change is that daemons have left on request; otherwise no node."""
@@ -166,7 +176,7 @@ class Sides:
     def _has_network(self, side: Side) -> bool:
         """Return False for a half whose public links are all dead, or have come back within `start_grace_ms`."""
         world = self.world
-        if accounts.durable(world, side, next(iter(side))):
+        if accounts.durable(world, side, next(iter(side))) or side.keys() <= self.unopposed:
             return True
         settled_at = world.heap.now - world.options.timing.start_grace_ms + SLACK_MS
         return any(self.unplugged.get(node, settled_at - 1) < min(settled_at, world.heap.now) for node in side)
