@@ -138,6 +138,8 @@ def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
     remedy = f"bring {host} back"
     if seen.copy["state"] == "failed":
         remedy = f"mend the disk of {host}, then run `corolistener mirror repair {seen.mirror['name']}`"
+        if seen.copy["frozen"] and seen.mirror["sole"] is None:
+            remedy += f"; if the writes stay frozen, migrate the other VMs off {host}, and reset it"
     elif seen.copy["node"] in _members(answers):
         remedy = f"see `corolistener check` and `journalctl -k` on {host}"
     if seen.other["disk"] == "inconsistent":

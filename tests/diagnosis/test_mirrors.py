@@ -48,6 +48,13 @@ def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequenc
     assert consequences <= {each["code"] for each in group.consequences}
 
 
+def test_a_failed_disk_beside_a_rebooted_peer_needs_a_reset():
+    failure = ("fault daemon-killed n2", "fault mirror-disk-fails n1", "advance 2s")
+    reboot = ("fault power-off n2", "advance 5s", "fault-ends power-off n2", "advance 10s")
+    remedies = {each["code"]: each["remedy"] for each in diagnosis_of(after(*failure, *reboot).w.daemons[1])["problems"]}
+    assert "off n1, and reset it" in remedies["mirror-unusable"]
+
+
 def test_fifty_copies_of_a_host_are_one_problem():
     given = answers("mirror-behind")
     assert [each["text"] for each in problems(given)] == ["gamma's copy of web is behind: 43 %, 4 minutes left"]
