@@ -342,6 +342,11 @@ class Plan(TypedDict):
     endurance: Annotated[Endurance | None, "The figures for these nodes and their VMs. Null for a drain, or without a VM."]
     local_networks: Annotated[list[LocalNetwork], "The networks that end at the host, and that a VM would leave or enter."]
     stall: NotRequired[Annotated[Stall, "For a loss: the VMs whose writes would be frozen. Missing if there are none."]]
+
+
+class Forecast(Plan):
+    """The daemon's whole answer. No command prints the keys of a drain as JSON."""
+
     resyncs: NotRequired[Annotated[list[str], "For a drain: the mirrors for which it would wait. Missing if there are none."]]
     danger: NotRequired[Annotated[str, "For a drain: why the node must stay on for the mirror of a VM elsewhere, if it must."]]
 

@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Mapping
 
 from corolistener.answers.drill import Prospect
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Balance, Failover, LocalNetwork, Plan, Vms
+from corolistener.answers.vms import Balance, Failover, Forecast, LocalNetwork, Vms
 from corolistener.core.broken import Broken
 from corolistener.core.configuration import shared_settings
 from corolistener.core.drill import orders as drill_orders
@@ -231,7 +231,7 @@ class Questions:
         """Return a value that is cheap to compare, and that changes with the ledger, the members and their reports."""
         return sources_of(self.state, before)
 
-    def plan(self, nodes: frozenset[NodeId], drained: bool) -> Plan:
+    def plan(self, nodes: frozenset[NodeId], drained: bool) -> Forecast:
         """Return where the VMs of these nodes would be placed if the nodes were lost or drained. Raises RequestRefused."""
         return forecast_of(self.state, nodes, drained)
 

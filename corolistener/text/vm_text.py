@@ -4,7 +4,19 @@ import shlex
 from collections.abc import Iterable, Iterator, Sequence
 
 from corolistener.answers.status import Node
-from corolistener.answers.vms import Balance, Carrier, Gap, LocalNetwork, Network, Placement, Plan, Refusal, Stall, Vm, VmList
+from corolistener.answers.vms import (
+    Balance,
+    Carrier,
+    Forecast,
+    Gap,
+    LocalNetwork,
+    Network,
+    Placement,
+    Refusal,
+    Stall,
+    Vm,
+    VmList,
+)
 from corolistener.core.model.preferences import FAILURES_MOST
 from corolistener.core.placement.obstacles import explained
 from corolistener.text import failover_time, hold_text, render
@@ -297,7 +309,7 @@ def loses(placement: Placement, names: dict[int, str]) -> Iterator[str]:
         yield f"{placement['vm']}: {outcome}, unless {called(names, placement['to'])} has {what} too"
 
 
-def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
+def plan(answer: Forecast, names: dict[int, str], without: str) -> Iterator[str]:
     """Yield the lines that show where VMs would be placed. `without` is the condition, for example "if n3 were lost"."""
     gaps = answer["gaps"] or [Gap(why="no-quorum", nodes=[])] * (not answer["quorate"])  # an older daemon sends no gaps
     yield from (f"{without}, {gap(each, names)}" for each in gaps)
@@ -321,7 +333,7 @@ def plan(answer: Plan, names: dict[int, str], without: str) -> Iterator[str]:
     yield _outcome(answer, gaps, without)
 
 
-def _outcome(answer: Plan, gaps: list[Gap], without: str) -> str:
+def _outcome(answer: Forecast, gaps: list[Gap], without: str) -> str:
     """The placements assume that the gaps are mended, except for a stale copy."""
     stale = any(each["why"] == "mirror-behind" for each in gaps)
     if gaps and not stale:
@@ -334,7 +346,7 @@ def _outcome(answer: Plan, gaps: list[Gap], without: str) -> str:
     return f"{without}, nothing would happen: no VM runs there"
 
 
-def of_mirrors(answer: Plan) -> Iterator[str]:
+def of_mirrors(answer: Forecast) -> Iterator[str]:
     """Yield what mirrors add to a loss or a drain."""
     if "stall" in answer:
         yield f"the writes of {enumerated(answer['stall']['vms'], NAMED_MOST)} would be frozen {_stalled(answer['stall'])}"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from corolistener.answers.status import Node
-from corolistener.answers.vms import Candidate, Plan, Vm
+from corolistener.answers.vms import Candidate, Forecast, Vm
 from corolistener.core.placement.obstacles import Obstacle, explained
 from corolistener.core.protocol import commands
 from corolistener.history.overview import NodeFacts
@@ -27,7 +27,7 @@ def obstacles(node: NodeFacts) -> str:
     return "; ".join(render.obstacle(node, code) for code in node["why"])
 
 
-def _buts(planned: Plan, here: str, names: dict[int, str]) -> Iterator[str]:
+def _buts(planned: Forecast, here: str, names: dict[int, str]) -> Iterator[str]:
     if not planned["quorate"]:
         yield f"but without {here} there would be no quorum, and nothing would start"
     yield from (f"but {vm_text.gap(each, names)}" for each in planned["gaps"] if each["why"] != "no-quorum")
@@ -69,7 +69,7 @@ def rule(code: str, joined: str) -> str:
     return render.word(render.CHOICE, code) + (f" {joined}" if joined else "")
 
 
-def without_node(vm: Vm, planned: Plan, names: dict[int, str]) -> Iterator[str]:
+def without_node(vm: Vm, planned: Forecast, names: dict[int, str]) -> Iterator[str]:
     """Yield where a VM would start according to `planned`, the plan for the loss of its node."""
     here = vm_text.called(names, vm["node"])
     for each in planned["placements"]:

@@ -3,7 +3,7 @@
 import contextlib
 from collections.abc import Sequence
 
-from corolistener.answers.vms import Migration, Placement, Plan, Refusal
+from corolistener.answers.vms import Forecast, Migration, Placement, Refusal
 from corolistener.cli.common import migration_probe, session
 from corolistener.cli.common.migration_probe import Objection, Pair
 from corolistener.cli.common.parser import complain
@@ -18,7 +18,7 @@ Move = Placement | Migration
 Objections = dict[Pair, Objection]
 
 
-def drain(config: str | None, daemon: Client, node: int) -> Plan:
+def drain(config: str | None, daemon: Client, node: int) -> Forecast:
     """Return the plan of a drain. A VM that libvirt would migrate to no suitable node is in `owed`."""
     planned = session.plan(daemon, drain=node)
     live = _live(daemon, node, planned)
@@ -60,7 +60,7 @@ def _is_stopped(against: Objections, pair: Pair, vm: str) -> bool:
     return pair in against and against[pair].stops(vm)
 
 
-def _live(daemon: Client, node: int, planned: Plan) -> list[Placement]:
+def _live(daemon: Client, node: int, planned: Forecast) -> list[Placement]:
     """Return the placements that are live migrations. The other VMs are started on their targets."""
     vms = session.vms(daemon, node=node)["vms"]
     running = {vm["name"] for vm in vms if vm["state"] == "running" and not vm["storage_problem"]}

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from corolistener.answers.changes import Changed
 from corolistener.answers.status import Status
-from corolistener.answers.vms import Plan, Vm, Vms
+from corolistener.answers.vms import Forecast, Vm, Vms
 from corolistener.cli.common.parser import complain, nearest
 from corolistener.client import Client, ClientError, connect_admin, connect_to_read
 from corolistener.core.protocol import commands
@@ -327,9 +327,9 @@ def summary(daemon: Client) -> Vms:
     return vms(daemon, most=0)
 
 
-def plan(daemon: Client, **which: int | list[int]) -> Plan:
+def plan(daemon: Client, **which: int | list[int]) -> Forecast:
     """Return the daemon's answer to `plan`. Raises ClientError, RequestRefused."""
-    answer: Plan = daemon.request("plan", which)
+    answer: Forecast = daemon.request("plan", which)
     return answer
 
 

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from typing import TypeVar
 
-from corolistener.answers.vms import Layout, Plan
+from corolistener.answers.vms import Forecast, Layout
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import Parser, some_nodes
 from corolistener.cli.common.printing import print_lines
@@ -14,7 +14,7 @@ from corolistener.text import failover_time, vm_text
 
 ANY_MOST = 64
 AGAIN_S, AGAIN_MOST = 0.25, 20
-Answer = TypeVar("Answer", Layout, Plan)
+Answer = TypeVar("Answer", Layout, Forecast)
 
 
 def arguments(parser: Parser) -> None:

@@ -2,7 +2,7 @@
 
 from typing import assert_never
 
-from corolistener.answers.vms import Placement, Plan, Stall
+from corolistener.answers.vms import Forecast, Placement, Stall
 from corolistener.core.fencing import holds, proofs
 from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import endangered, held_nodes
@@ -20,7 +20,7 @@ from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
 
 
-def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan:
+def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Forecast:
     """Return the forecast. Raises RequestRefused for an unknown node, and without quorum or an open ledger."""
     known = {*(entry.id for entry in s.in_force.nodes), *s.replica.ledger.holders()}
     if strange := sorted(nodes - known):
@@ -33,7 +33,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
     targets = {each.node for each in plan.placements}
     vms = [each.vm for each in plan.placements]
     starts = failover.start_gaps(s, vms, targets, failover.unanswered(s)) + failover.finding_gaps(s, nodes, vms)
-    forecast: Plan = {
+    forecast: Forecast = {
         "placements": [_placement(each, rows[each.vm.name].node) for each in plan.placements],
         "owed": [
             {"vm": each.vm.name, "from": rows[each.vm.name].node, "refusals": listed(each.refusals)} for each in plan.owed
@@ -48,7 +48,7 @@ def forecast_of(s: StatusScope, nodes: frozenset[NodeId], drained: bool) -> Plan
     return forecast
 
 
-def _add_mirrors(s: StatusScope, forecast: Plan, nodes: frozenset[NodeId], drained: bool) -> None:
+def _add_mirrors(s: StatusScope, forecast: Forecast, nodes: frozenset[NodeId], drained: bool) -> None:
     if not drained:
         if stall := _stall(s, nodes):
             forecast["stall"] = stall

@@ -20,7 +20,7 @@ from corolistener.answers.changes import (
 )
 from corolistener.answers.programs import XapiReply
 from corolistener.answers.status import LastReset, Status, Table
-from corolistener.answers.vms import Accepted, Balance, Failover, Layout, MayStart, Plan, Vms
+from corolistener.answers.vms import Accepted, Balance, Failover, Forecast, Layout, MayStart, Vms
 from corolistener.core.model.config import ConfigId, called
 from corolistener.core.model.edits import Change, RemoveNode, RevertTo
 from corolistener.core.model.xapi import ExitCode, XapiCall
@@ -142,7 +142,7 @@ class Operators:
         return self.node.core.vms(requests.selection_in(request.args), self.unmanaged())
 
     @verb("plan", CLIENT, cached=True)
-    async def _plan(self, request: Request) -> Plan:
+    async def _plan(self, request: Request) -> Forecast:
         """Report what the master would decide if the nodes in `lose` were lost, or if the node `drain` were drained."""
         return self.node.core.plan(*requests.plan_in(request.args))
 
