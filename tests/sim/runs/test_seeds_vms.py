@@ -49,6 +49,8 @@ def test_all_faults_and_conditions_are_drawn() -> None:
         "failures-cleared",
         "keeper-missing",
         "loss-accepted",
+        "mirror-disk-hangs",
+        "mirror-wiped",
         "watching-paused",
     }
     assert {each.fault for each in drawn} == ALL_FAULTS.keys() - for_stories
