@@ -47,10 +47,15 @@ def _recovered(s: MirrorsScope, row: Mirror) -> Mirror | None:
     """Return the row after `recover --without` or `recover --ledger`. The ledger may have lost an exclusion."""
     if row.recovery != s.replica.version.recovery:
         return _without(s, replace(row, recovery=s.replica.version.recovery), sync.named(s.replica.ledger))
-    if s.replica.trusted and not row.accepted:
+    if s.replica.trusted and not _is_overruled_in_term(s, row):
         changed = _without(s, row, {node for node in row.hosts if not presence.here(s, node)})
         return None if changed == row else changed
     return None
+
+
+def _is_overruled_in_term(s: MirrorsScope, row: Mirror) -> bool:
+    version = s.replica.version
+    return row.accepted and row.number.startswith(f"{version.seq}.{version.term}.")
 
 
 def _without(s: MirrorsScope, row: Mirror, gone: Set[NodeId]) -> Mirror | None:

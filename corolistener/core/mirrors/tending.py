@@ -1,7 +1,7 @@
 """Brings this host's copies to where the rows want them, one step at a time, and reports them."""
 
 from collections.abc import Iterator, Set
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
@@ -273,9 +273,11 @@ def deadline(s: MirrorsScope) -> list[Instant]:
 
 
 def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
+    """A new device is diskless until its attach has ended. That is no failure of the disk."""
+    attaching = tending.is_doing(MirrorStep.ATTACH) and f.copy.disk is Disk.DISKLESS and not f.copy.primary
     failed = next((step for step, each in tending.attempts.items() if each.why), None)
     return CopyReport(
-        state=f.copy,
+        state=replace(f.copy, disk=Disk.UNKNOWN) if attaching else f.copy,
         stand=rules.stand(f) if knowledge.is_sure(s, f.row) else Stand.NONE,
         number=f.row.number,
         promoting=tending.is_doing(MirrorStep.PROMOTE, MirrorStep.FORCE),

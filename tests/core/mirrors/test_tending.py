@@ -79,3 +79,10 @@ def test_a_vm_that_shares_its_mirror_is_not_migrated():
     assert "it shares a mirror with b" in refused
     assert "MigrateVm" not in refused
     assert "n1 MigrateVm(a, to=n2)" in pair.teller.play(["order n1 stop b", "settle", "order n1 move a n2 live", "advance 2s"])
+
+
+def test_a_disk_that_is_being_attached_is_not_reported_as_failed():
+    pair = Pair()
+    pair.lists(disk=Disk.DISKLESS, link=Link.ALONE, primary=False)
+    assert pair.steps() == [MirrorStep.ATTACH]
+    assert [each.state.disk for each in pair.state.mirrors.told.copies] == [Disk.UNKNOWN]
