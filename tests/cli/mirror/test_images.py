@@ -3,10 +3,10 @@
 import os
 import shutil
 import subprocess
-import time
 from pathlib import Path
 
 import pytest
+from lab.machine import poll
 
 from corolistener.cli.mirror import images
 
@@ -27,8 +27,7 @@ def refusal(path: object, stated: str | None = None, room: int = 8 * MIB) -> str
 
 def write(image: images.Image, target: Path, zeroed: bool) -> None:
     with images.writing(image, str(target), zeroed, ()) as writing:
-        while not writing.is_done():
-            time.sleep(0.01)
+        assert poll(writing.is_done, 120, 0.01)
 
 
 @pytest.mark.parametrize("kind", images.FORMATS)

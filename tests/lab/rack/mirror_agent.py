@@ -42,8 +42,9 @@ async def main(me: str, cidr: str, port: str, handler: str) -> None:
             writer.close()
 
     effect.open()
-    while not listings:  # noqa: ASYNC110
-        await asyncio.sleep(0.1)
+    async with asyncio.timeout(120):
+        while not listings:  # noqa: ASYNC110
+            await asyncio.sleep(0.1)
     await (await asyncio.start_server(serve, "127.0.0.1", int(port))).serve_forever()
 
 
