@@ -21,7 +21,7 @@
 // fails: -DBUG=KEEPS_PERMIT          the named host returns the row before it removes the permit
 // fails: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy
 // fails: -DBUG=MEETS_FROZEN          without a row, a Consistent copy connects to an UpToDate one
-// fails: -DBUG=MEETS_DISKLESS        without a row, a Consistent copy connects to a host without a disk
+// fails: -DBUG=MEETS_DISKLESS        without a row, a Consistent copy connects to a secondary without a disk
 // fails: -DBUG=DISKLESS_MEETS        the named host has no disk, and connects to a copy that is not UpToDate
 // fails: -DBUG=MEETS_UNINVITED       an excluded copy connects although the row is being returned
 // fails: -DBUG=MEETS_BEFORE_THAW     an excluded copy connects while the named host is frozen
@@ -164,7 +164,8 @@ mtype = {
 #define MAY_RETURN (PEER_GOOD(my) && (WHOLE(my) || BUG == DISKLESS_RETURNS) && !NEEDS_ROW)
 #define STAND (HOLDING -> (MAY_RETURN -> 0 : HOLDS) : (EXCLUDED -> 0 : (NEEDS_ROW -> TAKES : (sole == ME -> RETURNS : 0))))
 
-#define BOTH_WAIT (((ATTACHED(my) && its.said_attached) || BUG == MEETS_DISKLESS) && (!its.said_good || BUG == MEETS_FROZEN))
+#define HAS_UUID (its.said_attached || its.said_primary)
+#define BOTH_WAIT (((ATTACHED(my) && HAS_UUID) || BUG == MEETS_DISKLESS) && (!its.said_good || BUG == MEETS_FROZEN))
 #define INVITED ((its.said_stand == HOLDS || BUG == MEETS_UNINVITED) && (!its.said_frozen || BUG == MEETS_BEFORE_THAW))
 #define NO_ABORT ((my.disk == OUTDATED && BUG != OUTDATED_WAITS) || !(OTHER_WRITES || its.said_frozen) || BUG == NAMED_MEETS_FROZEN)
 #define NO_UPGRADE (ATTACHED(my) || (LINKED(my) && its.said_good) || BUG == DISKLESS_MEETS)

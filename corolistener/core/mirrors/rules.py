@@ -111,7 +111,8 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
             return False
         may_be_frozen = theirs.good and (other.primary or theirs.frozen)
         return f.copy.disk is Disk.OUTDATED or not may_be_frozen
-    return not f.row.sole and f.copy.disk in ATTACHED and theirs.disk in ATTACHED and not theirs.good
+    compares_uuids = theirs.disk in ATTACHED or other.primary
+    return not f.row.sole and f.copy.disk in ATTACHED and compares_uuids and not theirs.good
 
 
 def must_stay_apart(f: Facts) -> bool:

@@ -39,6 +39,7 @@ MEETINGS = {
     "the named host has neither disk nor link": (facts(SERVED, GOOD, ME), facts(DISKLESS, GOOD, ME)),
     "a good copy has no row": (facts(BOOTED, BOOTED), facts(BOOTED, GOOD)),
     "the peer has no disk": (facts(BOOTED, BOOTED), facts(BOOTED, DISKLESS)),
+    "the peer without a disk is secondary": (facts(BOOTED, replace(DISKLESS, primary=True)), facts(BOOTED, DISKLESS)),
     "the peer's copy is discarded": (facts(GOOD), facts(GOOD, replace(GOOD, serial=0))),
     "the loser is still primary": (facts(GOOD, PRIMARY, ME), replace(facts(GOOD, PRIMARY, ME), other_owns=False)),
 }
