@@ -34,7 +34,7 @@ def test_always(aim: str, seed: int) -> None:
     passes_aimed(aim, seed, copies=seed != ALWAYS[0])
 
 
-@pytest.mark.parametrize("seed", few([5000000044, 5000000017, 1058, 1177]))
+@pytest.mark.parametrize("seed", few([5000000044, 5000000017, 1058, 1177, 1193]))
 def test_failed_once_with_mirrors(seed: int) -> None:
     passes_aimed("mirror", seed, copies=False)
 

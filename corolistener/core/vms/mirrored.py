@@ -119,9 +119,17 @@ def _awaits_vm(s: VmsScope, row: Mirror, placed: Placed) -> bool:
 
 def must_give_way(s: VmsScope, instance: Instance, placed: Placed | None) -> bool:
     """Return whether an arriving instance must go, because the link between two primaries has broken."""
-    if placed is None or placed.to != s.me or placed.frozen or s.mirrors.host is None or not _is_arriving(instance):
+    if placed is None or placed.to != s.me or placed.frozen or not _is_arriving(instance):
         return False
-    return any(row.excludes(s.me) or not tending.copy_of(s, row).connected for row in knowledge.of_vm(s, placed.vm))
+    return bool(why_parted(s, placed))
+
+
+def why_parted(s: VmsScope, placed: Placed) -> str:
+    """Return why the target of a live migration could not use one of the VM's mirrors, or ''."""
+    for row in knowledge.of_vm(s, placed.vm) if s.mirrors.host is not None else ():
+        if row.excludes(placed.to) or not tending.copy_of(s, row).connected:
+            return f"{presence.called(s, placed.to)} has lost its current copy of the mirror {row.name}"
+    return ""
 
 
 def failures(s: VmsScope) -> Iterator[StorageFailure]:

@@ -82,6 +82,15 @@ class Mirrors:
         devices = (each.devices[node] for each in self.resources.values() if node in each.devices)
         return node in self.hardware.disks or any(each.primary and each.frozen and not each.good for each in devices)
 
+    def is_paired(self, name: str, node: NodeId) -> bool:
+        """Return whether this host reaches a good copy of its peer, and has no permit to go on without it."""
+        resource = self.named(name)
+        if resource is None:
+            return False
+        device = resource.devices[node]
+        peer = resource.reached(device)
+        return peer is not None and peer.good and not device.permit
+
     def is_current(self, name: str, node: NodeId) -> bool:
         """Return whether this host's copy is UpToDate, and has all acknowledged writes."""
         resource = self.named(name)

@@ -22,7 +22,7 @@ COMMANDS = ("grow a size=2G", "repair a", "remove b", "create d", "create d", "r
 def settings(dice: Random) -> tuple[str, ...]:
     """Return the words for the story command `vms`."""
     drawn = (word for word, share in (("isolation=10s", 0.7), ("mirror-link", 0.3)) if dice.random() < share)
-    return "mirrors", f"resync={dice.choice((1, 5, 15))}s", *drawn
+    return "mirrors", "progress", f"resync={dice.choice((1, 5, 15))}s", *drawn
 
 
 def entries(dice: Random, nodes: Sequence[NodeId]) -> Iterator[Entry]:

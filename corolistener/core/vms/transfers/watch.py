@@ -13,7 +13,7 @@ from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import departure
+from corolistener.core.vms import departure, mirrored
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -63,7 +63,7 @@ def _unwanted(s: VmsScope, instance: Instance, row: Placed | None, now: Instant)
         return instance.stuck  # the job has outlived our connection to the hypervisor
     if departure.out_of_time(s, now):
         return "its node leaves, and the guest needs the remaining time to shut down"
-    return ""
+    return "" if row is None else mirrored.why_parted(s, row)
 
 
 def _current(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from corolistener.core.model.config import MigrationConfig
 from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.transfer import START_TIMEOUTS
+from corolistener.core.model.needs import mirrors_of
 from corolistener.core.protocol.actions import SteerMigration, TicketedAction
 from corolistener.core.state import State
 from corolistener.core.vms.departure import EMPTYING_MS
@@ -29,6 +30,7 @@ class Seen:
     - `since`: from when its daemon could have watched and aborted it without a break.
     - `moved_at`: when `sent` last grew. `still_ms`: the longest time without traffic.
     - `cancelled_at`: when its daemon first had the operator's cancellation.
+    - `parted`: True if the copies of one of the VM's mirrors have been apart or unequal.
     """
 
     daemon: object
@@ -37,6 +39,7 @@ class Seen:
     sent: int = 0
     still_ms: int = 0
     cancelled_at: int | None = None
+    parted: bool = False
 
 
 class TransferChecker(VmRule):
@@ -70,6 +73,8 @@ class TransferChecker(VmRule):
             seen.daemon, seen.since = daemon, now
         if row is not None and moves.cancelled(row) and seen.cancelled_at is None:
             seen.cancelled_at = now
+        if row is not None and not all(self.vm_world.mirrors.is_paired(each, node) for each in mirrors_of(row.vm)):
+            seen.parted = True
         return seen
 
     def _late(self, job: Job, seen: Seen) -> str:
@@ -94,7 +99,7 @@ class TransferChecker(VmRule):
             return None  # the guest needs the remaining time to shut down
         failed = s.instances.vms[action.name].stuck or moves.cancelled(s.replica.ledger.placements[action.name])
         blind = machine.id in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS
-        if failed or blind or seen.cancelled_at is not None or not _converges(job.copy):
+        if failed or blind or seen.parted or seen.cancelled_at is not None or not _converges(job.copy):
             return None
         return f"node {machine.id} gives up the migration of {action.name}, which would have succeeded"
 
