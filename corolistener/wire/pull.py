@@ -111,15 +111,14 @@ class Refusal(msgspec.Struct, frozen=True, array_like=True, tag="refusal"):
 
 
 class Terms(msgspec.Struct, frozen=True, array_like=True, tag="terms"):
-    """What a joining machine needs. The server has changed nothing, and the token is not spent.
+    """What a machine needs to join a cluster with mirrors. The server has changed nothing, and the token is not spent.
 
     - `qnetd`: host and port of the quorum device's server.
-    - `mirrors`: True if the cluster uses mirrors. `group` and `network` are the server's settings for them.
+    - `group`, `network`: the server's settings for mirrors.
     - `second`: True if the cluster has only one other node.
     """
 
     qnetd: tuple[str, int] | None = None
-    mirrors: bool = False
     group: str | None = None
     network: str | None = None
     second: bool = False

@@ -26,7 +26,7 @@ def accept(args: argparse.Namespace, terms: Terms) -> str | None:
     """Return this machine's volume group for mirrors, if it gets one. Raises RequestRefused, ConfigError, EffectError."""
     if terms.qnetd is not None and (why := qdevice_client.lack(*terms.qnetd)):
         raise RequestRefused("unfit", why)
-    if not terms.mirrors or args.vms == NONE:
+    if args.vms == NONE:
         return None
     if not Path(hooks.DIRECTORY).parent.is_dir():
         raise RequestRefused("no-libvirt", "libvirt is not installed here: install it, or give `--vms none`")

@@ -53,22 +53,20 @@ class Newcomers:
         member."""
 
     def terms(self, newcomer: Newcomer) -> Terms | None:
-        """Return what a machine needs to join a cluster with mirrors, or the only node of `init --qdevice`. Blocks.
+        """Return what a machine needs to join a cluster with mirrors. Blocks.
 
         Any other cluster admits a machine without the quorum device's client. Raises RequestRefused.
         """
+        vms = self._node.settings.vms
+        if not vms.has_mirrors():
+            return None
         try:
             document = parse(self._node.config_file.versions.read())
             facts = read_facts(document)
         except ConfigError as error:
             raise RequestRefused("no-file", str(error)) from None
-        vms = self._node.settings.vms
-        qnetd = qnetd_of(document)
-        founded = qnetd is not None and len(facts.nodes) == 1 and facts.config_version == 1
-        if not vms.has_mirrors() and not founded:
-            return None
         others = [node for node in facts.nodes if set(node.addresses).isdisjoint(newcomer.own)]
-        return Terms(qnetd, vms.has_mirrors(), vms.mirror_group, vms.mirror_network, second=len(others) == 1)
+        return Terms(qnetd_of(document), vms.mirror_group, vms.mirror_network, second=len(others) == 1)
 
     async def admit(self, newcomer: Newcomer, adds: bool) -> None:
         """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.

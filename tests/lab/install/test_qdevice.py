@@ -79,11 +79,6 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
     assert "no file is changed" in again.stdout
     assert "not applied" not in again.stderr
 
-    n2.run(["ip", "route", "add", "unreachable", qdevice.ADDRESS])
-    with typed(n2, "join", n1.address, token=token) as running:
-        assert "does corosync-qnetd run there?" in ended(n2, running, 1)
-    assert (n1.config_version(), n2.corosync_conf) == (1, DISTRIBUTIONS)
-    n2.run(["ip", "route", "del", "unreachable", qdevice.ADDRESS])
     join(n2, n1, token)
 
     for node in (n1, n2, n3):
