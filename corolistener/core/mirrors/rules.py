@@ -104,6 +104,8 @@ def may_connect(f: Facts) -> bool:
 
 def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     theirs = other.state
+    if must_stay_frozen(theirs):
+        return False
     if f.row.excludes(f.me):
         return other.stand is Stand.HOLDS and other.number == f.row.number and not (theirs.good and theirs.frozen)
     if f.holds:
@@ -111,8 +113,13 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
             return False
         may_be_frozen = theirs.good and (other.primary or theirs.frozen)
         return f.copy.disk is Disk.OUTDATED or not may_be_frozen
-    compares_uuids = theirs.disk in ATTACHED or other.primary
+    compares_uuids = theirs.disk in ATTACHED or (theirs.primary and theirs.disk is Disk.DISKLESS)
     return not f.row.sole and f.copy.disk in ATTACHED and compares_uuids and not theirs.good
+
+
+def must_stay_frozen(copy: CopyState) -> bool:
+    """Return whether a disk has failed during a freeze. DRBD would acknowledge the waiting writes, which no disk has."""
+    return copy.awaits_handler and copy.disk not in ATTACHED
 
 
 def must_stay_apart(f: Facts) -> bool:

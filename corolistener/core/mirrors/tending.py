@@ -161,7 +161,7 @@ def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[MirrorSt
 
 def _permit(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     if rules.stand(f) is Stand.HOLDS:
-        if not f.copy.permit:
+        if not f.copy.permit and not rules.must_stay_frozen(f.copy):
             yield MirrorStep.PERMIT
     elif f.copy.permit or (f.holds and not tending.forbidden):
         yield MirrorStep.FORBID

@@ -136,6 +136,7 @@ class CopyState:
     - `serial`: that of its volume; 0 unless the volume is complete.
     - `volume_size`: how many bytes the volume is ready for. `device_size`: how many DRBD offers.
     - `frozen`: True if DRBD has suspended reads and writes.
+    - `awaits_handler`: True if it has done so for the loss of the peer, while its own disk was good.
     - `permit`: True if the permit existed. It was looked for before DRBD was asked.
     - `published`: True if the link in DIRECTORY exists.
     - `resyncing`: True on both hosts while DRBD copies data.
@@ -159,6 +160,7 @@ class CopyState:
     percent: int | None = None
     left_s: int | None = None
     route: str = ""
+    awaits_handler: bool = False
 
     @property
     def good(self) -> bool:

@@ -232,6 +232,7 @@ class Watch:
             peer_disk=resource.peer_disk,
             peer_primary=resource.peer_primary,
             frozen=resource.frozen,
+            awaits_handler=resource.awaits_handler,
             published=run_files.is_published(record.name),
             resyncing=resource.resyncing,
             route="" if resource.link is Link.ALONE else record.route,

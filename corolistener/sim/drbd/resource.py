@@ -145,6 +145,8 @@ class Resource:
             return False
         peer.join(device, Sync.NONE)
         hear(peer, device)
+        self.acknowledged |= device.pending
+        device.pending = 0
         device.begin_generation()
         device.fenced = False
         device.timer = None

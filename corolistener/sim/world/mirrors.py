@@ -206,6 +206,7 @@ class Mirrors:
             peer_disk=device.peer_disk,
             peer_primary=device.peer_primary,
             frozen=device.frozen,
+            awaits_handler=device.fenced,
             permit=device.permit,
             published=device.published,
             resyncing=resyncing,
