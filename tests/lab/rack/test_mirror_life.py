@@ -106,7 +106,8 @@ def test_a_disk_hangs(story):
 
 def test_the_source_of_a_resync_dies(story):
     cut_link(story)
-    story.peer.sh("drbdsetup disk-options 7400 --c-max-rate=250k")
+    for node in story.rack.nodes:  # they exchange this option when they connect
+        node.sh("drbdsetup disk-options 7400 --c-max-rate=250k")
     story.host.sh("dd if=/dev/urandom of=/dev/mirror/web bs=1M seek=2 count=14 oflag=direct")
     story.host.heal()
     story.rack.wait_for(lambda: story.copy("web", story.peer, story.peer).get("percent"), "the resync advances", LIMIT_S)
