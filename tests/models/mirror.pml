@@ -11,6 +11,7 @@
 // holds:
 // holds: -DBOUNDED=0                 any number of faults. They never end, so this run does not check the healing
 // holds: -DPROMPT=1                  a source may fail if its target has all writes, and its daemon is quicker than the link
+// holds: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy. Under MAY_FAIL, other guards suffice
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
 // fails: -DBUG=NO_FREEZE             `fencing resource-only`
 // fails: -DBUG=LEASE_PERMITS         the handler agrees while its host has a lease
@@ -19,7 +20,6 @@
 // fails: -DBUG=TARGET_RETURNS        the target of a resync ends its own exclusion
 // fails: -DBUG=FREE_RESYNC           a resync needs no permit
 // fails: -DBUG=KEEPS_PERMIT          the named host returns the row before it removes the permit
-// fails: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy
 // fails: -DBUG=MEETS_FROZEN          without a row, a Consistent copy connects to an UpToDate one
 // fails: -DBUG=MEETS_DISKLESS        without a row, a Consistent copy connects to a secondary without a disk
 // fails: -DBUG=DISKLESS_MEETS        the named host has no disk, and connects to a copy that is not UpToDate
