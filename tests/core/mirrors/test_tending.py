@@ -45,6 +45,14 @@ def test_a_promotion_needs_a_lease(pair):
     assert pair.steps(lease_left_ms=0) == []
 
 
+def test_a_disk_that_has_failed_in_a_freeze_gets_no_permit():
+    named = Pair("fault mirror-cut n1", "advance 6s")
+    named.lists(permit=False, awaits_handler=True)
+    assert MirrorStep.PERMIT in named.steps()
+    named.lists(permit=False, awaits_handler=True, disk=Disk.DISKLESS)
+    assert MirrorStep.PERMIT not in named.steps()
+
+
 def test_no_vm_starts_beside_a_consistent_peer(pair):
     placed = pair.state.replica.ledger.placements["a"]
     pair.lists(peer_disk=Disk.INCONSISTENT)
