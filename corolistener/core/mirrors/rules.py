@@ -113,8 +113,12 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
             return False
         may_be_frozen = theirs.good and (other.primary or theirs.frozen)
         return f.copy.disk is Disk.OUTDATED or not may_be_frozen
-    compares_uuids = theirs.disk in ATTACHED or (theirs.primary and theirs.disk is Disk.DISKLESS)
-    return not f.row.sole and f.copy.disk in ATTACHED and compares_uuids and not theirs.good
+    return not f.row.sole and f.copy.disk in ATTACHED and _compares_uuids(theirs) and not theirs.good
+
+
+def _compares_uuids(copy: CopyState) -> bool:
+    """A primary without a disk remembers the UUID of the data that it has served."""
+    return copy.disk in ATTACHED or (copy.primary and copy.disk is Disk.DISKLESS)
 
 
 def must_stay_frozen(copy: CopyState) -> bool:

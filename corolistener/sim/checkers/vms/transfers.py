@@ -73,9 +73,12 @@ class TransferChecker(VmRule):
             seen.daemon, seen.since = daemon, now
         if row is not None and moves.cancelled(row) and seen.cancelled_at is None:
             seen.cancelled_at = now
-        if row is not None and not all(self.vm_world.mirrors.is_paired(each, node) for each in mirrors_of(row.vm)):
-            seen.parted = True
+        seen.parted |= self._is_parted(node, name)
         return seen
+
+    def _is_parted(self, node: NodeId, name: VmName) -> bool:
+        instance = self.vm_world.nodes[node].hypervisor.instances.get(name)
+        return instance is not None and not all(self.vm_world.mirrors.is_paired(each, node) for each in mirrors_of(instance.vm))
 
     def _late(self, job: Job, seen: Seen) -> str:
         now = self.world.heap.now
@@ -98,10 +101,13 @@ class TransferChecker(VmRule):
         if s.departure.emptying is not None and s.pace.last_step >= s.departure.emptying + EMPTYING_MS:
             return None  # the guest needs the remaining time to shut down
         failed = s.instances.vms[action.name].stuck or moves.cancelled(s.replica.ledger.placements[action.name])
-        blind = machine.id in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS
-        if failed or blind or seen.parted or seen.cancelled_at is not None or not _converges(job.copy):
+        if failed or self._is_excused(machine.id, seen) or not _converges(job.copy):
             return None
         return f"node {machine.id} gives up the migration of {action.name}, which would have succeeded"
+
+    def _is_excused(self, node: NodeId, seen: Seen) -> bool:
+        blind = node in self.hung_at or seen.still_ms >= TIMEOUT_MS - SLACK_MS
+        return blind or seen.parted or seen.cancelled_at is not None
 
 
 def _converges(copy: Copy) -> bool:
