@@ -99,13 +99,15 @@ def may_connect(f: Facts) -> bool:
         return False
     if f.other.primary and not f.other_owns and f.row.sole == f.me:
         return False
-    return f.copy.good or _may_catch_up(f, f.other)
+    if f.copy.good:
+        return True
+    if must_stay_frozen(theirs):
+        return False
+    return _may_catch_up(f, f.other)
 
 
 def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     theirs = other.state
-    if must_stay_frozen(theirs):
-        return False
     if f.row.excludes(f.me):
         return other.stand is Stand.HOLDS and other.number == f.row.number and not (theirs.good and theirs.frozen)
     if f.holds:
