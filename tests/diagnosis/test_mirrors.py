@@ -48,9 +48,9 @@ def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequenc
     assert consequences <= {each["code"] for each in group.consequences}
 
 
-def test_a_failed_disk_beside_a_rebooted_peer_needs_a_reset():
-    failure = ("fault daemon-killed n2", "fault mirror-disk-fails n1", "advance 2s")
-    reboot = ("fault power-off n2", "advance 5s", "fault-ends power-off n2", "advance 10s")
+def test_a_disk_that_fails_in_a_freeze_needs_a_reset():
+    failure = ("fault power-off n2", "advance 4s", "fault mirror-disk-fails n1", "advance 1s")
+    reboot = ("fault-ends power-off n2", "advance 10s")
     remedies = {each["code"]: each["remedy"] for each in diagnosis_of(after(*failure, *reboot).w.daemons[1])["problems"]}
     assert "off n1, and reset it" in remedies["mirror-unusable"]
 
