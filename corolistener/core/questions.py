@@ -39,6 +39,7 @@ from corolistener.core.status.situation import Failure, Situation, boot_of, harm
 from corolistener.core.status.vm_changes import Sources, sources_of
 from corolistener.core.status.vms import Selection, vms_of
 from corolistener.core.vms import mirrored, start_check
+from corolistener.core.vms.user_moves import Incoming
 from corolistener.core.vms.watchdog import feeding, needs, retiming
 from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.core.xapi import room as xapi_room
@@ -156,13 +157,20 @@ class Questions:
         """Return whether a start of this VM with libvirt asks the master to place the VM on this node."""
         return delegation.claimed(self.state, name, uuid)
 
-    def reason_not_to_start(self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = ()) -> str:
+    def reason_not_to_start(
+        self, name: VmName, now: Instant, uuid: str = "", sharing: tuple[VmName, ...] = (), followed: bool = False
+    ) -> str:
         """Return why this VM must not start on this node now, even if a user starts it; '' if the start is allowed.
 
         - `uuid`: the UUID of the VM; '' if unknown.
         - `sharing`: the VMs that share a disk with this VM.
+        - `followed`: True if the instance arrives by a user's move.
         """
-        return start_check.reason_not_to_start(self.state, name, now, uuid, sharing)
+        return start_check.reason_not_to_start(self.state, name, now, uuid, sharing, followed)
+
+    def incoming(self, name: VmName, uuid: str, generation: int) -> Incoming:
+        """Return what answers the questions about a VM that libvirt wants to bring here."""
+        return Incoming(self.state, name, uuid, generation)
 
     def promotes(self, name: VmName) -> bool:
         """Return whether a mirror of this VM is not ready on this node, but should be soon."""

@@ -52,7 +52,10 @@ NAMES: dict[type, str] = {
         "belongings? unprotected? unresumed? requested? tpm_kept? forced?"
     ),
     reports.InventoryChange: "base inventory gone",
-    reports.Report: "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending?",
+    reports.Report: (
+        "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent?"
+    ),
+    reports.OutgoingJob: "id why transient",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
     rows.Placed: "vm node generation to on frozen live tried asked later",
     rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",
@@ -123,7 +126,7 @@ NAMES: dict[type, str] = {
     requests.StartRequest: "name node force overcommit? blank_state?",
     requests.StopRequest: "name force",
     requests.RestartRequest: "name force overcommit",
-    requests.MoveRequest: "name to live overcommit?",
+    requests.MoveRequest: "name to live overcommit? job?",
     requests.PolicyRequest: "name policy|wishes",
     requests.Policy: "priority start_order together apart nodes managed prefer? failback?",
     requests.MaintenanceRequest: "node on drain leaving overcommit? stay?",

@@ -10,6 +10,7 @@ from corolistener.core.mirrors.scope import MirrorsScope
 from corolistener.core.model import mirrors
 from corolistener.core.model.later import Extra
 from corolistener.core.model.levels import MIRRORS_SINCE
+from corolistener.core.model.migration import moves
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorStage, Side
 from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.protocol.log_codes import NoteCode
@@ -117,7 +118,15 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     if node in s.group.peers and node not in s.mirrors.reports:
         return s.group.peers[node].protocol >= MIRRORS_SINCE
     report = knowledge.report_of(s, row, node)
-    return report is not None and report.primary and report.state.good
+    if report is None:
+        return _may_receive_guest(s, row, node)
+    return report.primary and report.state.good
+
+
+def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
+    """Return whether a user's migration could let the guest run on a host that has not reported (safety rule 53)."""
+    user = knowledge.user_of(s, row)
+    return user is not None and user.to == node and bool(moves.job_of(user)) and s.replica.ledger.proven(node) is None
 
 
 def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:

@@ -79,3 +79,5 @@ WISHES_SINCE = 8
 """The first level that keeps an operator's wish in the ledger (core/ledger/wishes), and knows `RestartRequest`."""
 MIRRORS_SINCE = 8
 """The first level that knows `MirrorReport` and `MirrorRequest` (core/mirrors)."""
+USER_MOVES_SINCE = 8
+"""The first level that follows a migration that a user has begun (core/vms/user_moves)."""

@@ -44,6 +44,15 @@ class VmState(OpenEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class OutgoingJob:
+    """The hypervisor's job that migrates an instance away. `why`: why the cluster cannot follow it, or ''."""
+
+    id: str
+    why: str = ""
+    transient: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class Report:
     """A member's report about one VM instance on its node.
 
@@ -58,6 +67,7 @@ class Report:
     - `immovable`: why the hypervisor would refuse to migrate the instance, and how to correct that.
     - `diverged`: True if the migration is `stuck` because it did not converge.
     - `ending`: True if the member has asked the guest to shut down, and still expects that.
+    - `job`: a migration that the member has not begun. `consent`: the id of the job that may go on (safety rule 53).
     """
 
     vm: Vm
@@ -72,6 +82,8 @@ class Report:
     immovable: str = ""
     diverged: bool = False
     ending: bool = False
+    job: OutgoingJob | None = None
+    consent: str = ""
 
 
 @dataclass(frozen=True, slots=True)

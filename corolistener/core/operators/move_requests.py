@@ -1,11 +1,15 @@
 """The master's answers to requests that move running VMs: `vm migrate`, `vm relocate` and `balance`."""
 
+from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
+from corolistener.core.model import needs
+from corolistener.core.model.migration import moves
+from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.operators.overcommit import Admission
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
-from corolistener.core.placement import choices, inputs
+from corolistener.core.placement import choices, inputs, storage
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import BalanceRequest
 from corolistener.core.recovery import calm, homes, migration, voluntary
@@ -41,6 +45,30 @@ def moved(s: OperatorsScope, row: Placed, to: NodeId, live: bool, admission: Adm
         admission.move(row, planned.placements[0].node)
         to = choices.chosen(s.out, planned.placements[0], "ordered")
     return tuple(homes.ordered(s, migration.move(s, each, to, live or each is not row)) for each in (row, *others))
+
+
+def followed(s: OperatorsScope, row: Placed, to: NodeId, job: str, admission: Admission) -> tuple[Placed, ...]:
+    """Like `moved`, for a migration that a user has begun (safety rule 53). Raises Refusal."""
+    if why := migration.busy(s, row) or inputs.immovable(s, row, job) or _unfollowed(s, row, to, job):
+        raise Refusal("refused", why)
+    first, *others = moved(s, row, to, True, admission)
+    return moves.with_job(first, job), *others
+
+
+def _unfollowed(s: OperatorsScope, row: Placed, to: NodeId, job: str) -> str:
+    report = member_reports.report_of(s, row.vm.name, row.node)
+    instead = f"use `{commands.about_vm('migrate', row.vm.name)}`"
+    if report is None or report.job is None or report.job.id != job or to == row.node:
+        return f"{presence.called(s, row.node)} reports no such migration; try again"
+    if not row.on or report.state is not VmState.RUNNING or report.pause:
+        return "it is not running; resume it first"
+    if storage.hangs(s, row):
+        return "its storage hangs"
+    if report.unkept or report.vm.definition != row.vm.definition:
+        return f"the other nodes lack its newest definition; {instead}"
+    if needs.own(row.vm, needs.TPM_STATE):
+        return f"its TPM state has no current copy, and libvirt may delete it; {instead}"
+    return ""
 
 
 def balanced(s: OperatorsScope, request: BalanceRequest, by: str) -> Rows:

@@ -34,6 +34,8 @@ def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission
     match request:
         case StartRequest():
             row = start_requests.decided(s, row, request, admission)
+        case MoveRequest(to=to, job=job) if job:
+            row, *others = move_requests.followed(s, row, to, job, admission)
         case MoveRequest(to=to, live=live):
             row, *others = _moved(s, row, to, live, admission)
         case StopRequest():

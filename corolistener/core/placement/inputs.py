@@ -156,8 +156,11 @@ def _stays(why: str) -> Refusal:
     return Refusal(Obstacle.IMMOVABLE, 0, why)
 
 
-def immovable(s: MirrorsScope, row: Placed) -> str:
-    """Return why the VM cannot be migrated live, and how to correct that; '' if a migration is possible."""
+def immovable(s: MirrorsScope, row: Placed, job: str = "") -> str:
+    """Return why the VM cannot be migrated live, and how to correct that; '' if a migration is possible.
+
+    `job` is a migration that a user has begun, and so is no obstacle.
+    """
     report = member_reports.report_of(s, row.vm.name, row.node)
     if report is None:
         return ""
@@ -167,6 +170,8 @@ def immovable(s: MirrorsScope, row: Placed) -> str:
         return f"its user has suspended it, and `{commands.about_vm('start', row.vm.name)}` resumes it"
     if others := knowledge.sharers(s, row.vm):
         return f"it shares a mirror with {others[0]}, and a mirror serves one host; stop that VM first"
+    if report.job is not None and report.job.id == job:
+        return report.job.why
     return report.immovable
 
 

@@ -10,7 +10,7 @@ from corolistener.core.model.findings import Findings
 from corolistener.core.model.health import StorageFailure
 from corolistener.core.model.hold.records import HoldReport
 from corolistener.core.model.migration.transfer import Counters
-from corolistener.core.model.reports import Pause, Report, VmState
+from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.rows import Rows, Version
 from corolistener.core.model.view import RingId
 from corolistener.core.model.vm import Vm
@@ -364,7 +364,7 @@ class ObservedInstance:
     - `pause`: the cause of the pause. `Pause.USER` and `Pause.NODE` come from the label (`MarkVm`), which may be stale.
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
     - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
-    - `migrating`: True if the hypervisor has a job that migrates the instance away.
+    - `migrating`: True if the hypervisor has a job that migrates the instance away. `job` describes it.
     - `snapshots`: like `immovable`, if the instance has records of snapshots. It applies only while they are not copied.
     - `reverted`: True if a revert to a snapshot has made the instance, and the instance has no label of its own yet.
     - `late`: True if the pause comes from a suspend of this daemon that took effect after its timeout or cancellation.
@@ -382,6 +382,7 @@ class ObservedInstance:
     snapshots: str = ""
     reverted: bool = False
     late: bool = False
+    job: OutgoingJob | None = None
 
 
 @dataclass(frozen=True, slots=True)

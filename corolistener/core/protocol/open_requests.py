@@ -8,6 +8,7 @@ from corolistener.core.model.levels import (
     DRILL_SINCE,
     FORGET_SINCE,
     MIRRORS_SINCE,
+    USER_MOVES_SINCE,
     VOLUNTARY_SINCE,
     WATCHING_SINCE,
     WISHES_SINCE,
@@ -21,6 +22,7 @@ from corolistener.core.protocol.requests import (
     CancelRequest,
     DrillRequest,
     ForgetRequest,
+    MoveRequest,
     OperatorRequest,
     PolicyRequest,
     RestartRequest,
@@ -48,6 +50,8 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
             return CANCEL_SINCE, "cancel a migration"
         case RestartRequest():
             return WISHES_SINCE, "restart a VM"
+        case MoveRequest(job=job) if job:
+            return USER_MOVES_SINCE, "follow a migration"
         case DrillRequest():
             return DRILL_SINCE, "store a drill"
         case MirrorRequest():

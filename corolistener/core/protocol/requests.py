@@ -58,12 +58,16 @@ class RestartRequest:
 
 @dataclass(frozen=True, slots=True)
 class MoveRequest:
-    """Move the VM to node `to`, or by default to the planner's choice. `live` selects live migration."""
+    """Move the VM to node `to`, or by default to the planner's choice. `live` selects live migration.
+
+    `job` names a migration that a user has begun. Only libvirt's hook on the target asks for that.
+    """
 
     name: VmName
     to: NodeId = NodeId(0)
     live: bool = True
     overcommit: bool = False
+    job: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,6 +6,7 @@ earlier, and perhaps for a live migration, which would have carried that data.
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model import needs
+from corolistener.core.model.migration import moves
 from corolistener.core.model.rows import Placed
 from corolistener.core.recovery.scope import RecoveryScope
 
@@ -38,7 +39,9 @@ def _is_handed_over(s: RecoveryScope, row: Placed) -> bool:
     """Return whether the migration was complete. Only then does the source undefine the VM, which outlasts its daemon."""
     if not row.live or row.node not in s.group.present:
         return False
-    return row.vm.name in s.group.peers[row.node].inventory.migrated or row.node not in member_reports.defining(s, row)
+    reported = row.vm.name in s.group.peers[row.node].inventory.migrated
+    succeeded = reported and not moves.job_of(row)  # the source never learns the result of a user's job
+    return succeeded or row.node not in member_reports.defining(s, row)
 
 
 def _has_not_run_on_target(s: RecoveryScope, row: Placed) -> bool:

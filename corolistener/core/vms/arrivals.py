@@ -7,6 +7,7 @@ from collections.abc import Set
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.model.levels import PAUSED_SINCE
+from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.vms.instance import Instance
@@ -37,6 +38,8 @@ def deadline(s: VmsScope) -> list[Instant]:
 def follow(s: VmsScope, instance: Instance, row: Placed, now: Instant) -> None:
     """Forget what was known about a move that is over, or that this node has not watched all the time."""
     instance.expected = instance.expected and row.to == s.me and not s.instances.unadmitted and not behind(s, now)
+    if moves.job_of(row):
+        instance.expected = False  # libvirt resumes it, so a pause has come later
     if instance.migrated and instance.tried != (row.generation, row.to):
         instance.migrated = False
         s.instances.turn += 1
@@ -66,6 +69,8 @@ def begun(s: VmsScope, moving: Set[VmName]) -> None:
     ledger = s.replica.ledger
     s.instances.unresumed &= ledger.moving
     for name in ledger.moving - moving:
+        if moves.job_of(ledger.placements[name]):
+            continue  # it may run here unseen
         instance = s.instances.vms.get(name)
         if ledger.placements[name].to == s.me and s.instances.known and (instance is None or not instance.there):
             s.instances.unresumed.add(name)

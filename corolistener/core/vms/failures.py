@@ -5,7 +5,7 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import outages, pauses, written
+from corolistener.core.vms import outages, pauses, user_moves, written
 from corolistener.core.vms.instance import CRASHES_MOST, STARTS_MOST, Instance, Operation, Target
 from corolistener.core.vms.pauses import TROUBLES
 from corolistener.core.vms.scope import VmsScope
@@ -98,6 +98,7 @@ def _notice_save(s: VmsScope, instance: Instance, row: Placed) -> None:
 def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
     if instance.tried is not None and instance.tried != (row.generation, row.to):
         instance.tried, instance.stuck, instance.unmoved = None, "", instance.stuck
+        instance.consent = ""
         s.instances.turn += 1
     if instance.unmoved and (row.to or s.me not in s.replica.ledger.maintenance):  # the reason is stale
         instance.unmoved = ""
@@ -109,6 +110,8 @@ def _follow_move(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 def postponed(s: VmsScope, instance: Instance, row: Placed | None, target: Target, now: Instant) -> Target:
     """Return the desired state `target`, but delay destroying an incoming instance, because its migration may be complete."""
+    if row is not None and row.node == s.me and moves.job_of(row):
+        return user_moves.on_source(instance, target, now)
     if target is not Target.DESTROY or not instance.busy or row is None or row.to != s.me:
         instance.grace_until = None
         return target
@@ -132,6 +135,8 @@ def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
+    if user_moves.is_over(instance, row):
+        return _dropped(instance, row) or "it was interrupted"
     if instance.state is VmState.SUSPENDED:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}
         why = reasons.get(instance.pause, "")

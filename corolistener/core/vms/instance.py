@@ -6,7 +6,7 @@ from typing import assert_never
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.migration.transfer import Transfer
-from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
 from corolistener.ids import Instant, NodeId, Ticket
@@ -110,6 +110,7 @@ class Instance:
     - `stuck`: why the current move failed. `unmoved` keeps that reason during a maintenance, until the next move.
     - `immovable`: why the hypervisor would refuse to migrate the instance.
     - `migrating`: True if the hypervisor reports a job that migrates the instance away. `transfer` watches our migration.
+    - `job`: that job. `consent`: the id of the user's job that this node has consented to.
     - `killed_at`: when this node began to kill the instance because its storage had failed. Until that has succeeded, the
       process may exist and write, whatever the hypervisor reports.
     - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
@@ -149,6 +150,8 @@ class Instance:
     unmoved: str = ""
     immovable: str = ""
     migrating: bool = False
+    job: OutgoingJob | None = None
+    consent: str = ""
     transfer: Transfer | None = None
     grace_until: Instant | None = None
     unmanaged: str = ""
@@ -179,7 +182,7 @@ class Instance:
         """Return the fields that a report of the hypervisor may change."""
         ends, pauses = (self.ended, self.ended_at), (self.pause, self.labelled, self.pauses)
         seen = (self.vm, self.state, self.generation, self.unmanaged, self.let_go, self.immovable, self.migrating)
-        return (*seen, self.doubt, self.arriving, self.unsure, self.definition, ends, pauses)
+        return (*seen, self.job, self.doubt, self.arriving, self.unsure, self.definition, ends, pauses)
 
     @property
     def risky(self) -> bool:
@@ -277,6 +280,9 @@ class Instance:
         tracked = self.doubt or self.ended or self.failures or self.crashes or self.exhausted or self.migrated or self.killed
         return self.state is None and self.ticket is None and self.ended_at is None and not tracked
 
+    def has_job(self, job: str) -> bool:
+        return self.job is not None and self.job.id == job
+
     def begin(self, ticket: Ticket, operation: Operation, generation: int) -> None:
         self.doubt = self.doubt or self.risky
         if operation is not self.operation:
@@ -355,6 +361,8 @@ class Instance:
 
     def gone(self) -> None:
         """Reset the fields that describe the instance, because it no longer exists."""
+        self.migrated |= self.has_job(self.consent) and not (self.stuck or self.doubt)
+        self.job = None
         self.state, self.generation, self.rogue, self.doubt, self.arriving = None, 0, False, False, False
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
         self.unseen = self.unheard = self.unsure = self.expected = self.migrating = False

@@ -219,6 +219,7 @@ class Instances:
         )
         instance.unmanaged, instance.let_go, instance.immovable = observed.unmanaged, observed.let_go, observed.immovable
         instance.migrating = observed.migrating
+        instance.job = observed.job
         pauses.noticed(instance, was, observed, steady and now >= self.young_until, now, timing)
         fresh = was is None or instance.arriving
         instance.arriving = fresh and observed.vm.name in coming and observed.state is VmState.SUSPENDED

@@ -248,6 +248,8 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         pause="" if instance.doubt else REPORTED.get(instance.pause, instance.pause).value,
         unkept="" if instance.unmanaged else unkept.get(instance.vm.name, ""),
         immovable="" if instance.unmanaged or instance.transfer is not None else _immovable(instance),
+        job=None if instance.risky else instance.job,
+        consent=instance.consent,
     )
 
 

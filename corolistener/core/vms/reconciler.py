@@ -12,6 +12,7 @@ from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission
 from corolistener.core.membership.facts import LeaseExpired, MessagesLost, ViewFormed
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Report, VmState
 from corolistener.core.model.rows import NO_NODE, Placed
 from corolistener.core.protocol.events import (
@@ -39,6 +40,7 @@ from corolistener.core.vms import (
     start_order,
     targets,
     unlisted,
+    user_moves,
 )
 from corolistener.core.vms.abandonment import abandoned, abandoned_at
 from corolistener.core.vms.belongings import standing
@@ -302,6 +304,10 @@ def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditi
 
 def _approach(s: VmsScope, name: VmName, instance: Instance, row: Placed | None, target: Target, now: Instant) -> None:
     """Begin the next operation toward the target, if one is due."""
+    if target is Target.MOVE and row is not None and moves.job_of(row):
+        if _is_prepared(s, instance, Operation.MIGRATE, row, now):
+            user_moves.consent(s, instance, row)
+        return
     operation = instance.next(target, row.generation if row is not None else 0, now)
     if operation is not None and s.instances.known and not _is_prepared(s, instance, operation, row, now):
         return

@@ -4,9 +4,10 @@ from collections.abc import Iterable
 
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, presence
+from corolistener.core.model.migration import moves
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol import commands
-from corolistener.core.vms import activation, mirrored
+from corolistener.core.vms import activation, mirrored, user_moves
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -14,11 +15,14 @@ from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
 
 
-def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = ()) -> str:
+def reason_not_to_start(
+    s: VmsScope, name: VmName, now: Instant, uuid: str = "", sharing: Iterable[VmName] = (), followed: bool = False
+) -> str:
     """Return the reason why this VM must not be started here now, or '' if it may be started.
 
     - `uuid`: identifies the VM. If it is '', the VM is looked up by name.
     - `sharing`: the VMs that share a disk with this VM.
+    - `followed`: True if the instance arrives by a user's move.
 
     A VM that is not in the ledger may start, unless it has the name of a managed VM or would write to the disks of a managed
     VM. A VM in the ledger may start only if this node has a lease. In addition, the VM must have a committed placement here, or
@@ -41,7 +45,7 @@ def reason_not_to_start(s: VmsScope, name: VmName, now: Instant, uuid: str = "",
             # the start was requested.
             return ""
         disks = activation.obstacle(s, row) or mirrored.obstacle(s, row)
-        if why := _displaced(s, row, instance) or disks or standing.obstacle(s, row):
+        if why := _displaced(s, row, instance, followed) or disks or standing.obstacle(s, row):
             return why
     return _conflict(s, row, sharing)
 
@@ -61,7 +65,7 @@ def _freeing(s: VmsScope, row: Placed) -> str:
     return f"it is still defined on {presence.listed(s, nodes)}; {forget}" if nodes else forget
 
 
-def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
+def _displaced(s: VmsScope, row: Placed, instance: Instance | None, followed: bool) -> str:
     """Return why a user must not start this managed VM on this node, or '' if the start is allowed."""
     name = row.vm.name
     if s.instances.unadmitted or s.isolation.active:
@@ -73,14 +77,21 @@ def _displaced(s: VmsScope, row: Placed, instance: Instance | None) -> str:
     if instance is not None and row.node == s.me and instance.exhausted == row.generation:
         return f"this node has stopped retrying {name} after repeated failures, and another node may be starting it"
     if row.to:
-        arriving = row.to == s.me and row.live
-        return "" if arriving else f"{name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
+        return _on_its_way(s, row, followed)
     if row.node == s.me and device.holds_back(s):
         return "the watchdog of this node is not armed yet"
     if row.node == s.me:
         return ""
     instead = commands.about_vm("migrate --to NODE" if row.on else "start --on NODE", name)
     return f"{name} belongs on {presence.called(s, row.node)}; `{instead}` moves it"
+
+
+def _on_its_way(s: VmsScope, row: Placed, followed: bool) -> str:
+    if followed:
+        return user_moves.obstacle(s, row)
+    if row.to == s.me and row.live and not moves.job_of(row):
+        return ""
+    return f"{row.vm.name} is on its way from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
 
 
 def _writes(s: VmsScope, row: Placed) -> str:

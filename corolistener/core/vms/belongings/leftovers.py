@@ -6,6 +6,7 @@ Only VMs that the ledger had on this node are concerned. A definition that a use
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission
 from corolistener.core.model import origin
+from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.belongings import are_elsewhere, copy_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -19,7 +20,8 @@ def proceed(s: VmsScope, now: Instant) -> None:
     ledger = s.replica.ledger
     mine = s.belongings
     if mine.listed.changed(s.replica.version):
-        placed = {row.vm.uuid: row.vm for row in ledger.on(s.me) if row.node == s.me and origin.recorded(row.vm)}
+        defined = (row for row in ledger.on(s.me) if row.node == s.me or moves.job_of(row))
+        placed = {row.vm.uuid: row.vm for row in defined if origin.recorded(row.vm)}
         mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
         mine.placed = placed
     if not mine.departed or not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:

@@ -13,7 +13,7 @@ from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import departure, mirrored
+from corolistener.core.vms import departure, mirrored, user_moves
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -63,11 +63,17 @@ def _unwanted(s: VmsScope, instance: Instance, row: Placed | None, now: Instant)
         return instance.stuck  # the job has outlived our connection to the hypervisor
     if departure.out_of_time(s, now):
         return "its node leaves, and the guest needs the remaining time to shut down"
-    return "" if row is None else mirrored.why_parted(s, row)
+    if row is None:
+        return ""
+    if moves.job_of(row) and not presence.here(s, row.to):
+        return f"the daemon of {presence.called(s, row.to)} is away"
+    return mirrored.why_parted(s, row)
 
 
 def _current(instance: Instance, row: Placed | None, now: Instant) -> Transfer | None:
-    """Return the record of the migration that is running, or whose move has not ended. A user's migration gets no record."""
+    """Return the record of the migration that is running, or whose move has not ended. A job without a move gets none."""
+    if instance.migrating and user_moves.is_over(instance, row):
+        return None
     transfer, move = instance.transfer, None if row is None else (row.generation, row.to)
     attempt = instance.ticket if instance.operation is Operation.MIGRATE else None
     if move is not None and instance.sending and (transfer is None or attempt not in (None, transfer.attempt)):

@@ -1,0 +1,144 @@
+"""Follows a migration that a user has begun through libvirt (safety rule 53). Such a VM runs as soon as it has arrived."""
+
+from corolistener.core.ledger import member_reports
+from corolistener.core.membership import presence
+from corolistener.core.model.levels import USER_MOVES_SINCE
+from corolistener.core.model.migration import moves
+from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.events import InstanceChanged, ObservedInstance
+from corolistener.core.vms.instance import Instance, Target
+from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.watchdog import device
+from corolistener.ids import Instant, VmName
+
+CONFIRM_MS = 3000
+"""How long libvirt gets to end the source's instance itself. Otherwise it would warn its user."""
+
+
+# -- the source
+
+
+def consent(s: VmsScope, instance: Instance, row: Placed) -> None:
+    """Let the user's job go on. This takes the place of a migration of our own."""
+    if instance.has_job(moves.job_of(row)) and not instance.doubt:
+        instance.tried = (row.generation, row.to)
+        instance.consent = moves.job_of(row)
+        s.instances.turn += 1
+
+
+def is_over(instance: Instance, row: Placed | None) -> bool:
+    """Return whether the job of a user's move has ended, and has left the instance here. Another job may have begun."""
+    job = moves.job_of(row)
+    return bool(job) and instance.state is not None and not instance.has_job(job)
+
+
+def on_source(instance: Instance, target: Target, now: Instant) -> Target:
+    """Return the desired state. An instance that was once to be destroyed stays outdated, even if libvirt resumes it."""
+    if instance.state is None:
+        instance.grace_until = None
+    elif target is Target.DESTROY and instance.grace_until is None:
+        instance.grace_until = Instant(now + CONFIRM_MS)
+    if instance.grace_until is None or (target is Target.SUSPEND and not instance.quiet):
+        return target
+    return Target.KEEP if instance.busy and now < instance.grace_until else Target.DESTROY
+
+
+# -- the target
+
+
+def obstacle(s: VmsScope, row: Placed) -> str:
+    """Return why the VM of a user's move must not arrive now, or ''. The row must be committed."""
+    source = member_reports.counterpart(s, row)
+    if source is not None and source.stuck:
+        return f"its migration has failed: {source.stuck}"
+    if row.asked or source is None or source.consent != moves.job_of(row):
+        return f"{presence.called(s, row.node)} has not confirmed this migration; try again"
+    return "the watchdog of this node is not armed yet" if device.holds_back(s) else ""
+
+
+class Incoming:
+    """Answers questions about a VM that libvirt wants to bring to this node, always from the present state.
+
+    `generation` is that of the instance's label.
+    """
+
+    def __init__(self, s: VmsScope, name: VmName, uuid: str, generation: int) -> None:
+        self._s = s
+        self.name = name
+        self._uuid = uuid
+        self._generation = generation
+
+    @property
+    def row(self) -> Placed | None:
+        ledger = self._s.replica.ledger
+        row = ledger.placements.get(ledger.names.get(self._uuid, self.name))
+        return row if row is not None and row.vm.is_same(self._uuid) else None
+
+    @property
+    def _source(self) -> Report | None:
+        row = self.row
+        return None if row is None else member_reports.report_of(self._s, row.vm.name, row.node)
+
+    @property
+    def job(self) -> OutgoingJob | None:
+        source = self._source
+        return None if source is None else source.job
+
+    def is_users(self) -> bool:
+        """Return whether the VM should run on another node, and the cluster has not begun this migration."""
+        row = self.row
+        source = self._source
+        if row is None or not row.on or row.node == self._s.me:
+            return False
+        if row.to != self._s.me or not row.live or moves.job_of(row):
+            return True
+        return source is not None and bool(source.stuck or source.job)
+
+    def has_former_name(self) -> bool:
+        """Return whether this node has defined the VM under another name, so that libvirt would refuse it."""
+        return any(uuid == self._uuid and name != self.name for name, uuid in self._s.instances.defined.items())
+
+    def refusal(self) -> str:
+        """Return why this node does not even ask the master, or ''."""
+        s = self._s
+        row = self.row
+        if not s.config.vms.migration.watched:
+            return "the cluster follows only the migrations of QEMU"
+        if s.group.level < USER_MOVES_SINCE:
+            return "a member runs an older version of corolistener, which cannot follow a migration"
+        if row is not None and row.vm.name != self.name:
+            return "the cluster cannot follow a migration with --dname"
+        if row is not None and row.generation != self._generation:
+            return "its XML lacks the cluster's metadata, because of --xml, or because it has only just started"
+        return ""
+
+    def awaited(self) -> str:
+        """Return what must pass before this node asks the master, or ''."""
+        s = self._s
+        row = self.row
+        if row is None or not self.is_users() or self.refusal():
+            return ""
+        instance = s.instances.vms.get(self.name)
+        if row.to or (instance is not None and instance.there):
+            return "its last move has not ended"
+        return "" if self.job else f"it belongs on {presence.called(s, row.node)}, which reports no migration"
+
+    def has_failed(self, job: str) -> bool:
+        """Return whether it is useless to wait for the move with this job."""
+        source = self._source
+        if source is None:
+            return False
+        ended = source.job is None or source.job.id != job
+        return ended or (moves.job_of(self.row) == job and bool(source.stuck))
+
+    def is_followed(self) -> bool:
+        """Return whether a user's move brings this instance. A start has no label."""
+        row = self.row
+        return row is not None and row.to == self._s.me and bool(moves.job_of(row)) and row.generation == self._generation
+
+    def created(self) -> InstanceChanged:
+        """Return the report of the instance that libvirt has at `prepare`. Its own report may come after the VM has run."""
+        row = self.row
+        assert row is not None
+        return InstanceChanged(self.name, ObservedInstance(row.vm, VmState.SUSPENDED, row.generation, pause=Pause.STARTING))
