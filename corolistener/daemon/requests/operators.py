@@ -54,6 +54,7 @@ from corolistener.core.protocol.requests import (
     StartRequest,
     StopRequest,
 )
+from corolistener.core.vms.user_moves import Incoming
 from corolistener.coroconf.facts import VERSION_MAX
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
@@ -63,6 +64,7 @@ from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.waiting import until
 from corolistener.daemon.requests.changes import answer_to_change
+from corolistener.daemon.requests.incoming import Arrival
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.effects.peer.links import signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
@@ -167,12 +169,39 @@ class Operators:
 
         With `[service] relocate`, root's question about a VM that waits for a new node also places the VM on this node.
         With `[vms] activation`, root's question on the VM's own node also activates its volumes.
+        With `operation`: "migrate" and the `generation` in the VM's label, root's question asks for a move to this node.
         """
         name, uuid, disks = requests.start_in(request.args)
         sharing = tuple[VmName, ...]()
         if self.guarded is not None:
             self.guarded.asked(name)
             sharing = self.guarded.sharing(disks)
+        incoming = self.node.core.incoming(name, uuid, requests.generation_in(request.args))
+        operation = request.args.get("operation") if request.session.peer.uid == 0 else None
+        if operation == "migrate" or (operation == "prepare" and incoming.is_followed()):
+            why = await self._arrival(request, incoming, uuid, sharing)
+            return {"may": not why, "why": why}
+        return await self._start_here(request, name, uuid, sharing)
+
+    async def _arrival(self, request: Request, incoming: Incoming, uuid: str, sharing: tuple[VmName, ...]) -> str:
+        """Return why a migration must not go on, or ''. Progress reports keep the hook waiting."""
+
+        def reason() -> str:
+            return self.node.core.reason_not_to_start(incoming.name, now(), uuid, sharing, incoming.is_followed())
+
+        async def ask(move: MoveRequest) -> None:
+            await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
+
+        arrival = Arrival(self.node, incoming, reason)
+        answer = asyncio.ensure_future(arrival.begin(ask) if request.args["operation"] == "migrate" else arrival.prepare())
+        try:
+            while not (await asyncio.wait({answer}, timeout=WAITING_S))[0]:
+                request.progress({"code": "waiting"})
+            return answer.result()
+        finally:
+            answer.cancel()
+
+    async def _start_here(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
         if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):
             return {"may": False, "why": why}
         if request.session.peer.uid == 0 and self.node.core.claimed(name, uuid):

@@ -19,7 +19,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.model.vm import Capacity
+from corolistener.core.model.vm import Capacity, Vm
 from corolistener.core.protocol.actions import EditVm, StartVm, StopVm
 from corolistener.core.protocol.events import (
     Event,
@@ -34,7 +34,7 @@ from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import BackgroundTasks, CallsInFlight, VmAction, heard, name_of
 from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, stamp_now, survey
-from corolistener.effects.vm.jobs import JobFiles, locked_texts
+from corolistener.effects.vm.jobs import JobFiles, locked_texts, outgoing
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.recorded import Recorded
@@ -100,7 +100,7 @@ class Hypervisor:
         self._driver = driver_of(settings.uri)
         self.room = Room(settings, me, self._driver)
         self._storages = StorageWatch(settings, me, self._devices.forward, self._measure_soon, definition)
-        self._flights = CallsInFlight(self._landed, me, self._driver, self._stranded, told, self._loses_mirror)
+        self._flights = CallsInFlight(self.landed, me, self._driver, self._stranded, told, self._loses_mirror)
         self._opened: Lines | None = None
         self.lines: Lines | None = None
         self._life = 0
@@ -206,12 +206,17 @@ class Hypervisor:
                     self._look_at(name)
 
     def _changed(self, suspended: Mapping[VmName, tuple[str, bool]], jobs: Mapping[VmName, str]) -> frozenset[VmName]:
-        return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs, self._has_other_disks))
+        return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs, self._has_other_status))
 
-    def _has_other_disks(self, name: VmName) -> bool:
+    def _has_other_status(self, name: VmName) -> bool:
         """libvirt may write the status file of an instance after the event, or send none."""
         was = self._sights.get(name)
-        return was is not None and was.observed is not None and was.stamp.disks != stamp_now(self._driver, name).disks
+        if was is None or was.observed is None:
+            return False
+        job = outgoing(name)
+        if job is not None and (was.observed.job is None or was.observed.job.id != job.id):
+            return True
+        return was.stamp.disks != stamp_now(self._driver, name).disks
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
@@ -283,9 +288,21 @@ class Hypervisor:
         if self._ends.deleted(name, was.observed is not None):
             # A new VM has the name. It cannot be read while the hook waits, and the hook waits for the end of the old VM.
             self._tell(name, None)
-            self._landed(name)
+            self.landed(name)
         elif self._ends.hooked(name):
-            self._landed(name)
+            self.landed(name)
+
+    async def expect(self, vm: Vm, transient: bool) -> None:
+        """Define a VM that is about to arrive. Raises EffectError."""
+        if self.lines is None:
+            raise EffectError("expect", f"the hypervisor does not answer: {self._why}")
+        call = operations.Call(self.lines, self._guard(self.lines), self._driver)
+        try:
+            outcome = await within(LOOK_S, partial(operations.expect, call, vm, transient, self._definition, self._keep_text))
+        except (Fault, TimeoutError) as error:
+            call.given_up.set()
+            raise EffectError("expect", str(error) or "the hypervisor does not answer") from error
+        self._log_facts(vm.name, outcome)
 
     def need(self, needs: frozenset[str]) -> None:
         """Set the resources that the managed VMs need, such as bridges. The capacity report lists the missing ones."""
@@ -519,10 +536,13 @@ class Hypervisor:
                 return refused
             raise EffectError(kind, str(error)) from error
         await self._writes.after(action, outcome)
+        self._log_facts(name_of(action), outcome)
+        return outcome
+
+    def _log_facts(self, name: VmName, outcome: Outcome) -> None:
         for fact, why in outcome.facts:
             if fact in FACTS:
-                self._told(FACTS[fact], {"vm": name_of(action), "why": why})
-        return outcome
+                self._told(FACTS[fact], {"vm": name, "why": why})
 
     def _guard(self, lines: Lines) -> Callable[[Domain, bool], str]:
         """Return a callback for worker threads. The callback returns why a domain is unmanaged, or "" for a managed domain."""
@@ -536,7 +556,7 @@ class Hypervisor:
 
         return why
 
-    def _landed(self, name: VmName) -> None:
+    def landed(self, name: VmName) -> None:
         """Handle the end of a libvirt call: mark earlier reads of the VM's state as stale, and read the state again."""
         self._turns[name] += 1
         self._look_at(name)

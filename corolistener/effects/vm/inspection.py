@@ -9,7 +9,7 @@ import libvirt
 
 from corolistener.core.model import mirrors, origin, preferences
 from corolistener.core.model.needs import CONSOLE, LAST_DISKS, LOCAL_DISK, MEDIUM, MIRROR, TPM_STATE, VOLUME, extended, stored
-from corolistener.core.model.reports import Pause, Report, VmState
+from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.events import ObservedInstance
@@ -185,6 +185,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     stamp = stamp_now(rules.driver, name)
     now, secure = texts_of(domain)
     job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
+    outgoing = jobs.outgoing(name) if job == Job.MIGRATION.value else None
     active, state, reason, number = rules.driver.standing(domain)
     meaning = meaning_of(state, reason)
     text, defined = b"", bool(domain.isPersistent())
@@ -208,6 +209,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     if active:
         obstacle = immovable(domain, live, job, rules)
         observed = replace(observed, immovable=obstacle, snapshots=_snapshots(domain, rules.driver))
+        observed = replace(observed, job=_judged(outgoing, domain, live, rules))
     return Inspection(
         name=name,
         uuid=written.uuid,
@@ -228,6 +230,13 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
         parsed=parsed,
         stamp=stamp,
     )
+
+
+def _judged(job: OutgoingJob | None, domain: Domain, live: Content, rules: Rules) -> OutgoingJob | None:
+    """Return the job with what would forbid a migration of our own."""
+    if job is None:
+        return None
+    return replace(job, why=job.why or immovable(domain, live, "", rules), transient=not domain.isPersistent())
 
 
 def _with_pools(domain: Domain, rules: Rules, disks: tuple[Disk, ...]) -> Rules:

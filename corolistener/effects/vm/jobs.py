@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from corolistener.core.model.reports import OutgoingJob
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.meanings import LOCKING, Job, job_named
@@ -20,6 +21,17 @@ JOB = re.compile(r"<job [^<>]*async='(?!none)([^'<]+)'")
 BLOCK_JOB = re.compile(r"<blockjob [^<>]*>\s*<disk dst='([^'<]+)'")
 HEAD = re.compile(r"<domstatus [^<>]*reason='(?P<reason>[^']*)' pid='(?P<pid>[0-9]+)'")
 DISK = "disk "
+OUTGOING = re.compile(r"<job [^<>]*async='migration out'[^<>]*>")
+FLAGS = re.compile(r" flags='(?P<flags>0x[0-9a-f]+)' asyncStarted='(?P<started>[0-9]+)'")
+UNFOLLOWED = {
+    1 << 5: "--suspend",
+    1 << 6: "--copy-storage-all",
+    1 << 7: "--copy-storage-inc",
+    1 << 10: "--offline",
+    1 << 15: "--postcopy",
+    -1 << 21: "an option that is newer than corolistener",
+}
+"""The bits of virDomainMigrateFlags with which the cluster cannot follow a migration (safety rule 53)."""
 
 
 class Texts(NamedTuple):
@@ -87,6 +99,23 @@ def job_of(name: str) -> str:
     if found := JOB.search(status):
         return job_named(_operation(found[1], status))
     return DISK + found[1] if (found := BLOCK_JOB.search(status)) else ""
+
+
+def outgoing(name: str) -> OutgoingJob | None:
+    """Return the job that migrates the VM away, or None."""
+    element = OUTGOING.search(_status(name).partition("<domain ")[0])
+    if element is None:
+        return None
+    instead = f"`{commands.about_vm('migrate', name)}`"
+    found = FLAGS.search(element[0])
+    if found is None:
+        return OutgoingJob("unknown", f"this libvirt is too old for the cluster to follow its migration; use {instead}")
+    for bits, option in UNFOLLOWED.items():
+        if int(found["flags"], 16) & bits:
+            return OutgoingJob(
+                found["started"], f"the cluster cannot follow a migration with {option}; omit it, or use {instead}"
+            )
+    return OutgoingJob(found["started"])
 
 
 def obstacle(name: str, job: str) -> str:

@@ -16,6 +16,7 @@ import libvirt
 from corolistener.core.model import needs, origin
 from corolistener.core.model.migration.transfer import Counters
 from corolistener.core.model.reports import Pause, VmState
+from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
     EditVm,
     MarkVm,
@@ -30,6 +31,7 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import PAUSED_BY_REVERT, TPM_KEPT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
+from corolistener.effects.vm.belongings.local_files import has_shared_tpm
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -148,7 +150,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Ou
         found, why = newest(domain, action.vm, text, own)
         if why:
             return Outcome(Result.REFUSED, why)
-        domain = _defined(call, connection, domain, action, found, keep, facts)
+        domain = _defined(call, connection, domain, action.vm, found, keep, facts)
         if (why := call.guard(domain, True)) and not (own and why.startswith(NOT_SHARED)):
             raise EffectError("StartVm", f"it would not be ours: {why}")
         if domain.hasManagedSaveImage():
@@ -165,14 +167,29 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Ou
     return Outcome(Result.DONE, facts=tuple(facts.items()))
 
 
+def expect(call: Call, vm: Vm, transient: bool, text: Text, keep: Keep) -> Outcome:
+    """Prepare this node for a migration: replace a leftover by the ledger's definition, and find the VM's volumes."""
+    facts: dict[str, str] = {}
+    with call.on(vm.name, vm.uuid) as (connection, domain):
+        found, why = newest(domain, vm, text, own=False)
+        if why:
+            raise EffectError("expect", why)
+        written = found.decode() if found or domain is None else domain.XMLDesc(DEFINITION)
+        with call.lines.fresh() as fresh:
+            preparing.refresh_pools(fresh, preparing.volumes_of(written))
+        if not transient or domain is not None or has_shared_tpm(domain_xml.content(written).belongings):
+            _defined(call, connection, domain, vm, found, keep, facts)
+    return Outcome(Result.DONE, facts=tuple(facts.items()))
+
+
 def _defined(
-    call: Call, connection: Connection, domain: Domain | None, action: StartVm, found: bytes, keep: Keep, facts: dict[str, str]
+    call: Call, connection: Connection, domain: Domain | None, vm: Vm, found: bytes, keep: Keep, facts: dict[str, str]
 ) -> Domain:
     """Define the domain from the text `found`, and return it. If `found` is empty, the present definition is used.
 
     An existing definition of the same VM is first saved as a backup, and then replaced.
     """
-    other = _same(connection, action)
+    other = _same(connection, vm)
     if other is not None and other.isActive():
         raise EffectError("StartVm", f"it runs here under another name, {other.name()}")
     if domain is not None and not found:
@@ -188,20 +205,20 @@ def _defined(
     return connection.defineXML(domain_xml.optional_media(found.decode()))
 
 
-def _same(connection: Connection, action: StartVm) -> Domain | None:
+def _same(connection: Connection, vm: Vm) -> Domain | None:
     """Return the domain that has the VM's UUID but a different name, or None.
 
     Such a domain exists if a user has renamed the VM, or if an old definition is left on this node.
     """
-    if not action.vm.uuid:
+    if not vm.uuid:
         return None
     try:
-        found = connection.lookupByUUIDString(action.vm.uuid)
+        found = connection.lookupByUUIDString(vm.uuid)
     except libvirt.libvirtError as error:
         if code(error) == libvirt.VIR_ERR_NO_DOMAIN:
             return None
         raise
-    return found if found.name() != action.vm.name else None
+    return found if found.name() != vm.name else None
 
 
 def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str, str]) -> Domain:

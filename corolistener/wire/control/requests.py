@@ -94,6 +94,14 @@ def start_in(args: Frame) -> tuple[VmName, str, tuple[str, ...]]:
     return name_in(args), uuid, tuple(disks)
 
 
+def generation_in(args: Frame) -> int:
+    """Return the generation in the label of the VM that libvirt is about to start, or 0. Raises RequestRefused."""
+    generation = args.get("generation", 0)
+    if type(generation) is not int:
+        raise RequestRefused("bad-request", f"generation: expected a whole number, found {shown(generation)}")
+    return generation
+
+
 def _rank(args: Frame, key: str) -> int | None:
     value = args.get(key)
     if value is not None and (type(value) is not int or not -RANK_MOST <= value <= RANK_MOST):
