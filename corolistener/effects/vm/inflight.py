@@ -23,7 +23,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import operations
+from corolistener.effects.vm import operations, sending
 from corolistener.effects.vm.connections import Lines, plainly
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -232,7 +232,7 @@ class CallsInFlight:
         loop = asyncio.get_running_loop()
         self.progress[action.name], self._migrations[action.name] = (0, 0), call
         try:
-            return await self._fly(action, call, lambda: operations.migrate(call, action, to), slow=True)
+            return await self._fly(action, call, lambda: sending.migrate(call, action, to), slow=True)
         except asyncio.CancelledError:
             loop.create_task(detached(plainly(lambda: operations.abort(call, action.name)))).add_done_callback(heard)
             raise
@@ -246,7 +246,7 @@ class CallsInFlight:
             own.given_up.set()  # libvirt may not have the job yet
         if own is not None and not self._others(action.name, call, MigrateVm):
             return Outcome(Result.LATER)
-        counters = await detached(plainly(lambda: operations.steer(call, action)))
+        counters = await detached(plainly(lambda: sending.steer(call, action)))
         if counters is not None and counters.round and action.name in self.progress:
             self.progress[action.name] = counters.sent, counters.left
         return Outcome(Result.DONE, counters=counters)

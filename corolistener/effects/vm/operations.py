@@ -13,22 +13,19 @@ from dataclasses import dataclass, field
 
 import libvirt
 
-from corolistener.core.model import needs, origin
-from corolistener.core.model.migration.transfer import Counters
+from corolistener.core.model import origin
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
     EditVm,
     MarkVm,
-    MigrateVm,
     ResumeVm,
     ShutDownVm,
     StartVm,
-    SteerMigration,
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import PAUSED_BY_REVERT, TPM_KEPT, Outcome, Result
+from corolistener.core.protocol.events import PAUSED_BY_REVERT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.belongings.local_files import has_shared_tpm
@@ -37,14 +34,11 @@ from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
 from corolistener.effects.vm.meanings import Meaning, meaning_of
-from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.starting import (
     Text,
     about_memory,
     consoles_here,
-    consoles_there,
     discard,
-    loopback,
     newest,
     text_of,
     with_consoles,
@@ -54,21 +48,9 @@ from corolistener.errors import EffectError
 from corolistener.ids import NodeId, VmName
 
 LIVE, CONFIG = libvirt.VIR_DOMAIN_AFFECT_LIVE, libvirt.VIR_DOMAIN_AFFECT_CONFIG
-MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
 ELEMENT = libvirt.VIR_DOMAIN_METADATA_ELEMENT
 SETTLE_S, SETTLES = 0.05, 40
-MIGRATE = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER
-COUNTERS = ("memory_processed", "memory_remaining", "memory_iteration", "auto_converge_throttle")
-TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
-"""Matches the error messages of libvirt and QEMU for a migration that failed to set up TLS."""
-NOT_LISTENING = re.compile("Cannot assign requested address|failed to initialize spice server")
-"""Matches QEMU's error messages for a console on an address that the node lacks."""
-NO_TLS = (
-    "its memory must be encrypted: give QEMU on every node certificates in /etc/pki/qemu (corolistener.toml(5), migrate_tls),"
-    " or write migrate_tls = false in [vms]"
-)
 KEEP_TPM = getattr(libvirt, "VIR_DOMAIN_UNDEFINE_KEEP_TPM", 0)
-KEEP_TPM_SINCE = 8_009_000
 KEEP = libvirt.VIR_DOMAIN_UNDEFINE_KEEP_NVRAM | KEEP_TPM
 """Flags that preserve irreplaceable data when a VM is undefined: the firmware variables and the TPM state."""
 HOPELESS = frozenset(
@@ -163,7 +145,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Ou
         if domain.autostart():
             domain.setAutostart(0)
         call.step("StartVm")
-        _mark(_create(call, connection, domain, facts), action.generation)
+        write_label(_create(call, connection, domain, facts), action.generation)
     return Outcome(Result.DONE, facts=tuple(facts.items()))
 
 
@@ -229,18 +211,18 @@ def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str,
             preparing.prepare_start(fresh, written)
         call.step("StartVm")
     adapted, ports = with_free_ports(with_consoles(written, moved))
-    if whys := _said(moved) + [f"port {', '.join(ports)} is in use"] * bool(ports):
+    if whys := said(moved) + [f"port {', '.join(ports)} is in use"] * bool(ports):
         facts["adapted"] = "; ".join(whys)
         return connection.createXML(adapted, libvirt.VIR_DOMAIN_START_PAUSED)
     call.driver.create(domain)
     return domain
 
 
-def _said(moved: dict[str, str]) -> list[str]:
+def said(moved: dict[str, str]) -> list[str]:
     return [f"it listens on {new} instead of {old}" for old, new in moved.items()]
 
 
-def _mark(domain: Domain, generation: int, suspended: str = "", ending: bool = False) -> None:
+def write_label(domain: Domain, generation: int, suspended: str = "", ending: bool = False) -> None:
     """Write our metadata label to the running instance, not to the definition. If all values are empty, remove the label.
 
     The label disappears when the instance stops, so a manually started instance never has an old label.
@@ -261,7 +243,7 @@ def mark(call: Call, action: MarkVm) -> Outcome:
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.active(domain):
             raise EffectError("MarkVm", "the VM has no instance on this node")
-        _mark(domain, action.generation, action.suspended, action.ending)
+        write_label(domain, action.generation, action.suspended, action.ending)
     return DONE
 
 
@@ -428,7 +410,7 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
         call.step("ShutDownVm")
         # Record the request in the label, so that a restarted daemon does not attribute the shutdown to a user.
         with contextlib.suppress(libvirt.libvirtError):
-            _mark(domain, domain_xml.content(domain.XMLDesc(0)).generation, ending=True)
+            write_label(domain, domain_xml.content(domain.XMLDesc(0)).generation, ending=True)
         if call.driver.state(domain)[0] == libvirt.VIR_DOMAIN_PMSUSPENDED:
             domain.pMWakeup(0)
         try:
@@ -438,94 +420,6 @@ def shut_down(call: Call, action: ShutDownVm) -> Outcome:
             if code(error) not in (libvirt.VIR_ERR_OPERATION_INVALID, libvirt.VIR_ERR_NO_DOMAIN):
                 raise
     return DONE
-
-
-def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
-    """Migrate the VM live. Returns when the VM is on the other node. The definition moves with the VM."""
-    with call.on(action.name, action.uuid) as (_, domain):
-        if domain is None or not call.driver.active(domain):
-            raise EffectError("MigrateVm", "the VM has no instance on this node")
-        call.step("MigrateVm")
-        # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
-        label = domain_xml.content(domain.XMLDesc(0))
-        _mark(domain, label.generation, ending=label.ending)
-        written = domain.XMLDesc(DEFINITION | MIGRATABLE)
-        unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
-        parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))
-        live = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
-        flags |= MIGRATE | (libvirt.VIR_MIGRATE_PAUSED if action.paused else 0)
-        keeps_tpm = _can_keep_tpm(domain, live)
-        if domain.isPersistent() and not keeps_tpm:
-            flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
-        tuned, more = call.driver.tuning(action, to)
-        preparing.prepare_target(to.uri, live, unlabelled)
-
-        def send(xml: str) -> None:
-            call.step("MigrateVm")  # check for cancellation again, because the calls above can block
-            domain.migrateToURI3(to.uri, {**parameters, **tuned, libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml}, flags | more)
-
-        try:
-            moved = _send_with_consoles(send, live, (action.via, action.address))
-        except libvirt.libvirtError as error:
-            if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
-                raise
-            raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
-        facts = _undefine_keeping_tpm(domain) if keeps_tpm else []
-    if moved:
-        facts.append(("adapted", "; ".join(_said(moved))))
-    return Outcome(Result.DONE, facts=tuple(facts))
-
-
-def _undefine_keeping_tpm(domain: Domain) -> list[tuple[str, str]]:
-    """Undefine a VM that has migrated, and return the facts for the outcome. A failure does not undo the migration."""
-    try:
-        domain.undefineFlags(KEEP | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA)
-    except libvirt.libvirtError as error:
-        return [TPM_KEPT, ("defined", words(error))]
-    return [TPM_KEPT]
-
-
-def _can_keep_tpm(domain: Domain, xml: str) -> bool:
-    """Return whether the VM has a TPM state that can outlast its definition.
-
-    A migration that undefines the VM deletes that state at once. But the VM boots here again if the target dies at its arrival.
-    """
-    if not any(kind.need == needs.TPM_STATE for kind, _ in domain_xml.content(xml).belongings):
-        return False
-    return bool(KEEP_TPM and domain.isPersistent() and domain.connect().getLibVersion() >= KEEP_TPM_SINCE)
-
-
-def _send_with_consoles(send: Callable[[str], None], live: str, theirs: tuple[str, ...]) -> dict[str, str]:
-    """Migrate the instance with console addresses that the target has. Returns the replaced addresses.
-
-    `theirs` are the target's known addresses. A console in another network keeps its address, which all nodes may have. If the
-    target cannot listen on it, the migration fails before it has begun, and is repeated with the loopback address.
-    """
-    moved = consoles_there(live, theirs)
-    others = {each: loopback(each) for each in domain_xml.content(live).consoles if each not in moved}
-    try:
-        send(with_consoles(live, moved))
-    except libvirt.libvirtError as error:
-        if not others or not NOT_LISTENING.search(words(error)):
-            raise
-        moved |= others
-        send(with_consoles(live, moved))
-    return moved
-
-
-def steer(call: Call, action: SteerMigration) -> Counters | None:
-    """Return the counters of the VM's outgoing migration, or abort it. A job of another kind is left alone."""
-    with call.on(action.name, action.uuid) as (_, domain):
-        stats = domain.jobStats() if domain is not None and call.driver.active(domain) else {}
-        if domain is None or stats.get("operation") != libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
-            return None
-        if action.abort:
-            call.driver.abort(domain)
-        elif action.downtime_ms:
-            with contextlib.suppress(libvirt.libvirtError):  # the migration may have ended meanwhile
-                if domain.migrateGetMaxDowntime() < action.downtime_ms:
-                    domain.migrateSetMaxDowntime(action.downtime_ms)  # libvirt restores the former value afterwards
-        return Counters(*(int(stats.get(key, 0)) for key in COUNTERS))
 
 
 def edit(call: Call, action: EditVm) -> Outcome:

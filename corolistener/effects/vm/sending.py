@@ -1,0 +1,128 @@
+"""Migrates a VM away, and steers that migration. The functions block, like those of effects/vm/operations."""
+
+import contextlib
+import re
+from collections.abc import Callable
+
+import libvirt
+
+from corolistener.core.model import needs
+from corolistener.core.model.migration.transfer import Counters
+from corolistener.core.protocol.actions import (
+    MigrateVm,
+    SteerMigration,
+)
+from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
+from corolistener.effects.vm import domain_xml
+from corolistener.effects.vm.connections import Domain, words
+from corolistener.effects.vm.drivers import preparing
+from corolistener.effects.vm.inspection import DEFINITION
+from corolistener.effects.vm.operations import KEEP, KEEP_TPM, Call, said, write_label
+from corolistener.effects.vm.settings import Target
+from corolistener.effects.vm.starting import (
+    consoles_there,
+    loopback,
+    with_consoles,
+)
+from corolistener.errors import EffectError
+
+MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
+MIGRATE = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER
+COUNTERS = ("memory_processed", "memory_remaining", "memory_iteration", "auto_converge_throttle")
+TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
+"""Matches the error messages of libvirt and QEMU for a migration that failed to set up TLS."""
+NOT_LISTENING = re.compile("Cannot assign requested address|failed to initialize spice server")
+"""Matches QEMU's error messages for a console on an address that the node lacks."""
+NO_TLS = (
+    "its memory must be encrypted: give QEMU on every node certificates in /etc/pki/qemu (corolistener.toml(5), migrate_tls),"
+    " or write migrate_tls = false in [vms]"
+)
+KEEP_TPM_SINCE = 8_009_000
+
+
+def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
+    """Migrate the VM live. Returns when the VM is on the other node. The definition moves with the VM."""
+    with call.on(action.name, action.uuid) as (_, domain):
+        if domain is None or not call.driver.active(domain):
+            raise EffectError("MigrateVm", "the VM has no instance on this node")
+        call.step("MigrateVm")
+        # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.
+        label = domain_xml.content(domain.XMLDesc(0))
+        write_label(domain, label.generation, ending=label.ending)
+        written = domain.XMLDesc(DEFINITION | MIGRATABLE)
+        unlabelled = written if domain.isPersistent() else domain_xml.canonical(written).decode()
+        parameters, flags = call.driver.migration(domain, to, domain_xml.optional_media(unlabelled))
+        live = domain_xml.optional_media(domain.XMLDesc(MIGRATABLE))
+        flags |= MIGRATE | (libvirt.VIR_MIGRATE_PAUSED if action.paused else 0)
+        keeps_tpm = _can_keep_tpm(domain, live)
+        if domain.isPersistent() and not keeps_tpm:
+            flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
+        tuned, more = call.driver.tuning(action, to)
+        preparing.prepare_target(to.uri, live, unlabelled)
+
+        def send(xml: str) -> None:
+            call.step("MigrateVm")  # check for cancellation again, because the calls above can block
+            domain.migrateToURI3(to.uri, {**parameters, **tuned, libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml}, flags | more)
+
+        try:
+            moved = _send_with_consoles(send, live, (action.via, action.address))
+        except libvirt.libvirtError as error:
+            if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
+                raise
+            raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
+        facts = _undefine_keeping_tpm(domain) if keeps_tpm else []
+    if moved:
+        facts.append(("adapted", "; ".join(said(moved))))
+    return Outcome(Result.DONE, facts=tuple(facts))
+
+
+def _undefine_keeping_tpm(domain: Domain) -> list[tuple[str, str]]:
+    """Undefine a VM that has migrated, and return the facts for the outcome. A failure does not undo the migration."""
+    try:
+        domain.undefineFlags(KEEP | libvirt.VIR_DOMAIN_UNDEFINE_CHECKPOINTS_METADATA)
+    except libvirt.libvirtError as error:
+        return [TPM_KEPT, ("defined", words(error))]
+    return [TPM_KEPT]
+
+
+def _can_keep_tpm(domain: Domain, xml: str) -> bool:
+    """Return whether the VM has a TPM state that can outlast its definition.
+
+    A migration that undefines the VM deletes that state at once. But the VM boots here again if the target dies at its arrival.
+    """
+    if not any(kind.need == needs.TPM_STATE for kind, _ in domain_xml.content(xml).belongings):
+        return False
+    return bool(KEEP_TPM and domain.isPersistent() and domain.connect().getLibVersion() >= KEEP_TPM_SINCE)
+
+
+def _send_with_consoles(send: Callable[[str], None], live: str, theirs: tuple[str, ...]) -> dict[str, str]:
+    """Migrate the instance with console addresses that the target has. Returns the replaced addresses.
+
+    `theirs` are the target's known addresses. A console in another network keeps its address, which all nodes may have. If the
+    target cannot listen on it, the migration fails before it has begun, and is repeated with the loopback address.
+    """
+    moved = consoles_there(live, theirs)
+    others = {each: loopback(each) for each in domain_xml.content(live).consoles if each not in moved}
+    try:
+        send(with_consoles(live, moved))
+    except libvirt.libvirtError as error:
+        if not others or not NOT_LISTENING.search(words(error)):
+            raise
+        moved |= others
+        send(with_consoles(live, moved))
+    return moved
+
+
+def steer(call: Call, action: SteerMigration) -> Counters | None:
+    """Return the counters of the VM's outgoing migration, or abort it. A job of another kind is left alone."""
+    with call.on(action.name, action.uuid) as (_, domain):
+        stats = domain.jobStats() if domain is not None and call.driver.active(domain) else {}
+        if domain is None or stats.get("operation") != libvirt.VIR_DOMAIN_JOB_OPERATION_MIGRATION_OUT:
+            return None
+        if action.abort:
+            call.driver.abort(domain)
+        elif action.downtime_ms:
+            with contextlib.suppress(libvirt.libvirtError):  # the migration may have ended meanwhile
+                if domain.migrateGetMaxDowntime() < action.downtime_ms:
+                    domain.migrateSetMaxDowntime(action.downtime_ms)  # libvirt restores the former value afterwards
+        return Counters(*(int(stats.get(key, 0)) for key in COUNTERS))
