@@ -23,6 +23,7 @@ from corolistener.effects.vm.starting import (
     consoles_there,
     loopback,
     with_consoles,
+    with_free_ports,
 )
 from corolistener.errors import EffectError
 
@@ -33,6 +34,7 @@ TLS_FAILED = re.compile(r"\btls|x509|certificate|credential", re.I)
 """Matches the error messages of libvirt and QEMU for a migration that failed to set up TLS."""
 NOT_LISTENING = re.compile("Cannot assign requested address|failed to initialize spice server")
 """Matches QEMU's error messages for a console on an address that the node lacks."""
+PORT_TAKEN = re.compile("Failed to reserve port|Address already in use|failed to initialize spice server")
 NO_TLS = (
     "its memory must be encrypted: give QEMU on every node certificates in /etc/pki/qemu (corolistener.toml(5), migrate_tls),"
     " or write migrate_tls = false in [vms]"
@@ -65,14 +67,14 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
             domain.migrateToURI3(to.uri, {**parameters, **tuned, libvirt.VIR_MIGRATE_PARAM_DEST_XML: xml}, flags | more)
 
         try:
-            moved = _send_with_consoles(send, live, (action.via, action.address))
+            adapted = _send_with_consoles(send, live, (action.via, action.address))
         except libvirt.libvirtError as error:
             if not (to.tls and call.driver.kind.own_files) or not TLS_FAILED.search(words(error)):
                 raise
             raise EffectError("MigrateVm", f"{words(error)}; {NO_TLS}") from error
         facts = _undefine_keeping_tpm(domain) if keeps_tpm else []
-    if moved:
-        facts.append(("adapted", "; ".join(said(moved))))
+    if adapted:
+        facts.append(("adapted", "; ".join(adapted)))
     return Outcome(Result.DONE, facts=tuple(facts))
 
 
@@ -95,22 +97,30 @@ def _can_keep_tpm(domain: Domain, xml: str) -> bool:
     return bool(KEEP_TPM and domain.isPersistent() and domain.connect().getLibVersion() >= KEEP_TPM_SINCE)
 
 
-def _send_with_consoles(send: Callable[[str], None], live: str, theirs: tuple[str, ...]) -> dict[str, str]:
-    """Migrate the instance with console addresses that the target has. Returns the replaced addresses.
+def _send_with_consoles(send: Callable[[str], None], live: str, theirs: tuple[str, ...]) -> list[str]:
+    """Migrate the instance with consoles on which the target can listen. Returns what was adapted, in words.
 
-    `theirs` are the target's known addresses. A console in another network keeps its address, which all nodes may have. If the
-    target cannot listen on it, the migration fails before it has begun, and is repeated with the loopback address.
+    `theirs` are the target's known addresses. A console in another network keeps its address, which all nodes may have, and a
+    fixed port stays. If the target cannot use one, the migration fails before it has begun. It is then repeated with the
+    loopback address, or with free ports.
     """
     moved = consoles_there(live, theirs)
     others = {each: loopback(each) for each in domain_xml.content(live).consoles if each not in moved}
-    try:
-        send(with_consoles(live, moved))
-    except libvirt.libvirtError as error:
-        if not others or not NOT_LISTENING.search(words(error)):
-            raise
-        moved |= others
-        send(with_consoles(live, moved))
-    return moved
+    freed, ports = with_free_ports(live, in_use=lambda address, port: True)
+    whys: list[str] = []
+    while True:
+        try:
+            send(with_consoles(live, moved))
+            return said(moved) + whys
+        except libvirt.libvirtError as error:
+            if others and NOT_LISTENING.search(words(error)):
+                moved |= others
+                others = {}
+            elif live != freed and PORT_TAKEN.search(words(error)):
+                live = freed
+                whys.append(f"port {' or '.join(ports)} is in use")
+            else:
+                raise
 
 
 def steer(call: Call, action: SteerMigration) -> Counters | None:

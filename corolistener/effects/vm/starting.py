@@ -125,19 +125,6 @@ def _neighbour_of(address: str) -> str:
     return own if ":" not in own or ipaddress.ip_address(own) in ipaddress.ip_network((address, 64), strict=False) else ""
 
 
-def with_free_ports(xml: str) -> tuple[str, list[str]]:
-    """Let libvirt choose the port of each console whose fixed port is in use here. Returns the XML and these ports."""
-    taken: list[str] = []
-
-    def free(tag: re.Match[str]) -> str:
-        address = found[1] if (found := LISTEN.search(tag[0])) else "127.0.0.1"
-        ports = [port for port in PORT.findall(tag[0]) if _in_use(address, int(port))]
-        taken.extend(ports)
-        return PORT.sub("", tag[0]).replace("autoport='no'", "autoport='yes'") if ports else tag[0]
-
-    return GRAPHICS.sub(free, xml), taken
-
-
 def _in_use(address: str, port: int) -> bool:
     try:
         with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
@@ -146,3 +133,16 @@ def _in_use(address: str, port: int) -> bool:
     except (OSError, OverflowError) as error:
         return isinstance(error, OSError) and error.errno == errno.EADDRINUSE
     return False
+
+
+def with_free_ports(xml: str, in_use: Callable[[str, int], bool] = _in_use) -> tuple[str, list[str]]:
+    """Let libvirt choose the port of each console whose fixed port is in use. Returns the XML and these ports."""
+    taken: list[str] = []
+
+    def free(tag: re.Match[str]) -> str:
+        address = found[1] if (found := LISTEN.search(tag[0])) else "127.0.0.1"
+        ports = [port for port in PORT.findall(tag[0]) if in_use(address, int(port))]
+        taken.extend(ports)
+        return PORT.sub("", tag[0]).replace("autoport='no'", "autoport='yes'") if ports else tag[0]
+
+    return GRAPHICS.sub(free, xml), taken
