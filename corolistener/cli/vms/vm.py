@@ -16,7 +16,7 @@ from corolistener.errors import RequestRefused
 from corolistener.settings.words import NONE, clears
 from corolistener.text import render, vm_text
 
-ACTIONS = ("list", "show", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
+ACTIONS = ("list", "show", "uri", "start", "stop", "restart", "migrate", "relocate", "set", "forget")
 GROUP = re.compile(r"[A-Za-z0-9_.:-]{1,64}")
 POLICY_KEYS = ("priority", "order", "together", "apart", "nodes", "prefer", "failback", "manage")
 SCORE = 100
@@ -33,6 +33,7 @@ def arguments(parser: Parser) -> None:
     listed.add_argument("--node", metavar="NODE", help="list only VMs that are on this node or moving to it")
     show = _named(verbs, "show", "show all details of a VM")
     show.add_argument("--json", action="store_true", help="print JSON; keys are stable")
+    _named(verbs, "uri", "print a libvirt URI for the VM's current host")
     start = _named(verbs, "start", "start a VM and keep it running")
     start.add_argument("--on", metavar="NODE", help="start the VM on this node (default: its previous node)")
     start.add_argument("--force", action="store_true", help="start the VM even from older disks, or without its saved memory")
@@ -119,7 +120,7 @@ def _groups(text: str) -> list[str]:
 
 def run(args: argparse.Namespace) -> int:
     """Run the subcommand and return its exit status."""
-    actions = (_list, _show, _start, _stop, _restart, _move, _move, _set, _forget)
+    actions = (_list, _show, _uri, _start, _stop, _restart, _move, _move, _set, _forget)
     return dict(zip(ACTIONS, actions, strict=True))[args.action](args)
 
 
@@ -148,6 +149,13 @@ def _show(args: argparse.Namespace) -> int:
         with session.reader(args.config) as daemon:
             waits = [("waits", line) for line in render.waiting(daemon.status())]
         print_lines(vm_text.lines([*vm_text.facts(found, names), *waits]))
+    return 0
+
+
+def _uri(args: argparse.Namespace) -> int:
+    from corolistener.cli.vms import uri
+
+    print(uri.of_vm(args.config, args.name))
     return 0
 
 
