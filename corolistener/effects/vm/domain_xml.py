@@ -72,6 +72,7 @@ class Content:
     - `suspended`: who suspended the instance, according to the instance's label.
     - `ending`: True if the label shows that we requested a shutdown.
     - `copying`: the disk that a block job is copying or committing, or "".
+    - `transient`: a disk whose writes are discarded when the instance ends, or "".
     - `directories`: the host's directories that the VM mounts with virtiofs.
     - `agent`: True if the guest's agent is connected, and the guest's clock follows the host's.
     - `dumps`: True if the guest's watchdog has libvirt dump the guest and resume it.
@@ -98,6 +99,7 @@ class Content:
     suspended: str = ""
     ending: bool = False
     copying: str = ""
+    transient: str = ""
     directories: tuple[Disk, ...] = ()
     agent: bool = False
     dumps: bool = False
@@ -133,6 +135,7 @@ def content(xml: str) -> Content:
         definition=mark.get("definition", ""),
         suspended=mark.get("suspended", ""),
         ending=mark.get("ending") == "asked",
+        transient=next((each.get("dev", "") for each in top.iterfind("devices/disk[transient]/target")), ""),
         copying=next((each.get("dev", "") for each in top.iterfind("devices/disk[mirror]/target")), ""),
         directories=tuple(Disk("filesystem", "dir", each.attrib["dir"]) for each in top.iterfind(VIRTIOFS)),
         agent=top.find(AGENT) is not None and all(each.get("offset") in HOST_TIME for each in top.iterfind("clock")),

@@ -286,6 +286,8 @@ def immovable(domain: Domain, live: Content, job: str, rules: Rules) -> str:
     if live.copying:
         mend = commands.virsh("blockjob --abort", domain.name(), live.copying)
         return f"its disk {live.copying} is being copied: wait, or `{mend}`"
+    if live.transient:
+        return f"libvirt cannot migrate its transient disk {live.transient}"
     if live.directories and domain.connect().getLibVersion() < VIRTIOFS_MIGRATES:
         return "libvirt before 10.5 cannot migrate a VM with virtiofs"
     if _shares_tpm(live, rules) and not jobs.hands_tpm_over(domain.name()):
