@@ -7,6 +7,7 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import InstanceChanged, ObservedInstance
+from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.scope import VmsScope
 from corolistener.core.vms.watchdog import device
@@ -21,10 +22,14 @@ CONFIRM_MS = 3000
 
 def consent(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Let the user's job go on. This takes the place of a migration of our own."""
-    if instance.has_job(moves.job_of(row)) and not instance.doubt:
-        instance.tried = (row.generation, row.to)
+    if not instance.has_job(moves.job_of(row)) or instance.doubt:
+        return
+    instance.tried = (row.generation, row.to)
+    s.instances.turn += 1
+    if why := standing.why_uncopied(s, row):
+        instance.stuck = f"libvirt may delete its state, which has no current copy: {why}"
+    else:
         instance.consent = moves.job_of(row)
-        s.instances.turn += 1
 
 
 def is_over(instance: Instance, row: Placed | None) -> bool:

@@ -236,7 +236,10 @@ def _judged(job: OutgoingJob | None, domain: Domain, live: Content, rules: Rules
     """Return the job with what would forbid a migration of our own."""
     if job is None:
         return None
-    return replace(job, why=job.why or immovable(domain, live, "", rules), transient=not domain.isPersistent())
+    transient = not domain.isPersistent()
+    if transient and _shares_tpm(live, rules):
+        return replace(job, why="it is transient, so libvirt could delete its TPM state on the share; `virsh define` it first")
+    return replace(job, why=job.why or immovable(domain, live, "", rules), transient=transient)
 
 
 def _with_pools(domain: Domain, rules: Rules, disks: tuple[Disk, ...]) -> Rules:

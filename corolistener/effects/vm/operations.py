@@ -28,7 +28,6 @@ from corolistener.core.protocol.actions import (
 from corolistener.core.protocol.events import PAUSED_BY_REVERT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
-from corolistener.effects.vm.belongings.local_files import has_shared_tpm
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -159,7 +158,7 @@ def expect(call: Call, vm: Vm, transient: bool, text: Text, keep: Keep) -> Outco
         written = found.decode() if found or domain is None else domain.XMLDesc(DEFINITION)
         with call.lines.fresh() as fresh:
             preparing.refresh_pools(fresh, preparing.volumes_of(written))
-        if not transient or domain is not None or has_shared_tpm(domain_xml.content(written).belongings):
+        if not transient or domain is not None:
             _defined(call, connection, domain, vm, found, keep, facts)
     return Outcome(Result.DONE, facts=tuple(facts.items()))
 

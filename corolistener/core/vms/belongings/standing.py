@@ -76,6 +76,12 @@ def permits(s: VmsScope, instance: Instance, operation: Operation, row: Placed |
     return False
 
 
+def why_uncopied(s: VmsScope, row: Placed) -> str:
+    """Return why no copies of a VM's belongings are recorded, or ''."""
+    custody = s.belongings.custodies.get(row.vm.name)
+    return "" if custody is None else _trouble(s, custody)
+
+
 def migrating_copy(row: Placed) -> str:
     """Return the checksum of the copy from which the records are restored after this migration, however it ends; or ''."""
     copy = copy_of(row.vm)
