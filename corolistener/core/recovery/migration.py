@@ -142,7 +142,7 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
         return _vanished(s, row, lost, now) if again is row else again
     if there is None or there.state is None:
         return None
-    if there.state is VmState.RUNNING:
+    if moves.has_arrived(row, there):
         return _told(s, replace(_on(row, row.to), vm=needs.attended(row.vm)))
     if moves.is_abandoned(row):
         return None
