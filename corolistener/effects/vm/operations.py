@@ -237,6 +237,10 @@ def write_label(domain: Domain, generation: int, suspended: str = "", ending: bo
     domain.setMetadata(ELEMENT, element, domain_xml.COPY_KEY, domain_xml.COPY, LIVE)
 
 
+def unlabel_definition(domain: Domain) -> None:
+    domain.setMetadata(ELEMENT, None, None, domain_xml.COPY, CONFIG)
+
+
 def mark(call: Call, action: MarkVm) -> Outcome:
     """Record the generation, the pause reason and a press in the instance's label. If all are unset, remove the label."""
     with call.on(action.name, action.uuid) as (_, domain):

@@ -65,6 +65,8 @@ class Upkeep:
         if inspected.autostart and not inspected.why and lines is not None:
             self._told("vm-autostart-off", {"vm": name})
             self._spawn(_try(lines, inspected, lambda domain: domain.setAutostart(0)))
+        if _defines_label(inspected) and lines is not None:
+            self._spawn(_try(lines, inspected, operations.unlabel_definition))
         if self._has_woken(inspected) and lines is not None:
             self._spawn(self._correct_clock(lines, inspected))
 
@@ -155,6 +157,12 @@ class Upkeep:
                     self._told("vm-memory-discarded", {"vm": name, "why": why})
         finally:
             self._discarding.discard(name)
+
+
+def _defines_label(inspected: Inspection) -> bool:
+    """`virsh migrate --persistent` defines a transient VM with its label. Each later start would seem to be of that generation."""
+    runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING and not inspected.job
+    return runs and inspected.defined and inspected.parsed is not None and bool(inspected.parsed.written.generation)
 
 
 async def _try(lines: Lines, inspected: Inspection, work: Callable[[Domain], None], limit_s: float | None = CALL_S) -> None:
