@@ -74,7 +74,15 @@ OF_MIRRORS = {
 }
 """Only the cluster `mirrored` gets these."""
 CALLS |= OF_MIRRORS
-VIRSH = ("virsh-start", "virsh-start-other", "virsh-shutdown", "virsh-destroy", "virsh-suspend", "virsh-resume")
+VIRSH = (
+    "virsh-start",
+    "virsh-start-other",
+    "virsh-shutdown",
+    "virsh-destroy",
+    "virsh-suspend",
+    "virsh-resume",
+    "virsh-migrate",
+)
 NOTHING = "nothing"
 COMMANDS = (NOTHING, *REQUESTS, *CALLS, *VIRSH)
 
@@ -107,6 +115,7 @@ VM_STATES = {
     "relocating": ("slow-guest", "relocate", "1s"),
     "frozen": ("second-instance", "1s"),
     "booting": ("boots",),
+    "virsh-migrating": ("virsh-migrate", "1s"),
     "deaf": ("deaf-guest",),
     "ignoring-stop": ("deaf-guest", "stop", "1s"),
     "shutting-down": ("slow-guest", "virsh-shutdown", "1s"),
@@ -180,6 +189,9 @@ def situations() -> Iterator[tuple[str, str, str]]:
             yield "pair", vm, host
     yield "pair", "migrating", "beside-held"
     yield "pair", "relocating", "beside-held"
+    for host in ("restarting", "held", "beside-held", "lost"):
+        yield "pair", "virsh-migrating", host
+    yield "mirrored", "virsh-migrating", "link-just-cut"
     yield "pair", "stopping", "cut-off"
     yield "pair", "ignoring-stop", "long-held"
     yield "pair-master", "running", "held"

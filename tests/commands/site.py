@@ -9,9 +9,10 @@ from sequences.room import TICK_MS, Room, Timers
 
 from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.actions import Answer
+from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.requests import PolicyRequest
 from corolistener.sim.machine.instances import with_disks
-from corolistener.sim.world import by_hand
+from corolistener.sim.world import by_hand, user_migrations
 from corolistener.sim.world.options import VmOptions, read_vm
 
 from .cases import CALLS, CHORES, COMMANDS, NOTHING, REQUESTS, VIRSH, VM, Cluster
@@ -185,6 +186,9 @@ class Site:
         verb = step.name.removeprefix("virsh-")
         guest = step.before.guest()
         code = "ok"
+        if verb == "migrate":
+            self._virsh_migrate(step)
+            return
         if verb.startswith("start"):
             code = self._virsh_start(self.home if verb == "start" else self.cluster.other)
         elif guest is not None and self._libvirt_allows(verb, guest):
@@ -195,6 +199,17 @@ class Site:
         self.room.referee.tick()
         if code == "ok":
             self.room.advance(TICK_MS)
+
+    def _virsh_migrate(self, step: Step) -> None:
+        """virsh answers when the migration has ended."""
+
+        def ended(outcome) -> None:
+            step.replies.append(Reply(self.room.now, True, "ok" if outcome.result is Result.DONE else "failed", {}))
+
+        if not user_migrations.begin(self.vms, VM, self.cluster.other, ended):
+            raise Impossible
+        self._later(2 * user_migrations.WAIT_MS, lambda: None)
+        self.room.advance(TICK_MS)
 
     def _libvirt_allows(self, verb: str, guest: Guest) -> bool:
         instance = self.room.instances(guest.host)[VM]

@@ -3,7 +3,7 @@
 from .cases import ENDERS, RELEASES, RESTARTS, STARTS, STOPS, VM
 from .record import ASLEEP, OFF, PAUSED, RUNS, Record, Step
 
-MOVERS = ("start-on", "start-force", "migrate", "relocate", "drain", "virsh-start-other", "cancel", "balance")
+MOVERS = ("start-on", "start-force", "migrate", "relocate", "drain", "virsh-start-other", "virsh-migrate", "cancel", "balance")
 NOTICE_MS = 200
 """A daemon needs this time to record what a user has done with virsh."""
 
@@ -39,7 +39,7 @@ def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
         return {ASLEEP}
     if step.name in ("migrate", "drain", "balance") and ASLEEP in allowed:
         return allowed | {RUNS}  # the target resumes the guest
-    if step.name.startswith("virsh-"):
+    if step.name.startswith("virsh-") and step.name != "virsh-migrate":
         return _after_virsh(record, step, allowed)
     return allowed
 
@@ -52,7 +52,7 @@ def _after_virsh(record: Record, step: Step, allowed: set[str]) -> set[str]:
         return {RUNS if each == PAUSED else each for each in allowed}
     unseen = _is_unattended(record, guest.host, step.at)
     if step.name == "virsh-suspend":
-        overruled = unseen or guest.shuts_down or _in_progress(record, step, *ENDERS, "migrate")
+        overruled = unseen or guest.shuts_down or _in_progress(record, step, *ENDERS, "migrate", "virsh-migrate")
         return {PAUSED} | allowed if overruled else {PAUSED}
     if step.name == "virsh-shutdown":
         if not any(each.shuts_down for machines in record.during(step.at, step.at) for each in machines.guests):

@@ -160,7 +160,7 @@ class Upkeep:
 
 
 def _defines_label(inspected: Inspection) -> bool:
-    """`virsh migrate --persistent` defines a transient VM with its label. Each later start would seem to be of that generation."""
+    """`virsh migrate --persistent` defines a transient VM with its label. Each later start would carry it."""
     runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING and not inspected.job
     return runs and inspected.defined and inspected.parsed is not None and bool(inspected.parsed.written.generation)
 

@@ -24,6 +24,7 @@ These states are accepted as intended:
 - A daemon that has just resumed feeds its watchdog without a lease, because it may not know yet that a VM runs.
 - A node that has neither the row nor the label of an adopted VM, and whose settings exclude the VM, lets it run without a
   lease. Every copy of the row must then rule out a timeout as a proof.
+- A VM that ends on the source of a user's migration may boot from its committed copy, without its last write to the TPM.
 - With `two_node`, a single node keeps its lease. The checks for two masters and for double runs still apply.
 - `recover --without` loses the committed changes that were on no disk of the other nodes.
 - A recovery that a loss of power undoes before it is stored makes no winner of the heartbeat disk's vote.

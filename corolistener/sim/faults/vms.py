@@ -23,7 +23,7 @@ from corolistener.ids import NodeId, VmName
 from corolistener.sim.faults.fault import Fault, Undo
 from corolistener.sim.machine.agents import Manner
 from corolistener.sim.machine.vm_jobs import MIB, Guest
-from corolistener.sim.world import serving
+from corolistener.sim.world import serving, user_migrations
 from corolistener.sim.world.options import STORAGE, read_policy, read_vm
 from corolistener.sim.world.storage import NOTICE_MS
 from corolistener.sim.world.world import World
@@ -207,6 +207,12 @@ def _moves(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, MoveRequest(_named(world, node, words[0]), _to(words[1]), words[2] == "live"))
 
 
+def _user_migrates(world: World, node: NodeId, words: Sequence[str]) -> None:
+    """Run `virsh migrate` with this node as the target."""
+    if world.vm_world is not None:
+        user_migrations.begin(world.vm_world, _named(world, node, words[0]), node)
+
+
 def _cancels(world: World, node: NodeId, words: Sequence[str]) -> None:
     _request(world, node, CancelRequest(_named(world, node, words[0])))
 
@@ -329,7 +335,7 @@ STORAGE_FAULTS["block-leaks"] = Fault(_block_leaks)
 ARMING_FAULTS = {"operator-disarms": Fault(partial(_arms, False)), "operator-arms": Fault(partial(_arms, True))}
 ARMING_FAULTS["host-stops"] = Fault(_host_stops, 1, LONG)
 """Only stories and `--aim disarm` use these faults."""
-TRANSFER_FAULTS = {"guest-works": Fault(_works), "operator-cancels": Fault(_cancels)}
+TRANSFER_FAULTS = {"guest-works": Fault(_works), "user-migrates": Fault(_user_migrates), "operator-cancels": Fault(_cancels)}
 """Only stories and `--aim convergence` use these faults. They need the option `progress`."""
 PLACEMENT_FAULTS = {"operator-sets": Fault(_sets), "operator-balances": Fault(_balances)}
 """Only stories and `--aim placement` use these faults."""

@@ -414,11 +414,26 @@ class Hypervisor(GuestHost):
 
         self.heap.after(times.STARTS_MS, over)
 
+    def begin_migration(self, job: Job) -> None:
+        """Begin a user's migration. It waits for the target's hook."""
+        self.jobs[name_of(job.action)] = deque([job])
+        self.changed(name_of(job.action))
+
+    def admit_migration(self, job: Job) -> None:
+        if not self._waits(job):
+            self._prepared(name_of(job.action), job)
+
+    def refuse_migration(self, job: Job) -> None:
+        job.aborted = True
+        self._end(name_of(job.action), job)
+
     def suspend_by_hand(self, name: VmName, pause: Pause = Pause.CALL) -> Instance | None:
         """Pause a VM for the reason `pause` (default: user request). Returns the instance, or None if it was not running."""
         instance = self.instances.get(name)
         if instance is None or not instance.running:
             return None
+        if (job := self.migration(name)) is not None and job.users and pause is Pause.CALL:
+            return None  # libvirt counts that pause as the migration's, and ends it with the job
         self._halt(instance, pause)
         self.changed(name)
         return instance

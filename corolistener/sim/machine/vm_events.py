@@ -4,7 +4,7 @@ from collections import deque
 from collections.abc import Callable
 from dataclasses import replace
 
-from corolistener.core.model.reports import Report
+from corolistener.core.model.reports import OutgoingJob, Report
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import MigrateVm, StartVm, SteerMigration
 from corolistener.core.protocol.events import DefinitionSeen, Event, InstanceChanged, Listed, ObservedInstance, Outcome, Result
@@ -129,7 +129,8 @@ class EventSource:
     def observed(self, instance: Instance) -> ObservedInstance:
         """Return the instance as the daemon sees it. The instance appears unmanaged if this node's settings exclude the VM."""
         seen = instance.observed(instance.vm.name in self.hidden)
-        return replace(seen, migrating=True) if self.migration(instance.vm.name) is not None else seen
+        job = self.migration(instance.vm.name)
+        return seen if job is None else replace(seen, migrating=True, job=OutgoingJob(job.users) if job.users else None)
 
     def migration(self, name: VmName) -> Job | None:
         """Return the job that migrates the VM away, if the hypervisor reports such jobs."""

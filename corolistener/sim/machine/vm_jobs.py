@@ -82,6 +82,7 @@ class Job:
     - `begun`: True if the action is in progress.
     - `arrives`: True if the action is a migration that is transferring the VM's memory.
     - `copy`: that transfer, if the hypervisor reports progress. `aborted`: the migration fails as soon as it can.
+    - `users`: the id of a migration that a user has begun, or ''.
     """
 
     action: VmAction
@@ -91,6 +92,7 @@ class Job:
     arrives: bool = False
     copy: Copy | None = None
     aborted: bool = False
+    users: str = ""
 
 
 GUEST_ENDS_MS = (2000, 300, 20_000)

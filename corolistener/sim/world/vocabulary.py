@@ -95,6 +95,7 @@ FAULTS = {
         ("lease-changed service-stops-slowly service-not-killable service-keeps-dying database-keeps-dying", "_"),
         ("custom-hook uplink-lost agent", "_"),
         ("user-starts user-starts-again user-stops user-suspends vm-crashes operator-stops operator-cancels", "_"),
+        ("user-migrates", "_"),
         ("operator-restarts", "_"),
         ("vm-busy vm-reverted vm-panics vm-redefined vm-hidden vm-let-go vm-twin vm-renamed vm-grows vm-undefined", "_"),
         ("operator-forgets vm-recreated guest-works votes-changed", "_ NUMBER"),

@@ -32,6 +32,7 @@ LONGER_MS = {
     "convergence": STORAGE_MS,
     "placement": aimed_placement.LONGER_MS,
     "mirror": aimed_mirror.LONGER_MS,
+    "virsh-mirror": aimed_mirror.LONGER_MS,
 }
 GUESTS = (
     *(("150",), ("600",), ("9000",), ("9000", "6000", "40")),
@@ -60,6 +61,7 @@ CLUSTERS = {
     "arbiter": tuple(kind for kind in HALVES if kind.votes == "arbiter"),
     "disk": tuple(kind._replace(disk=True) for kind in KINDS),
     "mirror": (*PAIRS, Kind(2, "device"), Kind(3)),
+    "virsh-mirror": (Kind(2, "device"), Kind(3)),
 }
 WITH_DATABASE = ("service", "duties", "halves", "disk", "arbiter", "recovery", "disarm", "site", "hold")
 WITH_ISOLATION = ("site", "site", "site", "site", "storage", "migration", "restart", "disk", "arbiter", "recovery", "disarm")
@@ -134,6 +136,27 @@ def _migration(aim: Aim) -> Iterator[Entry]:
         yield aim.hang(BEGIN_MS, dice.choice((source, target)), dice.choice(("vm-resume", "vm-suspend", "vm-stop", "vm-mark")))
     yield Entry(BEGIN_MS, "operator-moves", "n1", ("v1", f"n{target}", dice.choice(("live",) * 5 + ("cold",))))
     yield from aim.pair(BEGIN_MS + dice.choice((0, 0, aim.delay() // 3)), (None, "vm-leaving", "vm-half-here", "vm-coming"))
+
+
+def _virsh(aim: Aim) -> Iterator[Entry]:
+    """Like `_migration`, but a user begins it, and may try again or cancel it."""
+    dice = aim.dice
+    for entry in _migration(aim):
+        yield _by_virsh(entry, entry.words[1]) if entry.fault == "operator-moves" else entry
+    for _ in range(dice.choice((0, 1, 2))):
+        name = dice.choice(("user-migrates", "user-migrates", "operator-cancels", "vm-crashes"))
+        yield Entry(BEGIN_MS + aim.delay(), name, f"n{dice.choice(aim.nodes)}", ("v1",))
+
+
+def _virsh_on_mirrors(aim: Aim) -> Iterator[Entry]:
+    """The events of mirrors begin during a user's migration."""
+    yield Entry(aimed_mirror.BEGIN_MS - aim.dice.randint(0, 2000), "user-migrates", "n2", ("v1",))
+    for entry in aimed_mirror.entries(aim.dice, aim.nodes):
+        yield _by_virsh(entry, aim.dice.choice(aimed_mirror.HOSTS)) if entry.fault == "operator-moves" else entry
+
+
+def _by_virsh(move: Entry, to: str) -> Entry:
+    return replace(move, fault="user-migrates", target=to, words=move.words[:1])
 
 
 def _revert(aim: Aim) -> Iterator[Entry]:
@@ -412,6 +435,8 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "revert": _revert,
     "wishes": _wishes,
     "mirror": lambda aim: aimed_mirror.entries(aim.dice, aim.nodes),
+    "virsh": _virsh,
+    "virsh-mirror": _virsh_on_mirrors,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -422,7 +447,9 @@ def _settings(name: str, dice: Random) -> tuple[str, ...]:
         return aimed_placement.settings(dice)
     if name == "site":
         return aimed_site.settings(dice)
-    if name == "mirror":
+    if name == "virsh":
+        return ("progress", *dice.choice(((), (), ("state",), ("lvm",))))
+    if name in ("mirror", "virsh-mirror"):
         return aimed_mirror.settings(dice)
     return ("storage-timeout=30s", "two-storages") if name == "storage" else ("progress",) * (name == "convergence")
 

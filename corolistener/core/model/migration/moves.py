@@ -45,7 +45,7 @@ def job_of(row: Placed | None) -> str:
 
 
 def has_arrived(row: Placed, there: Report) -> bool:
-    """Return whether the target's instance has run. virsh returns before the move ends, so its user may have paused it since."""
+    """Return whether the target's instance has run. virsh returns before the move ends, so a pause may be newer."""
     if there.state is VmState.RUNNING:
         return True
     in_next_job = there.pause == Pause.BUSY.value and bool(there.immovable)

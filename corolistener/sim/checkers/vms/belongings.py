@@ -3,6 +3,7 @@
 from collections import defaultdict
 
 from corolistener.core.ledger import replication
+from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.belongings import copy_of
 from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import StartVm, TicketedAction
@@ -25,6 +26,7 @@ class Copies:
         for write in vm_world.belongings.last.values():
             if s.replica.open and ledger.proven(write.node) is not None:
                 write.may_be_lost = True
+        _note_ended_sources(vm_world, s)
         if s.replica.version <= self.version or replication.committed(s) < s.replica.version.index:
             return None
         self.version = s.replica.version
@@ -50,3 +52,13 @@ class Copies:
         if not tpm:
             return f"{vm.name} starts on node {node} with blank state"
         return f"{vm.name} starts on node {node} with its state of {tpm} ms instead of {least} ms" if tpm < least else None
+
+
+def _note_ended_sources(vm_world: VmWorld, s: State) -> None:
+    """No daemon can tell whether such a VM has run on the target (safety.md#a-failed-move-may-cost-state)."""
+    for name in s.replica.ledger.moving:
+        row = s.replica.ledger.placements[name]
+        write = vm_world.belongings.last.get(row.vm.uuid)
+        ended = name not in vm_world.nodes[row.node].hypervisor.instances
+        if moves.job_of(row) and ended and write is not None and write.node == row.node:
+            write.may_be_lost = True

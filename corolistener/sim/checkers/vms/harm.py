@@ -28,6 +28,7 @@ from corolistener.core.fencing import endurance, kinds, offers
 from corolistener.core.fencing.endurance import Means
 from corolistener.core.model.config import OnShutdown
 from corolistener.core.model.levels import PROTOCOL
+from corolistener.core.model.migration import moves
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Known
@@ -126,9 +127,14 @@ class HarmChecker(VmRule):
             self._record_faults(machine, now)
 
     def _record_promotions(self) -> None:
-        """The migration of a VM with mirrors begins with the wait for their promotion on the target."""
+        """The migration of a VM with mirrors begins with the wait for their promotion on the target.
+
+        In a user's migration, no daemon of the target can say that the VM never ran there.
+        """
         for name, row in self.vm_world.newest().placements.items():
-            if row.to and row.live and mirrors_of(row.vm):
+            if moves.job_of(row):
+                self.moving[name] = Move(row.to, None, self.world.heap.now)
+            elif row.to and row.live and mirrors_of(row.vm):
                 self.moving.setdefault(name, Move(row.to, self.world.daemons.get(row.to), self.world.heap.now))
 
     def _record_fencers(self) -> None:

@@ -6,7 +6,7 @@ from corolistener.core.model.config import MigrationConfig
 from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.transfer import START_TIMEOUTS
 from corolistener.core.model.needs import mirrors_of
-from corolistener.core.protocol.actions import SteerMigration, TicketedAction
+from corolistener.core.protocol.actions import MigrateVm, SteerMigration, TicketedAction
 from corolistener.core.state import State
 from corolistener.core.vms.departure import EMPTYING_MS
 from corolistener.ids import NodeId, VmName
@@ -30,7 +30,7 @@ class Seen:
     - `since`: from when its daemon could have watched and aborted it without a break.
     - `moved_at`: when `sent` last grew. `still_ms`: the longest time without traffic.
     - `cancelled_at`: when its daemon first had the operator's cancellation.
-    - `parted`: True if the copies of one of the VM's mirrors have been apart or unequal.
+    - `parted`: True if the copies of one of the VM's mirrors have been apart or unequal, or a user's target was unattended.
     """
 
     daemon: object
@@ -73,8 +73,14 @@ class TransferChecker(VmRule):
             seen.daemon, seen.since = daemon, now
         if row is not None and moves.cancelled(row) and seen.cancelled_at is None:
             seen.cancelled_at = now
-        seen.parted |= self._is_parted(node, name)
+        seen.parted |= self._is_parted(node, name) or self._is_unattended(node, job)
         return seen
+
+    def _is_unattended(self, node: NodeId, job: Job) -> bool:
+        if not job.users or not isinstance(job.action, MigrateVm):
+            return False
+        daemon = self.world.daemons.get(job.action.to)
+        return daemon is None or not daemon.responsive or not self.world.totem.hears(node, job.action.to)
 
     def _is_parted(self, node: NodeId, name: VmName) -> bool:
         instance = self.vm_world.nodes[node].hypervisor.instances.get(name)

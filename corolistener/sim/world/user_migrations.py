@@ -1,0 +1,101 @@
+"""A user's `virsh migrate`, with libvirt's hook on its target (daemon/requests/incoming)."""
+
+from collections.abc import Callable, Iterator
+
+from corolistener.core.model.migration import moves
+from corolistener.core.model.migration.belongings import copy_of
+from corolistener.core.protocol.actions import MigrateVm, Until
+from corolistener.core.protocol.events import Outcome
+from corolistener.core.protocol.reasons import Reason
+from corolistener.core.protocol.requests import MoveRequest
+from corolistener.core.vms.user_moves import Incoming
+from corolistener.ids import Instant, NodeId, Ticket, VmName
+from corolistener.sim.machine import vm_jobs
+from corolistener.sim.machine.vm_jobs import Answer, Job
+from corolistener.sim.world.vms import VmWorld
+
+LOOK_MS = 100
+WAIT_MS = 12_000
+"""Shorter than the hook's limits. A refusal by the master ends no wait here."""
+
+
+def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _: None) -> bool:
+    """Begin the migration of a managed VM that runs. Return False if libvirt or the hook would refuse it at once."""
+    daemon = vm_world.world.daemons.get(to)
+    if daemon is None or not vm_world.options.progress or name in vm_world.nodes[to].hypervisor.instances:
+        return False
+    for node, at in vm_world.nodes.items():
+        instance = at.hypervisor.instances.get(name)
+        if instance is not None and instance.running and at.hypervisor.answers and not at.hypervisor.jobs.get(name):
+            incoming = daemon.pump.core.incoming(name, instance.vm.uuid, instance.generation)
+            if incoming.is_users():
+                UserMigration(vm_world, incoming, node, to, answer).proceed()
+                return True
+    return False
+
+
+class UserMigration:
+    """A job on the source that waits for the target's hook."""
+
+    def __init__(self, vm_world: VmWorld, incoming: Incoming, source: NodeId, to: NodeId, answer: Answer) -> None:
+        self.vm_world = vm_world
+        self.world = vm_world.world
+        self.incoming = incoming
+        self.name = incoming.name
+        self.to = to
+        self.daemon = self.world.daemons[to]
+        self.source = vm_world.nodes[source].hypervisor
+        self.target = vm_world.nodes[to].hypervisor
+        assert incoming.row is not None
+        self.uuid = incoming.row.vm.uuid
+        copy = copy_of(incoming.row.vm)
+        until = Until(self.daemon.pump.core.state.group.ring, Instant(0))
+        action = MigrateVm(
+            Ticket(0), self.name, to, "", until, Reason.ORDERED, self.uuid, paused=False, copy=copy.sha256 if copy else ""
+        )
+
+        def ended(outcome: Outcome) -> None:
+            answer(outcome)
+            self.world.changed()
+
+        self.job = Job(action, ended, begun=True, users=str(self.world.heap.now))
+        self.source.begin_migration(self.job)
+        self._steps = self._hook()
+
+    def proceed(self) -> None:
+        """Take the hook's next step. It refuses if its daemon does not answer."""
+        answers = self.daemon.alive and self.daemon.responsive
+        if answers and (delay_ms := next(self._steps, None)) is not None:
+            self.world.heap.after(delay_ms, self.proceed)
+        elif not self.job.arrives:
+            self.source.refuse_migration(self.job)
+        self.world.changed()
+
+    def _hook(self) -> Iterator[int]:
+        """Yield the times that pass."""
+        incoming = self.incoming
+        yield from _while(incoming.awaited)
+        job = incoming.job
+        if incoming.refusal() or incoming.awaited() or job is None:
+            return
+        self.vm_world.request(self.to, MoveRequest(self.name, self.to, job=job.id))
+        yield from _while(lambda: self._reason() and not incoming.has_failed(job.id))
+        if moves.job_of(incoming.row) != job.id or self._reason() or not self.target.answers:
+            return
+        self.target.define(self.name, self.uuid)
+        yield self.world.chance.vary(*vm_jobs.PREPARE_MS)
+        if incoming.is_followed() and not self._reason():
+            self.source.admit_migration(self.job)
+        if self.job.arrives:
+            self.daemon.take(incoming.created())
+
+    def _reason(self) -> str:
+        now = self.world.clock(self.to)
+        return self.daemon.pump.core.reason_not_to_start(self.name, now, self.uuid, followed=self.incoming.is_followed())
+
+
+def _while(condition: Callable[[], object]) -> Iterator[int]:
+    for _ in range(WAIT_MS // LOOK_MS):
+        if not condition():
+            return
+        yield LOOK_MS

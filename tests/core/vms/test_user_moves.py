@@ -1,0 +1,96 @@
+"""The guards of a user's migration, in a simulated cluster in which the VM is half-way from n2 to n3."""
+
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.model.reports import OutgoingJob, Pause, VmState
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.events import InstanceChanged
+from corolistener.core.vms import user_moves
+from corolistener.core.vms.instance import Instance, Target
+from corolistener.core.vms.watchdog_state import DeviceState
+from corolistener.sim.runs.script import Teller
+
+BEGIN = ("nodes 3", "vms progress", "boot", "settle", "vm create a on n2", "settle")
+
+
+class HalfWay:
+    def __init__(self):
+        self.teller = Teller()
+        self.teller.play([*BEGIN, "fault user-migrates n3 a", "advance 500ms"])
+        self.daemon = self.teller.w.daemons[3]
+        self.state = self.daemon.pump.core.state
+        self.uuid = self.state.replica.ledger.placements["a"].vm.uuid
+
+    def incoming(self, generation=1):
+        return self.daemon.pump.core.incoming("a", self.uuid, generation)
+
+    def refusal(self, generation=1):
+        followed = self.incoming(generation).is_followed()
+        return self.daemon.pump.core.reason_not_to_start("a", self.teller.w.clock(3), self.uuid, followed=followed)
+
+    def source_reports(self, **fields):
+        peer = self.state.group.peers[2]
+        instances = tuple(replace(each, **fields) for each in peer.inventory.instances)
+        self.state.group.peers[2] = replace(peer, inventory=replace(peer.inventory, instances=instances))
+
+
+@pytest.fixture
+def move():
+    found = HalfWay()
+    assert not found.refusal()
+    return found
+
+
+def test_the_source_must_consent_to_this_job(move):
+    move.source_reports(consent="an earlier job")
+    assert "has not confirmed" in move.refusal()
+
+
+def test_nothing_arrives_after_a_failure(move):
+    move.source_reports(stuck="it was interrupted")
+    assert "has failed" in move.refusal()
+
+
+def test_the_watchdog_must_be_armed(move):
+    move.state.watchdog.device = DeviceState.STOPPED
+    assert "watchdog" in move.refusal()
+
+
+def test_a_start_is_no_arrival(move):
+    assert "is on its way" in move.refusal(generation=0)
+
+
+def test_a_second_job_does_not_use_the_move_of_the_first(move):
+    move.source_reports(job=OutgoingJob("second"))
+    assert move.incoming().is_users()
+    assert move.incoming().awaited()
+
+
+def test_the_target_never_says_that_the_vm_has_not_run(move):
+    assert not move.state.instances.unresumed
+
+
+def test_an_allowed_instance_may_run_before_libvirt_reports_it(move):
+    move.daemon.take(InstanceChanged("a", None, None))
+    assert move.state.instances.quiet
+    move.daemon.take(move.incoming().created())
+    assert not move.state.instances.quiet
+
+
+def test_older_members_and_xen_are_refused(move):
+    assert not move.incoming().refusal()
+    move.state.group.peers[1] = replace(move.state.group.peers[1], protocol=7)
+    assert "older version" in move.incoming().refusal()
+    vms = move.state.config.vms
+    move.state.config = replace(move.state.config, vms=replace(vms, migration=replace(vms.migration, watched=False)))
+    assert "QEMU" in move.incoming().refusal()
+
+
+def test_an_outdated_source_is_destroyed_even_if_libvirt_resumes_it():
+    instance = Instance(Vm("a", 1), VmState.SUSPENDED, pause=Pause.BUSY)
+    assert user_moves.on_source(instance, Target.DESTROY, 0) is Target.KEEP
+    assert user_moves.on_source(instance, Target.KEEP, user_moves.CONFIRM_MS) is Target.DESTROY
+    instance.state = VmState.RUNNING
+    assert user_moves.on_source(instance, Target.KEEP, 1) is Target.DESTROY
