@@ -68,12 +68,7 @@ def test_the_life_of_a_disk(story):
 
 def test_backups_and_snapshots(story):
     host = story.host
-    play(story, *page("Backups and snapshots"))
-    story.rack.wait_for(lambda: host.succeeds("virsh domjobinfo web --completed | grep Completed"), "the backup ends", LIMIT_S)
     host.sh("""
-        corolistener mirror create restored 16M --from /var/lib/libvirt/images/web.bak
-        cmp -n 512 /dev/mirror/restored /mnt/scribe.img
-        corolistener mirror remove restored --yes
         lvcreate --snapshot --size 8M --name moment vg0/mirror-web
         cmp -n 512 /dev/vg0/moment /mnt/scribe.img
         lvremove --yes vg0/moment

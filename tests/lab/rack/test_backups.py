@@ -1,0 +1,71 @@
+"""Plays docs/backups.md on a pair with mirrors and a share, with AppArmor and TLS. The page's `web` is `www` here."""
+
+import re
+
+from lab import manual
+from lab.rack.mirror_recipe import MirrorRecipe
+from lab.rack.recipe import SHARE
+from lab.typist import Typist
+
+WORDS = {"web": "www", "20G": "16M", "30G": "24M", "vm stop": "vm stop --force"}
+NIGHTLY = "Back up every night"
+
+
+def script(heading):
+    return re.search("(?s)```sh\n(.*?)```", manual.section("backups", heading))[1]
+
+
+def install_scripts(node):
+    node.write("/usr/local/sbin/backup-vm", script(NIGHTLY))
+    node.write("/usr/local/sbin/backup-mirrored", re.sub("virtnbdbackup.*\n", script("Back up a mirror"), script(NIGHTLY)))
+    node.sh("chmod +x /usr/local/sbin/backup-*")
+
+
+def prepare(rack):
+    rack.add_share("vers=3,nolock")
+    for node in rack.nodes:
+        install_scripts(node)
+        node.sh(f"mkdir -p {SHARE}/backup; ln -s {SHARE}/backup /srv/backup")
+        node.sh(manual.commands("backups", NIGHTLY)[0])
+    install = rack.command("virt-install").replace("/dev/mirror/web", f"{SHARE}/www.qcow2").replace("web", "www")
+    rack.nodes[0].sh(f"cp /root/web.qcow2 {SHARE}/www.qcow2; {install}")
+    rack.wait_for(lambda: "www" in rack.hosts(), "the VM is managed")
+
+
+def back_up(typist):
+    typist.play("backups", "Reach a VM from any node")
+    elsewhere, _ = (typist.type(step) for step in manual.steps("backups", NIGHTLY) if step.host)
+    assert not elsewhere
+    assert not typist.type("backup-vm web"), "once a day"
+    typist.play("backups", "Back up a mirror")
+
+
+def restore_grow_and_clone(rack, typist):
+    n1, n2 = rack.nodes
+    for heading in ("Restore", "Grow a disk", "Clone"):
+        typist.play("backups", heading)
+    rack.wait_for(lambda: {"shop", "crm"} <= rack.hosts().keys(), "the clones are managed")
+    n1.sh(f"qemu-img dd -U if={SHARE}/shop.qcow2 of=/tmp/first count=1; cmp -n 512 /tmp/first /mnt/scribe.img")
+    n2.sh("cmp -n 512 /dev/mirror/crm /mnt/scribe.img")
+    assert str(24 << 20) in n1.sh("virsh domblkinfo shop hda | grep Capacity")
+
+
+def fail_over(rack):
+    """The job's host dies, and has left half a backup."""
+    n1, n2 = rack.nodes
+    n1.sh("for each in /srv/backup/www/*; do mv $each $each.part; done; sync")
+    n1.power_off()
+    rack.wait_for(lambda: not n2.succeeds("corolistener vm uri www"), "the URI is refused", every_s=0.5)
+    rack.wait_for(lambda: set(rack.hosts(n1).values()) == {n2} and {"www", "web"} <= rack.hosts(n1).keys(), "the VMs fail over")
+    assert "Finished successfully" in n2.sh("backup-vm www")
+    assert "Completed" in n2.sh("backup-mirrored web")
+    assert n2.sh("ls /srv/backup/www") == n2.sh("date +%F")
+
+
+def test_the_page(package):
+    with MirrorRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
+        rack.found()
+        prepare(rack)
+        back_up(typist)
+        restore_grow_and_clone(rack, typist)
+        fail_over(rack)
