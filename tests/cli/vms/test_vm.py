@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pty
+import re
 import shlex
 import signal
 import subprocess
@@ -45,6 +46,31 @@ def vm(scene: Scene, root: Path, name: str) -> dict[str, Any]:
     with connect(str(root / "run")) as daemon:
         (found,) = daemon.request("vms", {"names": [name]})["vms"]
     return dict(found)
+
+
+# -- uri
+
+
+def test_the_uri_names_the_current_host(scene: Scene, typed: Type) -> None:
+    assert typed("vm", "uri", "web").out == "qemu:///system\n"
+    assert re.fullmatch(r"qemu\+tls://[\d.]+3/system\n", typed("vm", "uri", "db").out)
+
+
+@pytest.mark.parametrize(
+    ("story", "why"),
+    [
+        (("fault vm-hangs n3 vm-migrate", "order n1 move db n2"), "migrates to n2"),
+        (("fault power-off n3",), "db is lost"),
+        (("order n1 stop db", "settle", "fault power-off n3"), "its node n3 is away"),
+        (("fault cut n1",), "no quorum"),
+    ],
+)
+def test_the_uri_is_refused_with_the_reason(root: Path, typed: Type, story, why) -> None:
+    begin = [each.replace(" agents", "") for each in BEGIN]
+    with simulated(str(root / "run"), *begin, *story, "advance 8s"):
+        done = typed("vm", "uri", "db")
+    assert (done.status, done.out) == (1, "")
+    assert why in done.err
 
 
 # -- list and show

@@ -255,6 +255,27 @@ def test_a_vm_starts_although_the_port_of_its_console_is_in_use() -> None:
         assert noted(n2, "vm-console-moved", vm="web")
         assert "port='5901'" in n2.hypervisor.virsh("dumpxml", "web", "--inactive")
 
+        n1.cli("vm", "stop", "web", "--force")
+        n1.cli("vm", "start", "web", "--on", "n1")
+        n1.cli("vm", "migrate", "web", "--to", "n2")
+        assert noted(n1, "vm-console-moved", vm="web")
+        assert "port='5901'" in n2.hypervisor.virsh("dumpxml", "web", "--inactive")
+
+
+def test_a_migration_replaces_a_former_name_and_knows_a_transient_disk() -> None:
+    with vms(timers=CALM) as made:
+        n1, n2, _ = made.cluster.nodes
+        made.start("web", n1)
+        n2.hypervisor.define("old", domain_xml("web").replace("<name>web<", "<name>old<"))
+        n1.cli("vm", "migrate", "web", "--to", "n2")
+        assert n2.hypervisor.states() == {"web": "running"}
+
+        made.cluster.storage.create_image("kiosk")
+        n1.hypervisor.define("kiosk", domain_xml("kiosk").replace("</disk>", "<transient/></disk>"))
+        n1.hypervisor.virsh("start", "kiosk")
+        made.cared_for("kiosk")
+        assert "its transient disk" in n1.cli("drain", "n1", "--dry-run", check=False).stdout
+
 
 def listens(node: Node, name: str, *options: str) -> str:
     (found,) = re.findall("<listen type='address' address='([^']+)'", node.hypervisor.virsh("dumpxml", name, *options))
