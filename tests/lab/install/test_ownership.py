@@ -43,7 +43,7 @@ def test_the_end_of_an_instance_takes_the_image_until_the_hook_is_installed():
 
         wait_for(lambda: "belongs on n1" in refusal(), "the hook names the VM's node")
         assert image.stat().st_uid == QEMU_UID
-        by_hand = n1.hypervisor.ask("migrate", "--live", "--unsafe", "web", "qemu+tcp://n2/system")
+        by_hand = n1.hypervisor.ask("migrate", "--live", "--unsafe", "--suspend", "web", "qemu+tcp://n2/system")
         assert "`corolistener vm migrate" in by_hand.stderr
         wait_for(lambda: n1.cli("vm", "migrate", "web", check=False).returncode == 0, "the advised command works")
         assert image.stat().st_uid == QEMU_UID

@@ -25,10 +25,12 @@ def template(node: Node) -> str:
 
 
 def move(typist: Typist, n2: Node) -> None:
-    migrate, by_virsh, relocate = manual.steps("vms", "Live migration")
+    migrate, by_virsh, listing, relocate = manual.steps("vms", "Live migration")
     typist.type(migrate)
-    plain = by_virsh.command.replace("qemu+tls", "--unsafe qemu+tcp")  # the lab has no certificates, and no NFS
-    typist.type(by_virsh._replace(command=plain), code=1)
+    plain = by_virsh.command.replace("--tls", "--unsafe").replace("+tls", "+tcp")  # the lab has no certificates, and no NFS
+    typist.type(by_virsh._replace(command=plain))
+    typist.repeat(listing)
+    typist.type(migrate)
     await_boot(n2)
     typist.type(relocate)
 

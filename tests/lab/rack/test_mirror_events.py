@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from lab import manual
 from lab.rack.computer import RING, STORAGE
 from lab.rack.mirror_recipe import MirrorRecipe
 from lab.rack.mirror_story import LIMIT_S, Story
@@ -49,9 +50,10 @@ def assert_web_waits(story):
 
 
 @contextlib.contextmanager
-def migrating(story):
+def migrating(story, command=""):
     """Keep a migration of `web` from ending."""
-    story.host.sh(f"{SLOW_MIGRATION}\nsystemd-run corolistener vm migrate web --to {story.peer.name}")
+    command = command or f"corolistener vm migrate web --to {story.peer.name}"
+    story.host.sh(f"{SLOW_MIGRATION}\nsystemd-run {command}")
     try:
         story.rack.wait_for(lambda: story.host.succeeds("virsh domjobinfo web | grep Memory"), "web migrates", LIMIT_S)
         assert all(story.copy("web", node, story.host)["primary"] for node in story.rack.nodes)
@@ -182,3 +184,18 @@ def test_the_target_dies_during_a_migration(story):
     story.await_boot("db")
     story.await_writes()
     story.end(["db"], [story.peer])
+
+
+def test_a_user_migrates_with_virsh(story):
+    """The first attempt loses the mirror's link. The command is that of docs/vms.md."""
+    command = manual.commands("vms", "Migrate with virsh, virt-manager or Cockpit")[0].replace(
+        "192.0.2.1", story.peer.address()
+    )
+    with migrating(story, command):
+        story.host.cut(STORAGE)
+        story.rack.wait_for(lambda: story.host.succeeds("virsh domjobinfo web | grep None"), "the job ends", LIMIT_S)
+    story.await_writes()
+    story.rack.repair()
+    story.rack.run(story.host, command)
+    story.rack.wait_for(lambda: story.rack.holder() is story.peer, "the cluster has followed", LIMIT_S)
+    story.end()

@@ -77,7 +77,7 @@ def test_the_dry_run_and_the_migration_agree_and_the_vm_fails_over(share):
         assert done.returncode == 0 or "its TPM state is on a share" in done.stderr
 
         lost = made.runs_on("win", n2, n3)
-        assert lost.hypervisor.ask("migrate", "--live", "--unsafe", "win", "qemu+tcp://n1/system").returncode
+        assert lost.hypervisor.ask("migrate", "--live", "--unsafe", "--suspend", "win", "qemu+tcp://n1/system").returncode
         lost.power_off()
         node = made.runs_on("win", *made.on)
         assert keys(made) == [key]
