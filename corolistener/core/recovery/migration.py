@@ -27,7 +27,7 @@ from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.recovery import homes, restarts
 from corolistener.core.recovery.planning import REPORT_LAG_MS
 from corolistener.core.recovery.scope import RecoveryScope
-from corolistener.core.vms import outages
+from corolistener.core.vms import outages, user_moves
 from corolistener.ids import Instant, NodeId, VmName
 
 PARALLEL_MOVES = 2
@@ -142,7 +142,7 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
         return _vanished(s, row, lost, now) if again is row else again
     if there is None or there.state is None:
         return None
-    if moves.has_arrived(row, there):
+    if user_moves.has_arrived(row, there):
         return _told(s, replace(_on(row, row.to), vm=needs.attended(row.vm)))
     if moves.is_abandoned(row):
         return None

@@ -147,3 +147,14 @@ class Incoming:
         row = self.row
         assert row is not None
         return InstanceChanged(self.name, ObservedInstance(row.vm, VmState.SUSPENDED, row.generation, pause=Pause.STARTING))
+
+
+# -- the master
+
+
+def has_arrived(row: Placed, there: Report) -> bool:
+    """Return whether the target's instance has run. virsh returns before the move ends, so a pause may be newer."""
+    if there.state is VmState.RUNNING:
+        return True
+    in_next_job = there.pause == Pause.BUSY.value and bool(there.immovable)
+    return bool(moves.job_of(row)) and there.generation == row.generation and (there.pause == Pause.USER.value or in_next_job)

@@ -348,6 +348,13 @@ class VmEffects:
         if self.hypervisor is not None:
             await self.hypervisor.perform(EditVm(Ticket(0), name, policy))
 
+    async def expect(self, vm: Vm, transient: bool) -> None:
+        """Define a VM that is about to arrive by a migration. Raises EffectError."""
+        if self.hypervisor is not None:
+            from corolistener.effects.vm.receiving import Receiving
+
+            await Receiving(self.hypervisor, self.definitions.text, self.definitions.keep, self._say).expect(vm, transient)
+
     def tell_managed(self, version: Version, rows: Mapping[VmName, Placed]) -> None:
         """If the ledger has changed, update the list of managed VMs, and pass the VMs' requirements to the hypervisor effect.
 

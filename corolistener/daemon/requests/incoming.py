@@ -11,6 +11,7 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.waiting import until
 from corolistener.errors import EffectError, RequestRefused
 
+Ask = Callable[[MoveRequest], Awaitable[None]]
 FRESH_S = 1.5
 """The time in which the source notices a new job, and this node clears what an earlier attempt has left."""
 REPORT_S = 20.0
@@ -26,7 +27,18 @@ class Arrival:
         self._incoming = incoming
         self._reason = reason
 
-    async def begin(self, ask: Callable[[MoveRequest], Awaitable[object]]) -> str:
+    async def answer(self, operation: str, ask: Ask, alive: Callable[[], None]) -> str:
+        """`alive` is called each second, to keep the hook waiting."""
+        work = asyncio.ensure_future(self._begin(ask) if operation == "migrate" else self._prepare())
+        try:
+            while not work.done():
+                alive()
+                await asyncio.wait({work}, timeout=1)
+            return work.result()
+        finally:
+            work.cancel()
+
+    async def _begin(self, ask: Ask) -> str:
         """Answer the operation `migrate`. A migration of the cluster's looks like a user's until its row is here."""
         incoming = self._incoming
         if incoming.is_users():
@@ -43,7 +55,7 @@ class Arrival:
             return error.why
         return ""
 
-    async def _follow(self, ask: Callable[[MoveRequest], Awaitable[object]]) -> str:
+    async def _follow(self, ask: Ask) -> str:
         incoming = self._incoming
         row = incoming.row
         job = incoming.job
@@ -61,7 +73,7 @@ class Arrival:
         await self._define(job.transient)
         return ""
 
-    async def prepare(self) -> str:
+    async def _prepare(self) -> str:
         """Answer the operation `prepare` of a user's move."""
         if why := await self._allowed(FRESH_S):
             return why
@@ -78,5 +90,5 @@ class Arrival:
 
     async def _define(self, transient: bool) -> None:
         row = self._incoming.row
-        if row is not None and self._node.vms.hypervisor is not None:
-            await self._node.vms.hypervisor.expect(row.vm, transient)
+        if row is not None:
+            await self._node.vms.expect(row.vm, transient)

@@ -192,14 +192,8 @@ class Operators:
         async def ask(move: MoveRequest) -> None:
             await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
 
-        arrival = Arrival(self.node, incoming, reason)
-        answer = asyncio.ensure_future(arrival.begin(ask) if request.args["operation"] == "migrate" else arrival.prepare())
-        try:
-            while not (await asyncio.wait({answer}, timeout=WAITING_S))[0]:
-                request.progress({"code": "waiting"})
-            return answer.result()
-        finally:
-            answer.cancel()
+        alive = partial(request.progress, {"code": "waiting"})
+        return await Arrival(self.node, incoming, reason).answer(request.args["operation"], ask, alive)
 
     async def _start_here(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
         if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):

@@ -19,7 +19,7 @@ from corolistener.core.model.backoff import Backoff
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.model.vm import Capacity, Vm
+from corolistener.core.model.vm import Capacity
 from corolistener.core.protocol.actions import EditVm, StartVm, StopVm
 from corolistener.core.protocol.events import (
     Event,
@@ -292,18 +292,6 @@ class Hypervisor:
         elif self._ends.hooked(name):
             self.landed(name)
 
-    async def expect(self, vm: Vm, transient: bool) -> None:
-        """Define a VM that is about to arrive. Raises EffectError."""
-        if self.lines is None:
-            raise EffectError("expect", f"the hypervisor does not answer: {self._why}")
-        call = operations.Call(self.lines, self._guard(self.lines), self._driver)
-        try:
-            outcome = await within(LOOK_S, partial(operations.expect, call, vm, transient, self._definition, self._keep_text))
-        except (Fault, TimeoutError) as error:
-            call.given_up.set()
-            raise EffectError("expect", str(error) or "the hypervisor does not answer") from error
-        self._log_facts(vm.name, outcome)
-
     def need(self, needs: frozenset[str]) -> None:
         """Set the resources that the managed VMs need, such as bridges. The capacity report lists the missing ones."""
         if needs != self.room.needs:
@@ -536,13 +524,10 @@ class Hypervisor:
                 return refused
             raise EffectError(kind, str(error)) from error
         await self._writes.after(action, outcome)
-        self._log_facts(name_of(action), outcome)
-        return outcome
-
-    def _log_facts(self, name: VmName, outcome: Outcome) -> None:
         for fact, why in outcome.facts:
             if fact in FACTS:
-                self._told(FACTS[fact], {"vm": name, "why": why})
+                self._told(FACTS[fact], {"vm": name_of(action), "why": why})
+        return outcome
 
     def _guard(self, lines: Lines) -> Callable[[Domain, bool], str]:
         """Return a callback for worker threads. The callback returns why a domain is unmanaged, or "" for a managed domain."""

@@ -131,7 +131,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Ou
         found, why = newest(domain, action.vm, text, own)
         if why:
             return Outcome(Result.REFUSED, why)
-        domain = _defined(call, connection, domain, action.vm, found, keep, facts)
+        domain = defined(call, connection, domain, action.vm, found, keep, facts)
         if (why := call.guard(domain, True)) and not (own and why.startswith(NOT_SHARED)):
             raise EffectError("StartVm", f"it would not be ours: {why}")
         if domain.hasManagedSaveImage():
@@ -148,22 +148,7 @@ def start(call: Call, action: StartVm, text: Text, keep: Keep, me: NodeId) -> Ou
     return Outcome(Result.DONE, facts=tuple(facts.items()))
 
 
-def expect(call: Call, vm: Vm, transient: bool, text: Text, keep: Keep) -> Outcome:
-    """Prepare this node for a migration: replace a leftover by the ledger's definition, and find the VM's volumes."""
-    facts: dict[str, str] = {}
-    with call.on(vm.name, vm.uuid) as (connection, domain):
-        found, why = newest(domain, vm, text, own=False)
-        if why:
-            raise EffectError("expect", why)
-        written = found.decode() if found or domain is None else domain.XMLDesc(DEFINITION)
-        with call.lines.fresh() as fresh:
-            preparing.refresh_pools(fresh, preparing.volumes_of(written))
-        if not transient or domain is not None:
-            _defined(call, connection, domain, vm, found, keep, facts)
-    return Outcome(Result.DONE, facts=tuple(facts.items()))
-
-
-def _defined(
+def defined(
     call: Call, connection: Connection, domain: Domain | None, vm: Vm, found: bytes, keep: Keep, facts: dict[str, str]
 ) -> Domain:
     """Define the domain from the text `found`, and return it. If `found` is empty, the present definition is used.
@@ -210,7 +195,10 @@ def _create(call: Call, connection: Connection, domain: Domain, facts: dict[str,
             preparing.prepare_start(fresh, written)
         call.step("StartVm")
     adapted, ports = with_free_ports(with_consoles(written, moved))
-    if whys := said(moved) + [f"port {', '.join(ports)} is in use"] * bool(ports):
+    whys = said(moved)
+    if ports:
+        whys.append(f"port {', '.join(ports)} is in use")
+    if whys:
         facts["adapted"] = "; ".join(whys)
         return connection.createXML(adapted, libvirt.VIR_DOMAIN_START_PAUSED)
     call.driver.create(domain)

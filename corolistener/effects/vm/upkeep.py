@@ -62,6 +62,10 @@ class Upkeep:
             self._told("vm-bound", {"vm": name, "why": own})
         if inspected.mistakes and (was is None or was.mistakes != inspected.mistakes):
             self._told("vm-metadata-wrong", {"vm": name, "why": "; ".join(inspected.mistakes)})
+        self._correct(lines, inspected)
+
+    def _correct(self, lines: Lines | None, inspected: Inspection) -> None:
+        name = inspected.name
         if inspected.autostart and not inspected.why and lines is not None:
             self._told("vm-autostart-off", {"vm": name})
             self._spawn(_try(lines, inspected, lambda domain: domain.setAutostart(0)))

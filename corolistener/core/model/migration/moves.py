@@ -3,7 +3,6 @@
 import json
 from dataclasses import replace
 
-from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 
 KEY = "cancelled"
@@ -42,14 +41,6 @@ def job_of(row: Placed | None) -> str:
     if row is None or not row.to or not row.live:
         return ""
     return str(json.loads(dict(row.later).get(JOB, "{}")).get(_named(row), ""))
-
-
-def has_arrived(row: Placed, there: Report) -> bool:
-    """Return whether the target's instance has run. virsh returns before the move ends, so a pause may be newer."""
-    if there.state is VmState.RUNNING:
-        return True
-    in_next_job = there.pause == Pause.BUSY.value and bool(there.immovable)
-    return bool(job_of(row)) and there.generation == row.generation and (there.pause == Pause.USER.value or in_next_job)
 
 
 def _named(row: Placed) -> str:

@@ -20,8 +20,7 @@ def proceed(s: VmsScope, now: Instant) -> None:
     ledger = s.replica.ledger
     mine = s.belongings
     if mine.listed.changed(s.replica.version):
-        defined = (row for row in ledger.on(s.me) if row.node == s.me or moves.job_of(row))
-        placed = {row.vm.uuid: row.vm for row in defined if origin.recorded(row.vm)}
+        placed = _defined_here(s)
         mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
         mine.placed = placed
     if not mine.departed or not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:
@@ -33,6 +32,12 @@ def proceed(s: VmsScope, now: Instant) -> None:
         elif _is_taken_over(s, vm, row):
             del mine.departed[uuid]
             _clear(s, vm, row)
+
+
+def _defined_here(s: VmsScope) -> dict[str, Vm]:
+    """Return this node's VMs by UUID. The target of a user's move defines the VM before it arrives."""
+    rows = (row for row in s.replica.ledger.on(s.me) if row.node == s.me or moves.job_of(row))
+    return {row.vm.uuid: row.vm for row in rows if origin.recorded(row.vm)}
 
 
 def _is_taken_over(s: VmsScope, vm: Vm, row: Placed) -> bool:
