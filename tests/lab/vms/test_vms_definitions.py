@@ -258,7 +258,7 @@ def test_a_vm_starts_although_the_port_of_its_console_is_in_use() -> None:
         n1.cli("vm", "stop", "web", "--force")
         n1.cli("vm", "start", "web", "--on", "n1")
         n1.cli("vm", "migrate", "web", "--to", "n2")
-        assert noted(n1, "vm-console-moved", vm="web")
+        assert "autoport='yes'" in n2.hypervisor.virsh("dumpxml", "web")
         assert "port='5901'" in n2.hypervisor.virsh("dumpxml", "web", "--inactive")
 
 
