@@ -304,6 +304,8 @@ class Instances:
 
 def _attribute_stop(instance: Instance, by_user: bool, now: Instant, timing: Timing) -> None:
     """Classify a stop that this node did not request: either a crash or a shutdown by the user. See `Instances.gone`."""
+    if instance.arriving and instance.busy:
+        return  # libvirt "destroys" an incomplete instance when the connection of its migration ends
     waited = instance.ended_at is not None
     ran = instance.ran or (waited and instance.ended_running)
     if not by_user and not instance.sending and ran:

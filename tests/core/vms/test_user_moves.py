@@ -94,3 +94,9 @@ def test_an_outdated_source_is_destroyed_even_if_libvirt_resumes_it():
     assert user_moves.on_source(instance, Target.KEEP, user_moves.CONFIRM_MS) is Target.DESTROY
     instance.state = VmState.RUNNING
     assert user_moves.on_source(instance, Target.KEEP, 1) is Target.DESTROY
+
+
+def test_the_end_of_half_an_instance_is_no_stop_by_its_user(move):
+    move.daemon.take(InstanceChanged("a", None, by_user=True))
+    move.teller.play(["advance 20ms"])
+    assert not move.state.group.peers[3].inventory.ended
