@@ -135,7 +135,7 @@ def _give_up(s: VmsScope, instance: Instance, row: Placed) -> None:
 
 def _hindered(s: VmsScope, instance: Instance, row: Placed) -> str:
     """Return the reason why a live migration cannot begin or was interrupted, or '' if there is no known obstacle."""
-    if user_moves.is_over(instance, row):
+    if user_moves.is_over(instance, row) or user_moves.has_lost_target(s, row):
         return _dropped(instance, row) or "it was interrupted"
     if instance.state is VmState.SUSPENDED:
         reasons = {**TROUBLES, Pause.USER: "by its user", Pause.OTHER: ""}

@@ -38,6 +38,11 @@ def is_over(instance: Instance, row: Placed | None) -> bool:
     return bool(job) and instance.state is not None and not instance.has_job(job)
 
 
+def has_lost_target(s: VmsScope, row: Placed) -> bool:
+    """Return whether the target is proven off. The client may wait for it for many minutes, and keeps the job open."""
+    return bool(moves.job_of(row)) and s.replica.ledger.proven(row.to) is not None
+
+
 def on_source(instance: Instance, target: Target, now: Instant) -> Target:
     """Return the desired state. An instance that was once to be destroyed stays outdated, even if libvirt resumes it."""
     if instance.state is None:
