@@ -10,6 +10,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.ledger.member_reports import complete
 from corolistener.core.model import origin
 from corolistener.core.model.levels import REVERTS_SINCE
+from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -138,7 +139,9 @@ def up_to_date(s: VmsScope, instance: Instance, row: Placed | None) -> int:
         return row.generation if row is not None else 1
     if instance.vm.name in s.instances.reverted_before and s.group.has_older(REVERTS_SINCE):
         return 0
-    here = row is not None and row.node == s.me and not row.frozen and row.generation == instance.fresh
+    if row is None or row.frozen or row.generation != instance.fresh:
+        return 0
+    here = row.node == s.me or (row.to == s.me and bool(moves.job_of(row)))
     return instance.fresh if here else 0
 
 

@@ -162,4 +162,6 @@ def has_arrived(row: Placed, there: Report) -> bool:
     if there.state is VmState.RUNNING:
         return True
     in_next_job = there.pause == Pause.BUSY.value and bool(there.immovable)
-    return bool(moves.job_of(row)) and there.generation == row.generation and (there.pause == Pause.USER.value or in_next_job)
+    return (
+        bool(moves.job_of(row)) and there.generation in (0, row.generation) and (there.pause == Pause.USER.value or in_next_job)
+    )
