@@ -164,9 +164,9 @@ class Upkeep:
 
 
 def _defines_label(inspected: Inspection) -> bool:
-    """`virsh migrate --persistent` defines a transient VM with its label. Each later start would carry it."""
-    runs = inspected.observed is not None and inspected.observed.state is VmState.RUNNING and not inspected.job
-    return runs and inspected.defined and inspected.parsed is not None and bool(inspected.parsed.written.generation)
+    """A definition gets a label from a backup's XML, or from `virsh migrate --persistent`. Each start would carry it."""
+    idle = inspected.observed is None or (inspected.observed.state is VmState.RUNNING and not inspected.job)
+    return idle and inspected.defined and inspected.parsed is not None and bool(inspected.parsed.written.generation)
 
 
 async def _try(lines: Lines, inspected: Inspection, work: Callable[[Domain], None], limit_s: float | None = CALL_S) -> None:
