@@ -55,7 +55,7 @@ NAMES: dict[type, str] = {
     reports.Report: (
         "vm state generation rogue|stray stuck unmanaged let_go pause unkept immovable diverged? ending? job? consent?"
     ),
-    reports.OutgoingJob: "id why transient",
+    reports.OutgoingJob: "id why transient paused",
     reports.Trouble: "name why given_up elsewhere lag? locked?",
     rows.Placed: "vm node generation to on frozen live tried asked later",
     rows.Known: "node boot lease_ms grace_ms watchdog_ms weak stop_ms later",

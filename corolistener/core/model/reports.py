@@ -45,11 +45,15 @@ class VmState(OpenEnum):
 
 @dataclass(frozen=True, slots=True)
 class OutgoingJob:
-    """The hypervisor's job that migrates an instance away. `why`: why the cluster cannot follow it, or ''."""
+    """The hypervisor's job that migrates an instance away. `why`: why the cluster cannot follow it, or ''.
+
+    `paused`: True if the instance arrives suspended, as in the cluster's own migrations.
+    """
 
     id: str
     why: str = ""
     transient: bool = False
+    paused: bool = False
 
 
 @dataclass(frozen=True, slots=True)

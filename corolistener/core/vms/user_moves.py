@@ -103,7 +103,9 @@ class Incoming:
             return False
         if row.to != self._s.me or not row.live or moves.job_of(row):
             return True
-        return source is not None and bool(source.stuck or source.job)
+        if source is None:
+            return False
+        return bool(source.stuck) or (source.job is not None and not source.job.paused)
 
     def has_former_name(self) -> bool:
         """Return whether this node has defined the VM under another name, so that libvirt would refuse it."""

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from corolistener.answers.vms import MayStart
 from corolistener.core.model.migration import moves
 from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import MoveRequest
@@ -20,12 +21,18 @@ CONSENT_S = 40.0
 
 
 class Arrival:
-    """One question of the hook. `reason` returns why the VM must not arrive now. The methods return a refusal, or ''."""
+    """One question of the hook. The methods return a refusal, or ''.
 
-    def __init__(self, node: Node, incoming: Incoming, reason: Callable[[], str]) -> None:
+    `reason` returns why the VM must not arrive now. `ordered` answers for a migration of the cluster's own.
+    """
+
+    def __init__(
+        self, node: Node, incoming: Incoming, reason: Callable[[], str], ordered: Callable[[], Awaitable[MayStart]]
+    ) -> None:
         self._node = node
         self._incoming = incoming
         self._reason = reason
+        self._ordered = ordered
 
     async def answer(self, operation: str, ask: Ask, alive: Callable[[], None]) -> str:
         """`alive` is called each second, to keep the hook waiting."""
@@ -47,7 +54,7 @@ class Arrival:
         try:
             if incoming.is_users():
                 return await self._follow(ask)
-            if why := await self._allowed(FRESH_S):
+            if why := (await self._ordered())["why"]:
                 return why
             if incoming.has_former_name():
                 await self._define(transient=False)
@@ -75,7 +82,8 @@ class Arrival:
 
     async def _prepare(self) -> str:
         """Answer the operation `prepare` of a user's move."""
-        if why := await self._allowed(FRESH_S):
+        await until(self._node.stepped, lambda: not self._reason(), FRESH_S)
+        if why := self._reason():
             return why
         if not self._incoming.is_followed():
             return "its move has ended; try again"
@@ -83,10 +91,6 @@ class Arrival:
         if self._node.vms.hypervisor is not None:
             self._node.vms.hypervisor.landed(self._incoming.name)  # libvirt answers that read only after the hook
         return ""
-
-    async def _allowed(self, limit_s: float) -> str:
-        await until(self._node.stepped, lambda: not self._reason(), limit_s)
-        return self._reason()
 
     async def _define(self, transient: bool) -> None:
         row = self._incoming.row

@@ -193,7 +193,8 @@ class Operators:
             await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
 
         alive = partial(request.progress, {"code": "waiting"})
-        return await Arrival(self.node, incoming, reason).answer(request.args["operation"], ask, alive)
+        ordered = partial(self._start_here, request, incoming.name, uuid, sharing)
+        return await Arrival(self.node, incoming, reason, ordered).answer(request.args["operation"], ask, alive)
 
     async def _start_here(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
         if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):

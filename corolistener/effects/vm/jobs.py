@@ -23,8 +23,9 @@ HEAD = re.compile(r"<domstatus [^<>]*reason='(?P<reason>[^']*)' pid='(?P<pid>[0-
 DISK = "disk "
 OUTGOING = re.compile(r"<job [^<>]*async='migration out'[^<>]*>")
 FLAGS = re.compile(r" flags='(?P<flags>0x[0-9a-f]+)' asyncStarted='(?P<started>[0-9]+)'")
+PAUSED = 1 << 5
 UNFOLLOWED = {
-    1 << 5: "--suspend",
+    PAUSED: "--suspend",
     1 << 6: "--copy-storage-all",
     1 << 7: "--copy-storage-inc",
     1 << 10: "--offline",
@@ -110,11 +111,11 @@ def outgoing(name: str) -> OutgoingJob | None:
     found = FLAGS.search(element[0])
     if found is None:
         return OutgoingJob("unknown", f"this libvirt is too old for the cluster to follow its migration; use {instead}")
+    flags = int(found["flags"], 16)
     for bits, option in UNFOLLOWED.items():
-        if int(found["flags"], 16) & bits:
-            return OutgoingJob(
-                found["started"], f"the cluster cannot follow a migration with {option}; omit it, or use {instead}"
-            )
+        if flags & bits:
+            why = f"the cluster cannot follow a migration with {option}; omit it, or use {instead}"
+            return OutgoingJob(found["started"], why, paused=bool(flags & PAUSED))
     return OutgoingJob(found["started"])
 
 
