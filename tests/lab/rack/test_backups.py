@@ -25,7 +25,7 @@ def prepare(rack):
     rack.add_share("vers=3,nolock")
     for node in rack.nodes:
         install_scripts(node)
-        node.sh(f"mkdir -p {SHARE}/backup; ln -s {SHARE}/backup /srv/backup")
+        node.sh(f"mkdir -p {SHARE}/backup /srv/backup; mount --bind {SHARE}/backup /srv/backup")
         node.sh(manual.commands("backups", NIGHTLY)[0])
     install = rack.command("virt-install").replace("/dev/mirror/web", f"{SHARE}/www.qcow2").replace("web", "www")
     rack.nodes[0].sh(f"cp /root/web.qcow2 {SHARE}/www.qcow2; {install}")
