@@ -53,6 +53,7 @@ STORIES = {
     "an announced restart": ["update"],
     "owners of images": ["ownership"],
     "a damaged corosync.conf": ["damaged_file a_reload_of_a_damaged_file_fences_no_node"],
+    "a user's migration": ["user_migrations the_vm_keeps_its_definition_and_fails_over"],
     "late migration": ["late_calls a_migration_arrives_on_a_node_that_was_fenced_and_has_booted"],
     "proofs": [
         "vms a_node_is_killed_and_its_agent_proves_it the_agent_hangs_and_the_watchdogs_deadline_proves_it",

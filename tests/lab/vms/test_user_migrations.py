@@ -112,7 +112,6 @@ def test_the_vm_keeps_its_definition_and_fails_over():
         assert shown(n1, "web")["priority"] == 7
 
 
-@pytest.mark.long
 def test_the_options_of_all_clients():
     with site() as made:
         n1, n2, n3 = made.on
@@ -140,7 +139,6 @@ def test_the_options_of_all_clients():
         assert not any(noted(node, code) for node in made.on for code in ("vm-failed", "vm-rogue", "vm-crashed"))
 
 
-@pytest.mark.long
 def test_cockpits_call_to_libvirt_dbus():
     with site() as made:
         _, n2, n3 = made.on
@@ -157,7 +155,6 @@ def test_cockpits_call_to_libvirt_dbus():
         ends(made, [n3], boots=1)
 
 
-@pytest.mark.long
 def test_variables_tpm_and_checkpoints_follow():
     with vms(3, verdict=False, before=belongings.furnish, timers=TIMERS) as made:
         made.witness.stop()  # it reads only raw images
@@ -183,7 +180,6 @@ def test_variables_tpm_and_checkpoints_follow():
         assert_whole(holder(made, "win"))
 
 
-@pytest.mark.long
 def test_aborts_and_a_retry():
     with site() as made:
         n1, n2, n3 = made.on
@@ -203,7 +199,6 @@ def test_aborts_and_a_retry():
         ends(made, [n3], boots=1)
 
 
-@pytest.mark.long
 def test_both_daemons_restart():
     with site() as made, half_way(made) as client:
         _, n2, n3 = made.on
@@ -215,7 +210,6 @@ def test_both_daemons_restart():
         ends(made, [n3], boots=1)
 
 
-@pytest.mark.long
 def test_the_source_dies():
     with site() as made, half_way(made):
         n1, n2, n3 = made.on
@@ -223,7 +217,6 @@ def test_the_source_dies():
         ends(made, [n1, n3], boots=2)
 
 
-@pytest.mark.long
 def test_the_target_dies():
     with site() as made, half_way(made):
         _, n2, n3 = made.on
@@ -231,7 +224,6 @@ def test_the_target_dies():
         ends(made, [n2], boots=1)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("hangs", [False, True], ids=["ring", "daemon-and-ring"])
 @pytest.mark.parametrize("side", [2, 3], ids=["source", "target"])
 def test_one_side_is_lost_as_the_vm_arrives(side, hangs):
@@ -251,7 +243,6 @@ def test_one_side_is_lost_as_the_vm_arrives(side, hangs):
             ends(made, [made.node(5 - side)], boots=side - 1)
 
 
-@pytest.mark.long
 def test_the_last_answer_of_the_target_is_lost():
     with site() as made, half_way(made, COCKPIT):
         _, n2, n3 = made.on
