@@ -163,7 +163,8 @@ def has_arrived(row: Placed, there: Report) -> bool:
     """Return whether the target's instance has run. virsh returns before the move ends, so a pause may be newer."""
     if there.state is VmState.RUNNING:
         return True
-    in_next_job = there.pause == Pause.BUSY.value and bool(there.immovable)
-    return (
-        bool(moves.job_of(row)) and there.generation in (0, row.generation) and (there.pause == Pause.USER.value or in_next_job)
-    )
+    reverted = not there.generation
+    if not moves.job_of(row) or not (reverted or there.generation == row.generation):
+        return False
+    in_next_job = there.pause == Pause.BUSY.value and (reverted or bool(there.immovable))
+    return there.pause == Pause.USER.value or in_next_job
