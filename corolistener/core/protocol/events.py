@@ -134,6 +134,8 @@ class Result(Enum):
 
 PAUSED_BY_REVERT = ("paused", "revert")
 """The fact of a suspend that has found the instance as a user's revert has left it: paused."""
+INCOMING_DESTROYED = ("incoming", "destroyed")
+"""The fact of a suspend that has destroyed an arriving instance."""
 TPM_KEPT = ("tpm", "kept")
 """The fact of a completed migration whose source still has the VM's TPM state."""
 

@@ -25,7 +25,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import PAUSED_BY_REVERT, Outcome, Result
+from corolistener.core.protocol.events import INCOMING_DESTROYED, PAUSED_BY_REVERT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
@@ -289,7 +289,7 @@ def suspend(call: Call, action: SuspendVm, starting: bool, migrating: bool) -> O
                     # An incoming instance starts to run when its migration completes. The only way to prevent this is to
                     # destroy the instance.
                     domain.destroy()
-                    return Outcome(Result.DONE, facts=(("incoming", "destroyed"),))
+                    return Outcome(Result.DONE, facts=(INCOMING_DESTROYED,))
                 if domain.jobInfo()[0] == libvirt.VIR_DOMAIN_JOB_NONE and call.driver.state(domain)[0] == state:
                     return DONE
                 # Abort the job and check again: after a failed migration, libvirt resumes even a VM that was suspended

@@ -6,9 +6,9 @@ import pytest
 
 from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.events import InstanceChanged
-from corolistener.core.vms import user_moves
-from corolistener.core.vms.instance import Instance, Target
+from corolistener.core.protocol.events import INCOMING_DESTROYED, InstanceChanged, Outcome, Result
+from corolistener.core.vms import operations, user_moves
+from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.core.vms.watchdog_state import DeviceState
 from corolistener.sim.runs.script import Teller
 
@@ -100,3 +100,12 @@ def test_the_end_of_half_an_instance_is_no_stop_by_its_user(move):
     move.daemon.take(InstanceChanged("a", None, by_user=True))
     move.teller.play(["advance 20ms"])
     assert not move.state.group.peers[3].inventory.ended
+
+
+def test_nor_is_its_end_by_a_suspend(move):
+    instance = move.state.instances.vms["a"]
+    outcome = Outcome(Result.DONE, facts=(INCOMING_DESTROYED,))
+    instance.begin(999_999, Operation.SUSPEND, 1)
+    operations.finished(move.state, 999_999, outcome, move.teller.w.clock(3))
+    move.daemon.take(InstanceChanged("a", None, by_user=True))
+    assert not instance.ended
