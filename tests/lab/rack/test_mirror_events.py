@@ -188,9 +188,8 @@ def test_the_target_dies_during_a_migration(story):
 
 def test_a_user_migrates_with_virsh(story):
     """The first attempt loses the mirror's link. The command is that of docs/vms.md."""
-    command = manual.commands("vms", "Migrate with virsh, virt-manager or Cockpit")[0].replace(
-        "192.0.2.1", story.peer.address()
-    )
+    (command,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
+    command = command.replace("192.0.2.1", story.peer.address())
     with migrating(story, command):
         story.host.cut(STORAGE)
         story.rack.wait_for(lambda: story.host.succeeds("virsh domjobinfo web | grep None"), "the job ends", LIMIT_S)
