@@ -128,6 +128,8 @@ def _read(draft: Draft, node: NodeId, report: Report) -> None:
     row, name = draft.row_of(report.vm), report.vm.name
     if name in draft.forgotten:
         return
+    if row is not None and row.to == node:
+        draft.again.add(node)  # the report counts when the move has ended, and the node may send no other
     if row is None or row.vm.name in draft.nodes:
         if not report.unmanaged and _begins(draft, node, report):
             draft.open.add(node)

@@ -107,6 +107,7 @@ def test_the_vm_keeps_its_definition_and_fails_over():
         migrate(n2, n3)
         assert "for the next start" in n3.hypervisor.virsh("desc", "web", "--config")
         ends(made, [n3], boots=1)
+        wait_for(lambda: not n2.hypervisor.states(), "the source has no definition")
         n3.power_off()
         made.runs_on("web", n1, n2)
         assert shown(n1, "web")["priority"] == 7
