@@ -39,6 +39,11 @@ def test_failed_once_with_mirrors(seed: int) -> None:
     passes_aimed("mirror", seed, copies=False)
 
 
+@pytest.mark.parametrize("seed", few([157, 53, 96]))
+def test_failed_once_with_virsh(seed: int) -> None:
+    passes_aimed("virsh", seed)
+
+
 @pytest.mark.parametrize("name", few(FAILED_ONCE))
 def test_failed_once(name: str) -> None:
     passes_aimed(*FAILED_ONCE[name], copies=True)

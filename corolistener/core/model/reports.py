@@ -72,6 +72,7 @@ class Report:
     - `diverged`: True if the migration is `stuck` because it did not converge.
     - `ending`: True if the member has asked the guest to shut down, and still expects that.
     - `job`: a migration that the member has not begun. `consent`: the id of the job that may go on (safety rule 53).
+    - `has_run`: True if the member has seen the instance run at the end of its migration to there.
     """
 
     vm: Vm
@@ -88,6 +89,7 @@ class Report:
     ending: bool = False
     job: OutgoingJob | None = None
     consent: str = ""
+    has_run: bool = False
 
 
 @dataclass(frozen=True, slots=True)

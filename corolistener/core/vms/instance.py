@@ -111,6 +111,7 @@ class Instance:
     - `immovable`: why the hypervisor would refuse to migrate the instance.
     - `migrating`: True if the hypervisor reports a job that migrates the instance away. `transfer` watches our migration.
     - `job`: that job. `consent`: the id of the user's job that this node has consented to.
+    - `has_run`: True if this node has seen the instance run at the end of its migration to here.
     - `killed_at`: when this node began to kill the instance because its storage had failed. Until that has succeeded, the
       process may exist and write, whatever the hypervisor reports.
     - `grace_until`: after a failed migration, the incoming instance is destroyed at this time if it is still not running.
@@ -152,6 +153,7 @@ class Instance:
     migrating: bool = False
     job: OutgoingJob | None = None
     consent: str = ""
+    has_run: bool = False
     transfer: Transfer | None = None
     grace_until: Instant | None = None
     unmanaged: str = ""
@@ -363,6 +365,7 @@ class Instance:
         """Reset the fields that describe the instance, because it no longer exists."""
         self.migrated |= self.has_job(self.consent) and not (self.stuck or self.doubt)
         self.job = None
+        self.has_run = False
         self.state, self.generation, self.rogue, self.doubt, self.arriving = None, 0, False, False, False
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0
         self.unseen = self.unheard = self.unsure = self.expected = self.migrating = False

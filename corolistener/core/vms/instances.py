@@ -230,6 +230,7 @@ class Instances:
         instance.ended_at, instance.assumed = None, False
         if observed.state is VmState.RUNNING:
             instance.ended = False
+            instance.has_run |= observed.vm.name in coming
             self.unresumed.discard(observed.vm.name)
         if instance.reported != before:  # most reports of the hypervisor change nothing
             self.turn += 1

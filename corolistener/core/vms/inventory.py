@@ -250,6 +250,7 @@ def _report(instance: Instance, unkept: Mapping[VmName, str]) -> Report:
         immovable="" if instance.unmanaged or instance.transfer is not None else _immovable(instance),
         job=None if instance.risky else instance.job,
         consent=instance.consent,
+        has_run=instance.has_run,
     )
 
 

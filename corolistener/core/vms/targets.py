@@ -97,15 +97,14 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
     if me == placed.node:
         if not placed.live:
             return Target.END
-        if instance.state is VmState.SUSPENDED and other is not None and user_moves.has_arrived(placed, other):
+        if instance.state is VmState.SUSPENDED and other is not None and user_moves.has_run(placed, other):
             return Target.DESTROY
         return Target.MOVE if instance.tried != (placed.generation, placed.to) else Target.KEEP
     return _on_target(instance, placed, other)
 
 
 def _on_target(instance: Instance, placed: Placed, other: Report | None) -> Target:
-    mine = Report(instance.vm, instance.state, instance.generation, pause=instance.pause.value, immovable=instance.immovable)
-    if other is not None and other.state is not VmState.RUNNING and user_moves.has_arrived(placed, mine):
+    if other is not None and other.state is not VmState.RUNNING and instance.has_run and moves.job_of(placed):
         return Target.KEEP  # the source gives way
     resuming = instance.ticket is not None and instance.operation is Operation.RESUME
     failed = moves.is_abandoned(placed) if other is None else bool(other.stuck)

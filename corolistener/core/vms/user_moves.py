@@ -156,15 +156,15 @@ class Incoming:
         return InstanceChanged(self.name, ObservedInstance(row.vm, VmState.SUSPENDED, row.generation, pause=Pause.STARTING))
 
 
-# -- the master
+# -- the target's report
+
+
+def has_run(row: Placed, there: Report) -> bool:
+    """Return whether the VM is known to have run on the target, so that the source's memory and state are outdated."""
+    return there.state is VmState.RUNNING or (there.has_run and bool(moves.job_of(row)))
 
 
 def has_arrived(row: Placed, there: Report) -> bool:
-    """Return whether the target's instance has run. virsh returns before the move ends, so a pause may be newer."""
-    if there.state is VmState.RUNNING:
-        return True
-    reverted = not there.generation
-    if not moves.job_of(row) or not (reverted or there.generation == row.generation):
-        return False
-    in_next_job = there.pause == Pause.BUSY.value and (reverted or bool(there.immovable))
-    return there.pause == Pause.USER.value or in_next_job
+    """Return whether the target's memory is current. virsh returns before the move ends, so its user may have paused it."""
+    by_user = there.pause in (Pause.USER.value, Pause.BUSY.value)
+    return there.state is VmState.RUNNING or (by_user and has_run(row, there))
