@@ -17,7 +17,15 @@ import msgspec
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import MigrateVm, StopVm, SuspendVm
-from corolistener.core.protocol.events import Event, InstanceChanged, Listed, ObservedInstance, Outcome, Result
+from corolistener.core.protocol.events import (
+    INCOMING_DESTROYED,
+    Event,
+    InstanceChanged,
+    Listed,
+    ObservedInstance,
+    Outcome,
+    Result,
+)
 from corolistener.effects.vm.inflight import VmAction, name_of
 from corolistener.effects.vm.operations import ABSENT
 from corolistener.errors import EffectError
@@ -107,7 +115,8 @@ class LateWrites:
     async def after(self, action: VmAction, outcome: Outcome) -> None:
         """Wait for the writes of an instance that the action has ended, or has found to be gone. Raises EffectError."""
         name = name_of(action)
-        gone = isinstance(action, StopVm) or (isinstance(action, SuspendVm) and outcome == ABSENT)
+        destroyed = isinstance(action, StopVm) or INCOMING_DESTROYED in outcome.facts
+        gone = destroyed or (isinstance(action, SuspendVm) and outcome == ABSENT)
         if isinstance(action, MigrateVm) and outcome.result is Result.DONE:
             self._forget(name)  # QEMU has flushed the disks
         elif gone and not await self._wait(name, ACTION_S):
