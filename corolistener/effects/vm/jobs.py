@@ -25,12 +25,12 @@ OUTGOING = re.compile(r"<job [^<>]*async='migration out'[^<>]*>")
 FLAGS = re.compile(r" flags='(?P<flags>0x[0-9a-f]+)' asyncStarted='(?P<started>[0-9]+)'")
 PAUSED = 1 << 5
 UNFOLLOWED = {
-    PAUSED: "--suspend",
     1 << 6: "--copy-storage-all",
     1 << 7: "--copy-storage-inc",
     1 << 10: "--offline",
     1 << 15: "--postcopy",
     -1 << 21: "an option that is newer than corolistener",
+    PAUSED: "--suspend",  # last, because only this bit may belong to a migration of the cluster's
 }
 """The bits of virDomainMigrateFlags with which the cluster cannot follow a migration (safety rule 53)."""
 
@@ -115,7 +115,7 @@ def outgoing(name: str) -> OutgoingJob | None:
     for bits, option in UNFOLLOWED.items():
         if flags & bits:
             why = f"the cluster cannot follow a migration with {option}; omit it, or use {instead}"
-            return OutgoingJob(found["started"], why, paused=bool(flags & PAUSED))
+            return OutgoingJob(found["started"], why, paused=bits == PAUSED)
     return OutgoingJob(found["started"])
 
 
