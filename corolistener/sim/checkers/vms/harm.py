@@ -114,7 +114,7 @@ class HarmChecker(VmRule):
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
         self.moving = {name: move for name, move in self.moving.items() if not self._arrived(name)}
-        if self.vm_world.options.mirrors:
+        if self.vm_world.options.mirrors or self.vm_world.options.progress:
             self._record_promotions()
         self.unbeaten_at |= {node: now for node in world.machines if not self._beats(node)}
         for node, machine in world.machines.items():
