@@ -33,8 +33,17 @@ from corolistener.effects.vm.devices.watch import DeviceWatch, Host
 from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import BackgroundTasks, CallsInFlight, VmAction, heard, name_of
-from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, stamp_now, survey
-from corolistener.effects.vm.jobs import JobFiles, locked_texts, outgoing
+from corolistener.effects.vm.inspection import (
+    Inspection,
+    Rules,
+    find_pools,
+    has_other_status,
+    look,
+    look_by_uuid,
+    read,
+    survey,
+)
+from corolistener.effects.vm.jobs import JobFiles, locked_texts
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.recorded import Recorded
@@ -209,14 +218,8 @@ class Hypervisor:
         return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs, self._has_other_status))
 
     def _has_other_status(self, name: VmName) -> bool:
-        """libvirt may write the status file of an instance after the event, or send none."""
         was = self._sights.get(name)
-        if was is None or was.observed is None:
-            return False
-        job = outgoing(name)
-        if job is not None and (was.observed.job is None or was.observed.job.id != job.id):
-            return True
-        return was.stamp.disks != stamp_now(self._driver, name).disks
+        return was is not None and has_other_status(was, self._driver)
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""
