@@ -56,6 +56,7 @@ class Move(NamedTuple):
     to: NodeId
     daemon: Daemon | None
     at: int
+    job: str = ""
 
 
 class HarmChecker(VmRule):
@@ -132,8 +133,8 @@ class HarmChecker(VmRule):
         In a user's migration, no daemon of the target can say that the VM never ran there.
         """
         for name, row in self.vm_world.newest().placements.items():
-            if moves.job_of(row):
-                self.moving[name] = Move(row.to, None, self.world.heap.now)
+            if (job := moves.job_of(row)) and (name not in self.moving or self.moving[name].job != job):
+                self.moving[name] = Move(row.to, None, self.world.heap.now, job)
             elif row.to and row.live and mirrors_of(row.vm):
                 self.moving.setdefault(name, Move(row.to, self.world.daemons.get(row.to), self.world.heap.now))
 
@@ -258,6 +259,8 @@ class HarmChecker(VmRule):
         to = move.to
         at = move.at - SLACK_MS
         disturbed = any(each.get(to, -1) >= at for each in (self.failed, self.stalled, self.replaceable))
+        if move.job:
+            return node != to or disturbed
         same = move.daemon is not None and move.daemon is self.world.daemons.get(to) and not move.daemon.asked
         level = min(machine.protocol for machine in self.world.machines.values())
         resumed = self.resumed.get((to, name), -1) >= at
