@@ -201,12 +201,16 @@ class Site:
             self.room.advance(TICK_MS)
 
     def _virsh_migrate(self, step: Step) -> None:
-        """virsh answers when the migration has ended."""
+        """virsh answers when the migration has ended. Only one that the hook has not admitted counts as refused."""
+        job = None
 
         def ended(outcome) -> None:
+            if job is not None and job.arrives:
+                step.replies.append(Reply(self.room.now, False, "ok", {}))
             step.replies.append(Reply(self.room.now, True, "ok" if outcome.result is Result.DONE else "failed", {}))
 
-        if not user_migrations.begin(self.vms, VM, self.cluster.other, ended):
+        job = user_migrations.begin(self.vms, VM, self.cluster.other, ended)
+        if job is None:
             raise Impossible
         self._later(2 * user_migrations.WAIT_MS, lambda: None)
         self.room.advance(TICK_MS)

@@ -19,19 +19,20 @@ WAIT_MS = 12_000
 """Shorter than the hook's limits. A refusal by the master ends no wait here."""
 
 
-def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _: None) -> bool:
-    """Begin the migration of a managed VM that runs. Return False if libvirt or the hook would refuse it at once."""
+def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _: None) -> Job | None:
+    """Begin the migration of a managed VM that runs. Return None if libvirt or the hook would refuse it at once."""
     daemon = vm_world.world.daemons.get(to)
     if daemon is None or not vm_world.options.progress or name in vm_world.nodes[to].hypervisor.instances:
-        return False
+        return None
     for node, at in vm_world.nodes.items():
         instance = at.hypervisor.instances.get(name)
         if instance is not None and instance.running and at.hypervisor.answers and not at.hypervisor.jobs.get(name):
             incoming = daemon.pump.core.incoming(name, instance.vm.uuid, instance.generation)
             if incoming.is_users():
-                UserMigration(vm_world, incoming, node, to, answer).proceed()
-                return True
-    return False
+                migration = UserMigration(vm_world, incoming, node, to, answer)
+                migration.proceed()
+                return migration.job
+    return None
 
 
 class UserMigration:
