@@ -33,22 +33,13 @@ from corolistener.effects.vm.devices.watch import DeviceWatch, Host
 from corolistener.effects.vm.drivers.choice import driver_of
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.inflight import BackgroundTasks, CallsInFlight, VmAction, heard, name_of
-from corolistener.effects.vm.inspection import (
-    Inspection,
-    Rules,
-    find_pools,
-    has_other_status,
-    look,
-    look_by_uuid,
-    read,
-    survey,
-)
+from corolistener.effects.vm.inspection import Inspection, Rules, find_pools, look, look_by_uuid, read, survey
 from corolistener.effects.vm.jobs import JobFiles, locked_texts
 from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.recorded import Recorded
 from corolistener.effects.vm.reports import reverts
-from corolistener.effects.vm.reports.sights import Announced, same_instance, suspended_in, written_paths
+from corolistener.effects.vm.reports.sights import Announced, has_other_status, same_instance, suspended_in, written_paths
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storage_watch import StorageWatch
 from corolistener.effects.vm.upkeep import Tell, Upkeep
@@ -215,11 +206,8 @@ class Hypervisor:
                     self._look_at(name)
 
     def _changed(self, suspended: Mapping[VmName, tuple[str, bool]], jobs: Mapping[VmName, str]) -> frozenset[VmName]:
-        return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs, self._has_other_status))
-
-    def _has_other_status(self, name: VmName) -> bool:
-        was = self._sights.get(name)
-        return was is not None and has_other_status(was, self._driver)
+        differs = partial(has_other_status, self._sights, self._driver)
+        return self._files.changed().union(self._driver.strayed(suspended), self._jobs.changed(jobs, differs))
 
     async def _find_pools(self, lines: Lines) -> frozenset[str]:
         """Return the active shared storage pools. Their paths are cached, so disks do not seem local if a pool vanishes."""

@@ -180,16 +180,6 @@ def stamp_now(driver: Qemu, name: VmName) -> Stamp:
         return Stamp(definition=UNRECORDED)
 
 
-def has_other_status(was: Inspection, driver: Qemu) -> bool:
-    """Return whether an instance has other disks or a new migration. libvirt may write that after the event, or send none."""
-    if was.observed is None:
-        return False
-    job = jobs.outgoing(was.name)
-    if job is not None and (was.observed.job is None or was.observed.job.id != job.id):
-        return True
-    return was.stamp.disks != stamp_now(driver, was.name).disks
-
-
 def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = None) -> Inspection:
     """Read the current state of a domain. The result is consistent only if the domain does not change during the read."""
     stamp = stamp_now(rules.driver, name)

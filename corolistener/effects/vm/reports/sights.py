@@ -7,7 +7,9 @@ from corolistener.core.model import mirrors
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.events import Defined, DefinitionSeen, Event, Listed, ObservedInstance
-from corolistener.effects.vm.inspection import Inspection
+from corolistener.effects.vm import jobs
+from corolistener.effects.vm.drivers.qemu import Qemu
+from corolistener.effects.vm.inspection import Inspection, stamp_now
 from corolistener.host.mounts.tables import contains
 from corolistener.ids import VmName
 
@@ -82,3 +84,14 @@ def written_paths(inspected: Inspection, pools: Mapping[str, str]) -> list[str]:
 def same_instance(inspected: Inspection | None, was: Inspection | None) -> bool:
     """Whether `inspected` shows the same instance as the previous state `was`. If `was` is None, any instance matches."""
     return inspected is not None and inspected.observed is not None and (was is None or was.id == inspected.id)
+
+
+def has_other_status(sights: Mapping[VmName, Inspection], driver: Qemu, name: VmName) -> bool:
+    """Return whether an instance has other disks or a new migration. libvirt may write that after the event, or send none."""
+    was = sights.get(name)
+    if was is None or was.observed is None:
+        return False
+    job = jobs.outgoing(name)
+    if job is not None and (was.observed.job is None or was.observed.job.id != job.id):
+        return True
+    return was.stamp.disks != stamp_now(driver, name).disks
