@@ -88,7 +88,7 @@ def test_the_daemon_is_asked_and_its_word_counts(hook: Path, daemon: Told, start
     assert called(hook, WEB, *start) == (0, "")
     answers(daemon, {"may": False, "why": "it is placed on node 3"})
     assert called(hook, WEB, *start) == (1, f"corolistener: {WEB} does not start here: it is placed on node 3\n")
-    assert daemon.asked == [("may-start", {"vm": WEB, "uuid": "", "disks": []})] * 2
+    assert daemon.asked == [("may-start", {"vm": WEB, "uuid": "", "disks": [], "operation": operation, "generation": 0})] * 2
 
 
 @pytest.mark.parametrize("answer", [{}, {"may": "yes"}, {"may": 1}, {"may": None}])
@@ -135,8 +135,17 @@ def test_a_vm_is_known_by_its_uuid_and_its_disks(hook: Path, root: Path, daemon:
     assert called(hook, "renamed", *start, domain=xml(UUID))[0] == 1
     assert called(hook, "rescue", *start, domain=xml(OTHER, disks(DISK)))[0] == 1
     assert daemon.asked == [
-        ("may-start", {"vm": "renamed", "uuid": UUID, "disks": []}),
-        ("may-start", {"vm": "rescue", "uuid": OTHER, "disks": ["/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web"]}),
+        ("may-start", {"vm": "renamed", "uuid": UUID, "disks": [], "operation": operation, "generation": 0}),
+        (
+            "may-start",
+            {
+                "vm": "rescue",
+                "uuid": OTHER,
+                "disks": ["/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web"],
+                "operation": operation,
+                "generation": 0,
+            },
+        ),
     ]
     for more in ("<readonly/>", "<shareable/>"):
         assert called(hook, "reads", *start, domain=xml(OTHER, disks(DISK, more))) == (0, ""), "its CD is nobody's own"
@@ -172,7 +181,7 @@ def test_without_a_list_a_node_with_a_ledger_asks_about_every_vm(hook: Path, roo
     (root / "st ate/ledger.sqlite").touch()
     answers(daemon, {"may": may, "why": "no"})
     assert called(hook, "other", *STARTS[0], domain=xml(OTHER))[0] == (0 if may else 1)
-    assert daemon.asked == [("may-start", {"vm": "other", "uuid": OTHER, "disks": []})]
+    assert daemon.asked == [("may-start", {"vm": "other", "uuid": OTHER, "disks": [], "operation": "prepare", "generation": 0})]
 
 
 def test_without_a_list_and_a_daemon_nothing_starts_on_a_node_with_a_ledger(hook: Path, root: Path) -> None:

@@ -115,8 +115,7 @@ class HarmChecker(VmRule):
         if len(self.sides.now) == 1:
             self.united |= {node: now for node, at in self.sides.served.items() if at == now}
         self.moving = {name: move for name, move in self.moving.items() if not self._arrived(name)}
-        if self.vm_world.options.mirrors or self.vm_world.options.progress:
-            self._record_promotions()
+        self._record_promotions()
         self.unbeaten_at |= {node: now for node in world.machines if not self._beats(node)}
         for node, machine in world.machines.items():
             if machine.service:
@@ -132,6 +131,8 @@ class HarmChecker(VmRule):
 
         In a user's migration, no daemon of the target can say that the VM never ran there.
         """
+        if not (self.vm_world.options.mirrors or self.vm_world.options.progress):
+            return
         for name, row in self.vm_world.newest().placements.items():
             if (job := moves.job_of(row)) and (name not in self.moving or self.moving[name].job != job):
                 self.moving[name] = Move(row.to, None, self.world.heap.now, job)
