@@ -17,9 +17,9 @@ from pyroute2 import AsyncIPRoute, IPRSocket, NetlinkError
 from pyroute2.netlink.rtnl import RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR, RTMGRP_LINK
 
 from corolistener.effects.addresses import order
+from corolistener.effects.addresses.changes import Changes, Verb
 from corolistener.effects.addresses.frames import Ip
 from corolistener.effects.addresses.order import Address, Traits
-from corolistener.effects.addresses.requests import Requests, Verb
 
 GROUPS = RTMGRP_LINK | RTMGRP_IPV4_IFADDR | RTMGRP_IPV6_IFADDR
 QUEUE_BYTES = 4 << 20
@@ -57,7 +57,7 @@ class Links:
         self._addresses: dict[Address, Traits] = {}
         self._refreshing: asyncio.Task[None] | None = None
         self._lost = False
-        self._requests = Requests()
+        self._changes = Changes()
         self.failovers = 0
         """The number of times that a bond has changed its active port."""
 
@@ -66,7 +66,7 @@ class Links:
         self._news = IPRSocket(rcvbuf=QUEUE_BYTES)
         self._news.bind(groups=GROUPS)
         self._news.socket.setblocking(False)
-        self._requests.open()
+        self._changes.open()
         await self._dump()
         asyncio.get_running_loop().add_reader(self._news.fileno(), self.read)
 
@@ -75,7 +75,7 @@ class Links:
         if self._refreshing:
             self._refreshing.cancel()
         self._news.close()
-        self._requests.close()
+        self._changes.close()
 
     def find(self, name: str) -> Link | None:
         """Return the device with this name or alternative name, or None if no such device exists."""
@@ -139,7 +139,7 @@ class Links:
         cloud = _plain(link, ip, prefix)
         if ip.version == 4 and prefix != order.ALONE and not order.served(self._addresses, cloud):
             try:
-                self._requests.route(link.index, ip, prefix)
+                self._changes.route(link.index, ip, prefix)
             except OSError as refused:
                 if refused.errno not in (errno.EEXIST, errno.ENETDOWN):  # ENETDOWN: retried once the device comes up
                     raise
@@ -148,13 +148,13 @@ class Links:
         """Add an address to a device. Returns False if it already existed. Raises OSError with the kernel's message."""
         added = True
         try:
-            self._requests.ask(Verb.ADD, link.index, ip, prefix)
+            self._changes.ask(Verb.ADD, link.index, ip, prefix)
         except OSError as refused:
             if refused.errno != errno.EEXIST:
                 raise
             added = False
             if ip.version == 6:  # another program may have added the address without marking it as deprecated
-                self._requests.ask(Verb.CHANGE, link.index, ip, prefix)
+                self._changes.ask(Verb.CHANGE, link.index, ip, prefix)
         self._addresses.setdefault(_plain(link, ip, prefix), Traits())
         return added
 
@@ -166,8 +166,8 @@ class Links:
         address, removed = Address(link.index, ip.packed, prefix, peer or ip.packed), True
         try:
             if order.leads(address, self._addresses.get(address, Traits())):
-                self._requests.promote(link.index)
-            self._requests.ask(Verb.REMOVE, link.index, ip, prefix, peer)
+                self._changes.promote(link.index)
+            self._changes.ask(Verb.REMOVE, link.index, ip, prefix, peer)
         except OSError as refused:
             if refused.errno not in (errno.EADDRNOTAVAIL, errno.ENODEV):
                 raise
