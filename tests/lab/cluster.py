@@ -41,7 +41,7 @@ Conf = str | Callable[..., str]
 
 PROGRAMS = ("corosync", "corosync-quorumtool", "ip", "nsenter", "unshare", "setsid")
 SEED: dict[str, Any] = {"nodes": (2, 4, 8), "prios": (99, 100, 98), "conf": seed_conf}  # Cluster(**SEED)
-FIRST_ADDRESS, FIRST_STATION = 46, 200  # last bytes; the seed's nodes are 46, 47 and 48
+FIRST_ADDRESS, FIRST_STATION = 46, 200  # last bytes; VMmanager's sample has 46, 47 and 48
 BRIDGE = """
 set -e
 read -r pid rest </proc/self/stat

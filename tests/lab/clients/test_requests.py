@@ -11,7 +11,7 @@ from lab.stories import CALM, FENCING, PATIENT, refused, settled
 
 @pytest.fixture
 def cluster(make_cluster: MakeCluster) -> Cluster:
-    """The seed's cluster with n4 as master. Maintenance of nodes needs no hypervisor."""
+    """VMmanager's sample with n4 as master. Maintenance of nodes needs no hypervisor."""
     made = make_cluster(daemons=True, settings={"fencing": FENCING["fencing"] | PATIENT}, **CALM, **SEED)
     settled(made, made.node(4))
     return made

@@ -30,7 +30,7 @@ VMmanager-cloud node list
 
 @pytest.fixture(scope="module")
 def seed(machine_can: None) -> Iterator[Cluster]:
-    """The seed's cluster with daemons, shared by the tests that change nothing on it."""
+    """VMmanager's sample with daemons, shared by the tests that change nothing on it."""
     cluster = raise_cluster(True, True, settings=FENCING, **CALM, **SEED)
     try:
         settled(cluster, cluster.node(4))
@@ -191,7 +191,7 @@ def finds(node: Node, level: str, topic: str, *words: str) -> None:
 
 
 def test_check_on_healthy_nodes(seed: Cluster) -> None:
-    """No errors. Each line of the seed's file that corosync 3 ignores is named with its line number."""
+    """No errors. Each line of VMmanager's sample that corosync 3 ignores is named with its line number."""
     for each in seed.nodes:
         code, lines = check(each)
         assert code == 0

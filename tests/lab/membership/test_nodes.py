@@ -26,7 +26,7 @@ NEW = f"{NETWORK}.49"
 
 
 def up(make_cluster: MakeCluster, **options: object) -> Cluster:
-    """Return the seed's cluster, settled with n4 as master."""
+    """Return VMmanager's sample, settled with n4 as master."""
     cluster = make_cluster(daemons=True, **{"settings": FENCING, **CALM, **SEED, **options})
     settled(cluster, cluster.node(4))
     return cluster
