@@ -88,7 +88,7 @@ def test_the_daemon_is_asked_and_its_word_counts(hook: Path, daemon: Told, start
     assert called(hook, WEB, *start) == (0, "")
     answers(daemon, {"may": False, "why": "it is placed on node 3"})
     assert called(hook, WEB, *start) == (1, f"corolistener: {WEB} does not start here: it is placed on node 3\n")
-    assert daemon.asked == [("may-start", {"vm": WEB, "uuid": "", "disks": [], "operation": start, "generation": 0})] * 2
+    assert daemon.asked == [("may-start", {"vm": WEB, "uuid": "", "disks": [], "operation": start[0], "generation": 0})] * 2
 
 
 @pytest.mark.parametrize("answer", [{}, {"may": "yes"}, {"may": 1}, {"may": None}])
@@ -135,14 +135,14 @@ def test_a_vm_is_known_by_its_uuid_and_its_disks(hook: Path, root: Path, daemon:
     assert called(hook, "renamed", *start, domain=xml(UUID))[0] == 1
     assert called(hook, "rescue", *start, domain=xml(OTHER, disks(DISK)))[0] == 1
     assert daemon.asked == [
-        ("may-start", {"vm": "renamed", "uuid": UUID, "disks": [], "operation": start, "generation": 0}),
+        ("may-start", {"vm": "renamed", "uuid": UUID, "disks": [], "operation": start[0], "generation": 0}),
         (
             "may-start",
             {
                 "vm": "rescue",
                 "uuid": OTHER,
                 "disks": ["/dev/vg/web", DISK, "pool:vms/web", "rbd:rbd/web"],
-                "operation": start,
+                "operation": start[0],
                 "generation": 0,
             },
         ),
