@@ -109,3 +109,10 @@ def test_nor_is_its_end_by_a_suspend(move):
     operations.finished(move.state, 999_999, outcome, move.teller.w.clock(3))
     move.daemon.take(InstanceChanged("a", None, by_user=True))
     assert not instance.ended
+
+
+def test_the_source_gives_up_a_target_that_is_proven_off(move):
+    """The job outlasts every abort, as that of a client that waits for a dead host."""
+    move.teller.play(["fault vm-hangs n2 vm-migrate", "fault power-off n3", "advance 30s"])
+    row = move.teller.w.daemons[1].pump.core.state.replica.ledger.placements["a"]
+    assert (row.node, row.to, row.generation) == (2, 0, 1)
