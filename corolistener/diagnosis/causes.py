@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
+from enum import StrEnum
 from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Problem
@@ -14,6 +15,16 @@ class Effects(NamedTuple):
     anywhere: AbstractSet[str] = frozenset()
     on_node: AbstractSet[str] = frozenset()
     on_subject: AbstractSet[str] = frozenset()
+
+
+class Circumstance(StrEnum):
+    """A cause that is no problem itself: an open incident, or planned work. Only notifications know these."""
+
+    ABSENCE = "a node is away or in maintenance"
+    UPGRADE = "the nodes are upgraded in turn"
+    OUTAGE = "VMs or the service are down"
+    FAILED_LINKS = "a node has lost a network or a storage"
+    FAILED_STORAGE = "a storage has failed with such a link"
 
 
 NO_ROOM = {"no-room-for-failover", "reserve-too-small"}
@@ -82,8 +93,45 @@ CAUSES = {
     "disk-unusable": Effects({"failover-blocked/finding"}),
     "maintenance/leaving": Effects(on_node={"daemon-changing"}),
     "maintenance": Effects(NO_TARGET),
+    Circumstance.ABSENCE: Effects(
+        {
+            "node-absent",
+            "failover-blocked",
+            "no-room-for-failover",
+            "reserve-too-small",
+            "arbiter-not-ready",
+            "vms-unprotected",
+            "vms-misplaced",
+            "mirror-behind",
+        }
+    ),
+    Circumstance.UPGRADE: Effects({"versions-differ", "settings-differ"}),
+    Circumstance.OUTAGE: Effects(
+        {
+            "proof-missing",
+            "waits-to-go-on",
+            "cannot-go-on-alone",
+            "needs-operator",
+            "no-master",
+            "duty-failed",
+            "duty-waits",
+            "duty-doubtful",
+            "vms-down",
+            "vms-held-up",
+            "vms-in-doubt",
+            "vms-suspended",
+            "mirror-frozen",
+            "mirror-unusable",
+        }
+    ),
+    Circumstance.FAILED_LINKS: Effects({"storage-failed", "device-failed", "vms-cut-off", "ring-link-down"}),
+    Circumstance.FAILED_STORAGE: Effects(
+        {"heartbeat-disk-lost", "heartbeat-missing", "arbiter-not-ready", "failover-blocked", "vms-suspended"}
+    ),
 }
 """The causes, the deepest first. A problem is named by its code, or by `code/kind` if only that `Fault.kind` is meant."""
+AMBIGUOUS = {"failover-blocked", "vms-unprotected", "vms-suspended", "vms-in-doubt", *WITHOUT_COPY}
+"""These have many causes, so an incident explains them only if they follow from another problem."""
 LAST_RESORTS = {"cannot-go-on-alone", "needs-operator"}
 """Their texts may end with a command that overrules the cluster, and its condition. They come last among the consequences."""
 NEVER_SHORTENED = LAST_RESORTS | {"reset-coming", "node-isolated", "arbiter-refused", "ledger-closed", "mirror-unusable"}
@@ -99,6 +147,11 @@ class Found(NamedTuple):
     @property
     def names(self) -> set[str]:
         return {self.code, f"{self.code}/{self.fault.kind}"}
+
+
+def explained_by(*circumstances: Circumstance) -> set[str]:
+    """Return the codes of the problems that can follow from these circumstances."""
+    return {code for each in circumstances for code in CAUSES[each].anywhere}
 
 
 def causes_of(found: list[Found]) -> dict[int, int]:

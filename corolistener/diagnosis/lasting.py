@@ -6,46 +6,14 @@ from typing import NamedTuple
 
 from corolistener.answers.diagnosis import Diagnosed, Problem
 from corolistener.diagnosis import hiding, mirrors, self_checks, vms
-from corolistener.diagnosis.causes import WITHOUT_COPY, folded, stands_out
+from corolistener.diagnosis.causes import AMBIGUOUS, Circumstance, explained_by, folded, stands_out
 from corolistener.diagnosis.rule import NOTE
 from corolistener.history.alerts import EVERY, NEVER, STARTING, UNSEEN, Due, Explained
 from corolistener.history.memory import Findings
 from corolistener.text import hold_text
 from corolistener.wire.notices import ANNOUNCES, PROBLEM, VMS_WAIT
 
-OF_ABSENCE = {
-    "node-absent",
-    "failover-blocked",
-    "no-room-for-failover",
-    "reserve-too-small",
-    "arbiter-not-ready",
-    "vms-unprotected",
-    "vms-misplaced",
-    "mirror-behind",
-}
-"""The problems that follow from a node that is away or in maintenance."""
-OF_UPGRADE = {"versions-differ", "settings-differ"}
-OF_OUTAGE = {
-    "proof-missing",
-    "waits-to-go-on",
-    "cannot-go-on-alone",
-    "needs-operator",
-    "no-master",
-    "duty-failed",
-    "duty-waits",
-    "duty-doubtful",
-    "vms-down",
-    "vms-held-up",
-    "vms-in-doubt",
-    "vms-suspended",
-    "mirror-frozen",
-    "mirror-unusable",
-}
-OF_LINKS = {"storage-failed", "device-failed", "vms-cut-off", "ring-link-down"}
-OF_STORAGE = {"heartbeat-disk-lost", "heartbeat-missing", "arbiter-not-ready", "failover-blocked", "vms-suspended"}
-OF_MANY_CAUSES = {"failover-blocked", "vms-unprotected", "vms-suspended", "vms-in-doubt", *WITHOUT_COPY}
-"""An incident covers these only if they follow from another problem."""
-OF_WAITING = {"vms-down", "vms-held-up"}
+IN_VMS_WAIT = {"vms-down", "vms-held-up"}
 """The problems of the VMs that the topic `vms-wait` lists."""
 LOOK_MOST_MS = 20_000
 FOLLOWS_WITHIN = 2
@@ -159,7 +127,7 @@ class Lasting:
             for each in group.consequences:
                 if stands_out(each, group.cause) or self._began[Key.of(each)] > latest:
                     news |= _subjects(each)
-                elif is_incident or (is_sent and each["code"] not in OF_WAITING):  # a VM may stop days after `disarm`
+                elif is_incident or (is_sent and each["code"] not in IN_VMS_WAIT):  # a VM may stop days after `disarm`
                     explained |= _subjects(each)
                 else:
                     news |= _subjects(each)
@@ -177,7 +145,7 @@ class Lasting:
         current = {}
         for problem in (each for each in status["problems"] if each["level"] != NOTE):
             key = Key.of(problem)
-            independent = key.code in OF_MANY_CAUSES and problem.get("cause") is None
+            independent = key.code in AMBIGUOUS and problem.get("cause") is None
             watched = self._watched.get(key) or Watched(now, now + delay_ms, absent=frozenset(_absent(status)))
             watched.absent &= _absent(status)
             watched.vms = vms.named(status, key.code)
@@ -192,13 +160,13 @@ class Lasting:
         incidents = self._incidents
         covered = set[str]()
         if incidents.lost & _absent(status):
-            covered |= OF_ABSENCE
+            covered |= explained_by(Circumstance.ABSENCE)
         if incidents.has_outage:
-            covered |= OF_OUTAGE
+            covered |= explained_by(Circumstance.OUTAGE)
         if incidents.has_failed_links:
-            covered |= OF_LINKS
+            covered |= explained_by(Circumstance.FAILED_LINKS)
         if incidents.has_failed_links and status["health"]["storages"]:
-            covered |= OF_STORAGE
+            covered |= explained_by(Circumstance.FAILED_STORAGE)
         if all(each["state"] == "ok" for each in status["health"]["duties"]):
             covered.add("duty-doubtful")  # it only counts the failures, each of which was an incident
         return covered
@@ -207,7 +175,7 @@ class Lasting:
 def _subjects(problem: Problem) -> set[tuple[str, str]]:
     """Return the topics and subjects under which a problem is sent."""
     found = {(PROBLEM, str(Key.of(problem)))}
-    if problem["code"] in OF_WAITING:
+    if problem["code"] in IN_VMS_WAIT:
         found.add((VMS_WAIT, EVERY))
     return found
 
@@ -226,7 +194,9 @@ def _absent(status: Diagnosed) -> set[int]:
 def _planned(status: Diagnosed) -> set[str]:
     """Return the codes that planned work may explain now."""
     maintenance = "vms" in status and any(each["maintenance"] for each in status["vms"]["nodes"])
-    return OF_UPGRADE | OF_ABSENCE if maintenance or _absent(status) else OF_UPGRADE
+    if maintenance or _absent(status):
+        return explained_by(Circumstance.UPGRADE, Circumstance.ABSENCE)
+    return explained_by(Circumstance.UPGRADE)
 
 
 def _may_last(key: Key, watched: Watched, status: Diagnosed) -> bool:
@@ -245,6 +215,6 @@ def _is_hidden(key: Key, status: Diagnosed) -> bool:
         return key.node in unchecked
     if (key.code.startswith("mirror-") or key.code in hiding.FORECASTS) and mirrors.are_awaited(status):
         return True
-    if key.code in OF_ABSENCE and not key.node:
+    if key.code in explained_by(Circumstance.ABSENCE) and not key.node:
         return bool(status["panic"]) or sum(each["member"] for each in status["nodes"]) < min(2, len(status["nodes"]))
     return key.node in _absent(status)

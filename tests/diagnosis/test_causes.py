@@ -4,7 +4,7 @@ import pytest
 
 from corolistener.cli.notify.texts import subject_of
 from corolistener.cli.top import sections
-from corolistener.diagnosis.causes import CAUSES, NEVER_SHORTENED, folded
+from corolistener.diagnosis.causes import AMBIGUOUS, CAUSES, NEVER_SHORTENED, Circumstance, folded
 from corolistener.diagnosis.lasting import Key
 from corolistener.diagnosis.problems import problems
 from corolistener.diagnosis.rule import LEVELS, RULES
@@ -17,8 +17,8 @@ def codes(given):
 
 
 def test_the_table_names_only_codes_that_exist():
-    names = NEVER_SHORTENED.union(CAUSES, *(each for effects in CAUSES.values() for each in effects))
-    assert {name.partition("/")[0] for name in names} <= RULES.keys()
+    names = NEVER_SHORTENED.union(AMBIGUOUS, CAUSES, *(each for effects in CAUSES.values() for each in effects))
+    assert {name.partition("/")[0] for name in names} - RULES.keys() == set(Circumstance)
 
 
 def test_all_problems_at_once_are_each_shown_once_and_json_keeps_its_order():
