@@ -86,6 +86,7 @@ fi
 %config(noreplace) /etc/needrestart/conf.d/corolistener.conf
 /usr/bin/corolistener
 /usr/lib/corolistener
+/usr/lib/firewalld/services/corolistener.xml
 /usr/lib/systemd/system/*
 /usr/lib/tmpfiles.d/corolistener.conf
 %dir %{stack}

@@ -158,7 +158,7 @@ class Host(Machine):
             storage = self.directory.with_name("shared")
             storage.mkdir(exist_ok=True)
             (self.directory / "shared").symlink_to(storage)
-        if self._layer in ("vms", "source", "everyday"):
+        if self._layer in ("vms", "source", "everyday", "firewalls"):
             files |= LIBVIRT
         for name, text in files.items():
             self.path(f"/etc/{name}").parent.mkdir(parents=True, exist_ok=True)

@@ -1,9 +1,11 @@
 """The table of ports: what is in it, and how `check`, `init` and `join` verify it. tests/lab/install/test_join_fails.py has a
 real firewall."""
 
+import configparser
 import socket
 from collections.abc import Iterator
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pytest
 
@@ -52,6 +54,20 @@ def test_each_link_and_each_migration_has_its_ports() -> None:
         ),
     ):
         assert ", ".join(map(str, ports.table(settings, parse(text.encode())))) == wanted
+
+
+def test_the_firewall_profiles_have_the_same_table():
+    settings = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/dev/mirror",)))
+    ring, *others = ports.table(settings, parse(CONF.encode()))
+    eight_links = ring._replace(last=ring.first + 7)
+    wanted = [str(each).lower().split() for each in (eight_links, *others, *ports.mirrors(settings))]
+
+    service = ElementTree.parse(TOP / "conf/firewalld/corolistener.xml")
+    assert [[each.get("protocol"), each.get("port")] for each in service.iter("port")] == wanted
+    profile = configparser.ConfigParser()
+    profile.read(TOP / "conf/ufw/corolistener")
+    listed = profile["corolistener"]["ports"].split("|")
+    assert listed == [f"{numbers.replace('-', ':')}/{protocol}" for protocol, numbers in wanted]
 
 
 def test_the_documents_have_the_same_table() -> None:

@@ -91,13 +91,18 @@ def invitation(said: str) -> tuple[list[str], str]:
 
 def found_cluster(hosts: list[Host], package: Path, vms: bool = False) -> str:
     """Type the commands of install.md. Return what `init` has said."""
-    build, _, libvirt, _, join, init_vms = commands()  # test_readme.py types the form without a service
+    build, _, libvirt, _, join, _ = commands()  # test_readme.py types the form without a service
     assert (build, join) == ("scripts/package", "corolistener join 192.0.2.1")
     for each in hosts:
         install(each, package)
         if vms:
             each.run(libvirt.split())
+    return init_and_join(hosts, vms)
 
+
+def init_and_join(hosts: list[Host], vms: bool) -> str:
+    """Make a cluster of hosts that have the package. Return what `init` has said."""
+    *_, join, init_vms = commands()
     first, *others = hosts
     example = first.path(f"{EXAMPLES}/corolistener.toml")
     example.write_text(with_values(example.read_text(), **(UNSAFE if vms else {})))
