@@ -18,6 +18,8 @@ FILES = (
     ".gitignore",
     "debian/changelog",
     "docs/compatibility.md",
+    "tests/bench/figures.toml",
+    "tests/bench/headlines.py",
 )
 PARTS = f"""
 export PYTEST_DISABLE_PLUGIN_AUTOLOAD=1
@@ -47,7 +49,7 @@ class Repository:
     def __init__(self, path: Path) -> None:
         self.path = path
         for name in FILES:
-            (path / name).parent.mkdir(exist_ok=True)
+            (path / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(TOP / name, path / name)
         shutil.copytree(TOP / "tests/soak", path / "tests/soak", ignore=shutil.ignore_patterns("results"))
         self.write("scripts/setup", '#!/bin/sh\nexit "${SETUP:-0}"\n')

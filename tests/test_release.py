@@ -4,6 +4,7 @@ import itertools
 import re
 
 import pytest
+from bench import headlines
 from packaging.version import Version
 from repository import RESULTS, SOURCE, TOP, Repository
 
@@ -66,6 +67,18 @@ def test_the_versions_of_a_history_rise_for_pip_and_dpkg(repository):
 def test_debians_changelog_has_the_version_of_the_source():
     version = corolistener.__version__.replace(".dev", "~dev")
     assert (TOP / "debian/changelog").read_text().startswith(f"corolistener ({version}) ")
+
+
+def test_the_figures_from_before_the_last_release_are_named(repository):
+    before = repository.git("rev-parse", "--short=8", "HEAD")
+    assert repository.release("0.2.0")[0] == 0
+    runs = {headlines.RECIPE: before, headlines.DEFAULTS: repository.git("rev-parse", "main~")}
+    repository.write("tests/bench/figures.toml", "".join(f'"{part}".commit = "{commit}"\n' for part, commit in runs.items()))
+    repository.write("CHANGELOG.md", "## Unreleased\n\n- Newer.\n")
+    repository.commit()
+    status, said = repository.release("0.3.0", "--dry-run")
+    assert status == 0
+    assert re.findall(r'README.md: "(.+)" is from (\w+)', said) == [(headlines.LAUNCH, before)]
 
 
 def test_a_dry_run_shows_the_changes_and_makes_none(repository):

@@ -20,6 +20,7 @@ from bench import (
     belongings,
     clients,
     database,
+    defaults,
     disk,
     history,
     install,
@@ -218,6 +219,11 @@ PARTS = {
     ),
     "peers/vm": Part(
         "a VM's failover, against Pacemaker", lambda b: peers.vm(b.turns(peers.ROUNDS), b.progress), (*WITH_VMS, *WITH_PEERS)
+    ),
+    "peers/defaults": Part(
+        "a node with a VM and the default settings, against Pacemaker",
+        lambda b: defaults.figures(b.turns(peers.ROUNDS), b.idle_s, b.progress),
+        (*WITH_VMS, *WITH_PEERS),
     ),
     "peers/rest": Part(
         "memory and processor time at rest", lambda b: peers.rest(b.turns(peers.ROUNDS), b.idle_s, b.progress), WITH_PEERS

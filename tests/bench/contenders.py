@@ -18,7 +18,7 @@ from lab.hypervisor import domain_xml
 from lab.machine import LIMIT_S, poll, stat, tell
 from lab.stories import status
 
-from bench import pacemaker, stamps
+from bench import cost, pacemaker, stamps
 from bench.sight import Sight
 from bench.vm_scene import REST_S, VmWorld
 
@@ -135,10 +135,7 @@ class Contender:
 
     def pids(self, node: Node, unit: str) -> list[int]:
         """Return the main process of a unit and its descendants."""
-        found, every = [pid] if (pid := node.pid(unit)) else [], node.processes()
-        for parent in found:
-            found += [each.pid for each in every if each.parent == parent]
-        return found
+        return cost.family(node, [node.pid(unit)])
 
     def rings(self) -> int:
         """Return how many rings corosync has formed on the heir."""

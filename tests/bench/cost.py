@@ -7,8 +7,19 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from lab.node import Node
+
 MAPPING = re.compile(r"^\w+-\w+ \S+ (\w+) \S+ \d+ +(/[^\n]*).*?^Rss: +(\d+).*?^Anonymous: +(\d+)", re.MULTILINE | re.DOTALL)
 """A mapping of a file in /proc/PID/smaps: offset, path, resident kB, and the kB of these that are private copies."""
+
+
+def family(node: Node, roots: Sequence[int | None]) -> list[int]:
+    """Return these processes and their descendants, each once."""
+    found = [pid for pid in roots if pid]
+    every = node.processes()
+    for parent in found:
+        found += [each.pid for each in every if each.parent == parent and each.pid not in found]
+    return found
 
 
 def spent(pid: int) -> float:

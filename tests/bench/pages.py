@@ -9,6 +9,7 @@ from lab.machine import CHECKOUT
 
 from bench import place, storage, vms
 from bench.figures import Row
+from bench.headlines import DEFAULTS, HEADLINES, RECIPE
 from bench.peers import (
     CPU,
     CUT,
@@ -46,8 +47,8 @@ COMPARED = (
     (ONE_PERIOD, FALSE.format(seconds=300), ALL),
 )
 """The part, the row, and the programs that have a figure in it."""
-HEADLINES = (VM, KILL, MEMORY)
-"""The rows that the README repeats."""
+BY_DEFAULT = tuple((DEFAULTS, what, WITH_RING) for what in HEADLINES[DEFAULTS])
+OF_RECIPE = tuple((RECIPE, what) for what in HEADLINES[RECIPE])
 MANY_VMS = (
     ("loss", "a node with 300 of 3000 VMs is lost: processor time"),
     ("loss", "a node is lost: 3000 VMs : 300 VMs"),
@@ -64,9 +65,10 @@ OTHERS = (
     ("planner", "plan, mixed, 1000 nodes, 100000 VMs, 1000 lost"),
     ("monitor", "web page, 64 nodes, 3000 VMs: first paint"),
 )
-STORAGES = {title: [(f"storage/{kind}", name) for name in storage.NAMES] for kind, title in storage.KINDS.items()}
+STORAGES = {title: [(f"storage/{kind}", name) for name in storage.STEPS] for kind, title in storage.KINDS.items()}
 SHOWN = (
-    *((part, f"{what}: {program}") for part, what, programs in COMPARED for program in programs),
+    *((part, f"{what}: {program}") for part, what, programs in (*BY_DEFAULT, *COMPARED) for program in programs),
+    *OF_RECIPE,
     *MANY_VMS,
     *OTHERS,
     *(key for keys in STORAGES.values() for key in keys),
@@ -90,16 +92,14 @@ def _table(heads: Sequence[str], rows: Sequence[Sequence[str]], numbers: range) 
     return "".join(f"| {' | '.join(row)} |\n" for row in (heads, rule, *rows))
 
 
-def compared(runs: Runs, headlines: bool = False) -> str:
+def compared(runs: Runs, wanted: Sequence[tuple[str, str, Sequence[str]]], programs: Sequence[str]) -> str:
     """Return the medians, with a column for each program."""
     rows = []
-    for part, what, _ in COMPARED:
-        if headlines and what not in HEADLINES:
-            continue
-        found = [find(runs, (part, f"{what}: {program}")) for program in ALL]
+    for part, what, _ in wanted:
+        found = [find(runs, (part, f"{what}: {program}")) for program in programs]
         if ours := found[0]:
             rows.append([f"{what} ({ours.unit})", *(each.median if each else "" for each in found)])
-    return _table(["", *ALL], rows, range(1, len(ALL) + 1))
+    return _table(["", *programs], rows, range(1, len(programs) + 1))
 
 
 def listed(runs: Runs, keys: Sequence[Key]) -> str:
@@ -117,7 +117,7 @@ def storages(runs: Runs) -> str:
     """Return the medians of each kind of storage that has enough rounds."""
     found = {title: [row.median for key in keys if (row := find(runs, key))] for title, keys in STORAGES.items()}
     rows = [[title, *medians] for title, medians in found.items() if medians]
-    return _table(["storage", *storage.NAMES], rows, range(1, len(storage.NAMES) + 1))
+    return _table(["storage", *storage.STEPS], rows, range(1, len(storage.STEPS) + 1))
 
 
 def origins(runs: Runs) -> str:
@@ -142,14 +142,15 @@ def put(text: str, heading: str, table: str) -> str:
 def rendered(runs: Runs, top: Path = CHECKOUT) -> Iterator[tuple[Path, str]]:
     """Yield each page, and its text with the tables of these runs."""
     page = {
-        "Against Pacemaker and keepalived": compared(runs),
+        "The README's pair": listed(runs, OF_RECIPE),
+        "With the default settings": compared(runs, BY_DEFAULT, WITH_RING),
+        "Against Pacemaker and keepalived": compared(runs, COMPARED, ALL),
         "Many VMs": listed(runs, MANY_VMS),
         "A failover on real storage": storages(runs),
         "Other figures": listed(runs, OTHERS),
         "Measure it yourself": origins(runs),
     }
-    recipe = {part: run for part, run in runs.items() if part == "storage/readme"}
-    readme = {"Figures": storages(recipe), "In the lab": compared(runs, headlines=True)}
+    readme = {"Figures": page["The README's pair"], "In the lab": page["With the default settings"]}
     for name, tables in ((PAGE, page), (README, readme)):
         text = (top / name).read_text(encoding="utf-8")
         for heading, table in tables.items():

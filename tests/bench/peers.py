@@ -25,6 +25,7 @@ from bench.contenders import (
     WithoutService,
 )
 from bench.figures import Figure
+from bench.headlines import CPU, MEMORY, VM
 from bench.stamps import MS
 
 T = TypeVar("T")
@@ -35,8 +36,8 @@ ROUNDS = 5
 LOAD_S, QUICK_LOAD_S, SETTLE_S = 300, 5, 3
 OURS, PACEMAKER, KEEPALIVED, FASTEST = "corolistener", "Pacemaker", "keepalived 0.1 s", "keepalived 0.01 s"
 PLAIN = f"{OURS} without a service"
-KILL, CUT, STOP, VM = "node killed → address", "link cut → address", "clean stop → address", "node killed → its VM runs"
-MEMORY, CPU, FALSE = "memory at rest", "CPU at rest", "false takeovers in one period of {seconds} s of full load"
+KILL, CUT, STOP = "node killed → address", "link cut → address", "clean stop → address"
+FALSE = "false takeovers in one period of {seconds} s of full load"
 FAULTS = {KILL: Contender.kill, CUT: Contender.cut, STOP: Contender.stop}
 TARGETS = {
     f"{MEMORY}: {OURS}": 70,
@@ -134,9 +135,13 @@ def moved(what: str, found: Mapping[str, Sequence[Moved]]) -> Iterator[Figure]:
 
 def vm(rounds: int, progress: Progress) -> Iterator[Figure]:
     """Measure the failover of a VM."""
-    match = Match(rounds, progress)
     with CorolistenerVms(**TUNED) as ours, PacemakerVms(**TUNED) as theirs:
-        found = match.alternate(VM, {OURS: ours.lose, PACEMAKER: theirs.lose})
+        yield from vm_failovers(Match(rounds, progress), ours, theirs)
+
+
+def vm_failovers(match: Match, ours: CorolistenerVms, theirs: PacemakerVms) -> Iterator[Figure]:
+    """Let both clusters lose the node of a VM, in turn."""
+    found = match.alternate(VM, {OURS: ours.lose, PACEMAKER: theirs.lose})
     times = {name: [each / MS for each in values] for name, values in found.items()}
     yield from each_of(VM, "ms", times)
     yield from against(PACEMAKER, VM, times)

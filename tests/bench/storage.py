@@ -11,6 +11,7 @@ from lab.rack.rack import Rack
 from lab.rack.recipe import Recipe
 
 from bench.figures import Figure
+from bench.headlines import LAUNCH
 
 ROUNDS = 5
 KINDS = {
@@ -62,18 +63,20 @@ def failover(rack: Rack, again: bool) -> Failover:
     return found
 
 
-NAMES = (*Failover._fields[1:], "in all")
+NAMES = (*Failover._fields[1:], LAUNCH)
+STEPS = ("detection", "proof", "lock")
+"""The steps until the launch. The rack is too slow for `start` to say anything about real hosts."""
 
 
 def figures(kind: str, rounds: int, progress: Callable[[str], None]) -> Iterator[Figure]:
-    """Measure the steps of a failover on one of KINDS, and the whole time. docs/performance.md has the method."""
+    """Measure the steps of a failover on one of KINDS, and the time until the launch. docs/performance.md has the method."""
     taken = []
     progress(f"{KINDS[kind]}: the rack boots")
     with Recipe() if kind == "readme" else Rack(kind) as rack:
         rack.found()
         for number in range(1, rounds + 1):
             moments = failover(rack, again=number < rounds)
-            taken.append([*(end - begin for begin, end in pairwise(moments)), moments.start - moments.lost])
+            taken.append([*(end - begin for begin, end in pairwise(moments)), moments.lock - moments.lost])
             progress(f"{KINDS[kind]} {number}/{rounds}: {', '.join(f'{each:.1f}' for each in taken[-1])} s")
     for name, values in zip(NAMES, zip(*taken, strict=True), strict=True):
         yield Figure(name, "s", values)

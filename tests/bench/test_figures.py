@@ -56,16 +56,16 @@ def measured(part: str, rounds: int) -> dict[str, place.Run]:
 
 
 def test_a_part_replaces_only_its_own_figures(top: Path) -> None:
-    before, new = place.read(top), measured("peers/vm", 5)
+    before, new = place.read(top), measured("peers/defaults", 5)
     pages.record(new, top)
     assert place.read(top) == {**before, **new}
     page, readme = ((top / name).read_text() for name in (pages.PAGE, pages.README))
-    assert all("| node killed → its VM runs (ms) | 7654 | 7654 |  |  |\n" in text for text in (page, readme))
+    assert all("| node killed → its VM runs (ms) | 7654 | 7654 |\n" in text for text in (page, readme))
     table = pages.listed(measured("loss", 5), pages.MANY_VMS)
     assert ": processor time | 7654 ms | 7654 to 7654 |\n" in table
-    assert "| `peers/vm` | abcd1234 | a machine |\n" in page
+    assert "| `peers/defaults` | abcd1234 | a machine |\n" in page
     assert "detail" not in page
-    pages.record({"peers/vm": before["peers/vm"]._replace(figures=new["peers/vm"].figures)}, top)
+    pages.record({"peers/defaults": before["peers/defaults"]._replace(figures=new["peers/defaults"].figures)}, top)
     assert "abcd1234" not in (top / pages.PAGE).read_text()
 
 
@@ -116,7 +116,7 @@ def test_a_peer_that_fails_is_left_out() -> None:
 
 def test_the_choice_of_parts() -> None:
     assert {name: part.rounds for name, part in chosen(["vms/kill:2", "list"]).items()} == {"list": None, "vms/kill": 2}
-    assert list(chosen(["peers"])) == ["peers/address", "peers/vm", "peers/rest", "peers/load"]
+    assert list(chosen(["peers"])) == ["peers/address", "peers/vm", "peers/defaults", "peers/rest", "peers/load"]
     assert chosen(["all", "vms:2"]).keys() == chosen([]).keys() == PARTS.keys()
     for word in ("takeoff", "vms:0", "vms:", "vms:x", "all:2"):
         with pytest.raises(ValueError, match=word):

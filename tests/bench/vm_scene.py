@@ -55,10 +55,18 @@ class VmWorld(Vms):
     """Three nodes with VMs and the daemon's default durations. The faults happen to n3, which is never master."""
 
     def __init__(
-        self, fencing: dict[str, Any] | None = None, disk: dict[str, Any] | None = None, hook: bool = False, **timers: Any
+        self,
+        fencing: dict[str, Any] | None = None,
+        disk: dict[str, Any] | None = None,
+        hook: bool = False,
+        more: dict[str, Any] | None = None,
+        **timers: Any,
     ) -> None:
-        """`hook` installs libvirt's hook. It would also add to Pacemaker's times."""
-        vms, more = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False}, {"disk": disk} if disk else {}
+        """`hook` installs libvirt's hook. It would also add to Pacemaker's times. `more`: further arguments of Vms."""
+        vms = {"uri": URI, "migrate_uri": MIGRATE_URI, "migrate_tls": False}
+        more = dict(more or {})
+        if disk:
+            more["disk"] = disk
         super().__init__(timers=timers, hook=hook, disk_faults=False, fencing={**USUAL, **(fencing or {})}, vms=vms, **more)
         self._serial = itertools.count(1)
 
