@@ -57,7 +57,7 @@ def test_each_link_and_each_migration_has_its_ports() -> None:
 
 
 def test_the_firewall_profiles_have_the_same_table():
-    settings = Settings(vms=Vms(uri="qemu:///system", shared_storage=("/dev/mirror",)))
+    settings = Settings(vms=Vms(uri="qemu:///system", mirrors=True, shared_storage=("/dev/mirror",)))
     ring, *others = ports.table(settings, parse(CONF.encode()))
     eight_links = ring._replace(last=ring.first + 7)
     wanted = [str(each).lower().split() for each in (eight_links, *others, *ports.mirrors(settings))]
