@@ -49,6 +49,7 @@ def test_the_package_has_them_for_votes_and_membership(rack, package):
     third.run(["systemd-run", "--unit=typed", "--property=StandardOutput=file:/root/said", tool, "-d", "join"])
     said = third.path("/root/said")
     wait_for(lambda: said.exists() and "corosync[" in said.read_text(), "the terminal shows the log", every=0.5)
+    third.run([tool, "-t", "0", "wait"])
     third.run(["systemctl", "stop", "typed"])
     assert third.run([tool, "debug", "-d0"]).stdout.count("info") == 3
     third.run([tool, "join", "-w"])
