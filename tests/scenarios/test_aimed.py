@@ -44,6 +44,10 @@ def test_failed_once_with_virsh(seed: int) -> None:
     passes_aimed("virsh", seed)
 
 
+def test_a_repeated_report_is_news_if_it_shows_that_an_arrival_has_run():
+    passes_aimed("migration", 5000000012, copies=True)
+
+
 @pytest.mark.parametrize("name", few(FAILED_ONCE))
 def test_failed_once(name: str) -> None:
     passes_aimed(*FAILED_ONCE[name], copies=True)

@@ -184,7 +184,7 @@ class Instance:
         """Return the fields that a report of the hypervisor may change."""
         ends, pauses = (self.ended, self.ended_at), (self.pause, self.labelled, self.pauses)
         seen = (self.vm, self.state, self.generation, self.unmanaged, self.let_go, self.immovable, self.migrating)
-        return (*seen, self.job, self.doubt, self.arriving, self.unsure, self.definition, ends, pauses)
+        return (*seen, self.job, self.has_run, self.doubt, self.arriving, self.unsure, self.definition, ends, pauses)
 
     @property
     def risky(self) -> bool:
