@@ -15,9 +15,15 @@ def script(heading):
     return re.search("(?s)```sh\n(.*?)```", manual.section("backups", heading))[1]
 
 
+def as_cron(node, heading, vm):
+    """Run the section's cron line for this VM, in cron's environment."""
+    command = re.search(r"(?m)^10 .* root (.+) \w+$", manual.section("backups", heading))[1]
+    return node.sh(f"env -i PATH=/usr/bin:/bin HOME=/root LOGNAME=root {command} {vm}")
+
+
 def install_scripts(node):
     node.write("/usr/local/sbin/backup-vm", script(NIGHTLY))
-    node.write("/usr/local/sbin/backup-mirrored", re.sub("virtnbdbackup.*\n", script("Back up a mirror"), script(NIGHTLY)))
+    node.write("/usr/local/sbin/backup-mirrored", script("Back up a mirror"))
     node.sh("chmod +x /usr/local/sbin/backup-*")
 
 
@@ -57,8 +63,8 @@ def fail_over(rack):
     n1.power_off()
     rack.wait_for(lambda: not n2.succeeds("corolistener vm uri www"), "the URI is refused", every_s=0.5)
     rack.wait_for(lambda: set(rack.hosts(n1).values()) == {n2} and {"www", "web"} <= rack.hosts(n1).keys(), "the VMs fail over")
-    assert "Finished successfully" in n2.sh("backup-vm www")
-    assert "Completed" in n2.sh("backup-mirrored web")
+    assert "Finished successfully" in as_cron(n2, NIGHTLY, "www")
+    assert "Completed" in as_cron(n2, "Back up a mirror", "web")
     assert n2.sh("ls /srv/backup/www") == n2.sh("date +%F")
 
 
