@@ -102,10 +102,14 @@ class Rack:
             raise
         return self
 
-    def __exit__(self, *_: object) -> None:
-        if self._witness is not None:
-            self._witness.stop()
-        self.lab.down()
+    def __exit__(self, _: object = None, error: BaseException | None = None, *__: object) -> None:
+        try:
+            if isinstance(error, Exception):
+                print(self.tails(), file=sys.stderr)
+        finally:
+            if self._witness is not None:
+                self._witness.stop()
+            self.lab.down()
 
     def _furnish(self) -> None:
         """Make the switches, and the files that all computers read."""
@@ -214,5 +218,6 @@ class Rack:
             journalctl --no-pager -n 40 -u corolistener -u libvirtd
         """
         return "\n".join(
-            f"--- {node.name}\n{node.sh(journal) if node.answers() else node.console()[-2000:]}" for node in self.nodes
+            f"--- {node.name}, boot {node.boots()}\n{node.sh(journal) if node.answers() else node.console()[-2000:]}"
+            for node in self.nodes
         )
