@@ -33,11 +33,15 @@ def is_upgraded(rack):
         cd {CHECKOUT}/conf
         cp -r corolistener.service corolistener-keeper.service *.service.d /etc/systemd/system
         systemctl daemon-reload
+        touch /run/corolistener/keeper.outdated
         systemctl restart corolistener
         corolistener hooks restore-libvirt
         virsh list  # the new libvirtd answers only when it has examined QEMU
     """)
     rack.await_short_watchdogs()
+    rack.wait_for(
+        lambda: all(node.ask("status").get("hold") == "ready" for node in rack.nodes), "the keepers confirm both holds"
+    )
     assert rack.alarms(began) == []
 
 
