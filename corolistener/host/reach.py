@@ -1,16 +1,17 @@
 """Tests whether ports of other machines are reachable: TCP with a connection attempt, UDP with corosync's ping statistics. Also
 tests whether a local port is free. Blocks."""
 
-import asyncio
 import os
 import socket
 from collections.abc import Iterable
 from enum import Enum
+from functools import partial
 
 from corolistener.corosync.cmap import Cmap, Map
 from corolistener.corosync.errors import CsError
 from corolistener.errors import EffectError
 from corolistener.host.resolver import Address
+from corolistener.host.threads import started
 from corolistener.ids import NodeId
 
 PREFIX = "stats.knet.node"
@@ -31,23 +32,18 @@ class Reached(Enum):
 
 def reach(places: Iterable[Place], timeout_s: float) -> dict[Place, Reached]:
     """Connect to all ports in parallel. A port is SILENT if the attempt times out, or a router or firewall reports an error."""
-
-    async def all_of_them() -> dict[Place, Reached]:
-        wanted = tuple(places)
-        return dict(zip(wanted, await asyncio.gather(*(_connect(place, timeout_s) for place in wanted)), strict=True))
-
-    return asyncio.run(all_of_them())
+    attempts = {place: started(partial(_connect, place, timeout_s)) for place in places}
+    return {place: attempt.result() for place, attempt in attempts.items()}
 
 
-async def _connect(place: Place, timeout_s: float) -> Reached:
+def _connect(place: Place, timeout_s: float) -> Reached:
+    """The kernel times the attempt, so a delay of this program is not taken for silence."""
     try:
-        async with asyncio.timeout(timeout_s):
-            _, writer = await asyncio.open_connection(*place)
+        socket.create_connection(place, timeout_s).close()
     except ConnectionRefusedError:
         return Reached.CLOSED
     except OSError:  # this includes TimeoutError
         return Reached.SILENT
-    writer.transport.abort()
     return Reached.OPEN
 
 

@@ -125,3 +125,10 @@ def test_a_port_is_free_again_when_its_connections_have_ended() -> None:
     address = ports.address_of(HERE)
     assert address is not None
     assert reach.taken(address, place[1], socket.SOCK_STREAM) == ""
+
+
+def test_an_answer_counts_although_the_program_is_too_slow_to_see_it_in_time():
+    with socket.create_server((HERE, 0)) as server:
+        place = server.getsockname()
+        answers = [reach.reach([place], 1e-6)[place] for _ in range(20)]  # a busy kernel may be late too
+    assert Reached.OPEN in answers
