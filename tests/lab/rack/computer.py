@@ -55,6 +55,7 @@ class Computer:
         self.options: list[str] = []
         self._kernel: Entered | None = None
         self.directory.mkdir()
+        (self.directory / "console").touch()
         for network in NETWORKS:
             lab.ip(f"tuntap add {self._port(network)} mode tap", f"link set {self._port(network)} master {network.bridge} up")
 
@@ -154,7 +155,7 @@ class Computer:
         """Return whether shell lines succeed within `limit_s` s."""
         try:
             self.sh(script, limit_s=limit_s)
-        except (LabError, subprocess.TimeoutExpired):
+        except LabError:
             return False
         return True
 
@@ -164,7 +165,11 @@ class Computer:
         Raise LabError if the computer does not answer, and with `check` if a line fails.
         """
         framed = f'(set -e\n{script}\n) </dev/null 2>&1; echo "{END}$?"; exit\n'
-        done = subprocess.run(self.shell(), input=framed, capture_output=True, text=True, errors="replace", timeout=limit_s)
+        try:
+            done = subprocess.run(self.shell(), input=framed, capture_output=True, text=True, errors="replace", timeout=limit_s)
+        except subprocess.TimeoutExpired as error:  # also after a reset, which closes no connection
+            said = (error.stdout or b"").decode(errors="replace")
+            raise LabError(f"{self.name}: {script.strip()}: no end within {limit_s} s\n{said}") from None
         said, ended, code = done.stdout.rpartition(END)
         if not ended or (check and int(code)):
             raise LabError(f"{self.name}: {script.strip()}: {(said if ended else code + done.stderr).strip() or 'no answer'}")

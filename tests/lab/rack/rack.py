@@ -97,8 +97,8 @@ class Rack:
         try:
             self._furnish()
             self._boot()
-        except BaseException:
-            self.__exit__()
+        except BaseException as error:
+            self.__exit__(type(error), error)
             raise
         return self
 
