@@ -202,8 +202,12 @@ case $1 in
         running || exit 0
         kill "$(cat "$pid")"
         while running; do sleep 0.002; done
-        rm -f "$pid"
-        echo "$(date +%s%N) stop" >>"$log";;
+        echo "$(date +%s%N) stop" >>"$log"
+        rm -f "$pid";;
+    kill)
+        # This hook cannot kill, so corolistener must. It only records an end that a late stop has not recorded.
+        [ -e "$pid" ] && ! running && tail -n 1 "$log" | grep -q start && echo "$(date +%s%N) stop" >>"$log"
+        exit 2;;
     status)
         running || exit 3;;
     *)
