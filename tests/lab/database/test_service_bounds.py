@@ -58,7 +58,7 @@ def test_a_slow_status_hook_does_not_delay_a_restart(make_cluster: MakeCluster) 
     settled(cluster, n4)
     at_the_start = noted(n2, "absent") + noted(n8, "absent")  # a daemon that starts last is missed
     service, hook = n4.service_log(), n4.path("/etc/corolistener/service")
-    hook.write_text(hook.read_text().replace("    status)\n", "    status)\n        chrt -p $$ >/run/lab/policy; sleep 60\n"))
+    hook.write_text(hook.read_text().replace("    status)\n", "    status)\n        chrt -p $$ >>/run/lab/policy; sleep 60\n"))
     restart(n4)
     n4.start_daemon()
     wait_for(lambda: len(noted(n4, "lease-gained")) > 1, "the new daemon has a lease")
