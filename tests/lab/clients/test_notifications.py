@@ -132,7 +132,7 @@ def test_a_vm_that_waits_for_a_proof_is_reported_without_a_store() -> None:
         waits = await_one(made.cluster, "http", "1 VM should run and cannot: web")
         assert "waiting for proof" in waits["body"]
         assert waits["topic"] == "vms-wait"
-        assert "the store is switched off" in await_one(made.cluster, "mail", "loss of n3; not over")["body"]
+        assert "the store is switched off" in await_one(made.cluster, "mail", "loss of n3; ongoing")["body"]
         made.node(2).cli("fence", "--confirm", "n3")
         await_one(made.cluster, "mail", "loss of n3; over")
 
