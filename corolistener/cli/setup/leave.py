@@ -30,6 +30,7 @@ from corolistener.effects.peer.pull import Pull, ask_removal
 from corolistener.effects.peer.pull_server import ADMIT_S
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host import files, systemd
+from corolistener.host.threads import started
 from corolistener.ids import NodeId
 from corolistener.settings.schema import Settings
 from corolistener.text import render, vm_text
@@ -318,7 +319,9 @@ def _stopped(args: argparse.Namespace) -> Seen:
     with contextlib.suppress(ClientError), session.reader(args.config):
         return Seen("corolistener is shutting down")
     try:
-        ring.ask()
+        started(ring.ask).result(steps.COROSYNC_S)
+    except TimeoutError:
+        return Seen("corosync does not answer")
     except CsError:
         return Seen("corolistener and corosync have ended", 0)
     return Seen("corosync is shutting down")

@@ -34,6 +34,7 @@ from corolistener.effects.vm.settings import QEMU, XEN, kind_of
 from corolistener.errors import ConfigError, CorolistenerError, EffectError, MissingError, RequestRefused
 from corolistener.host import files, lvm_filter, systemd, text_files, weak_watchdog
 from corolistener.host.corosync_conf import Versions
+from corolistener.host.threads import started
 from corolistener.host.undo import restorer
 from corolistener.settings import editing, shared
 from corolistener.settings import schema as settings_module
@@ -58,6 +59,8 @@ A file that exists there is not copied to /etc, because the copy would hide the 
 UNTOUCHED = "corosync keeps running"
 HINT = "`corolistener status` and `corolistener check` show details"
 VERSION_S = 30.0
+COROSYNC_S = 5.0
+"""How long one poll waits for corosync. Its libraries have no limit of their own."""
 JOINING = 16
 """The number of nodes that can join with the same join token."""
 SETTLE_S, LOOK_S = 10.0, 0.2
@@ -362,7 +365,10 @@ def tell_failover(args: argparse.Namespace) -> None:
 def _silent_ring(args: argparse.Namespace) -> str:
     """Return what the quorum may be waiting for, as text for the progress line, or ""."""
     document = corosync_conf(args)
-    silent = ports.silent_ring(document, read_facts(document)).values()
+    try:
+        silent = started(lambda: ports.silent_ring(document, read_facts(document))).result(COROSYNC_S).values()
+    except TimeoutError:
+        return "; corosync does not answer"
     if len(read_facts(document).nodes) == 1 and qnetd_of(document) is not None:
         return "; it needs the quorum device's vote: see `journalctl -u corosync-qdevice`"
     return f"; no answer from {' and '.join(silent)}: {ports.MEND}" if silent else ""
