@@ -191,6 +191,7 @@ def test_the_switch_fails_during_a_migration(real):
     cut_all(real)
     time.sleep(40)
     before.assert_unharmed()
+    real.wait_for(lambda: sum(node.succeeds("pidof qemu-system-x86_64") for node in real.nodes) == 1, "one QEMU is left")
 
 
 def test_the_switch_fails_during_a_start(real):
