@@ -21,7 +21,7 @@ from corolistener.cli.setup import last_copies, originals, steps
 from corolistener.client import Client, ClientError
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import read_facts
-from corolistener.corosync.errors import CsError
+from corolistener.corosync.errors import CsError, LibraryUnavailable
 from corolistener.effects.keys import certificates
 from corolistener.effects.mirror import teardown
 from corolistener.effects.mirror.names import volume_path
@@ -320,8 +320,8 @@ def _stopped(args: argparse.Namespace) -> Seen:
         return Seen("corolistener is shutting down")
     try:
         started(ring.ask).result(steps.COROSYNC_S)
-    except TimeoutError:
-        return Seen("corosync does not answer")
-    except CsError:
+    except LibraryUnavailable:
         return Seen("corolistener and corosync have ended", 0)
+    except (CsError, TimeoutError):  # a hung corosync refuses clients once its backlog is full
+        return Seen("corosync does not answer")
     return Seen("corosync is shutting down")

@@ -1,26 +1,42 @@
 """corosync's libraries wait without a limit. The commands of the setup must still end after their `--timeout`."""
 
+import sys
+
+import pytest
+
 from lab.cluster import wait_for
 from lab.install.test_init import ended, founded, fresh, typed
 from lab.install.test_join_fails import wall
+
+FILL_BACKLOG = """
+import errno, socket
+for _ in range(5000):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as client:
+        error = client.connect_ex(b"\\0cmap".ljust(108, b"\\0"))
+assert error == errno.EAGAIN, error
+"""
+"""Leaves what clients leave that have given up. The next client then gets an error at once."""
 
 
 def test_join_ends(make_cluster):
     n1, n2 = fresh(make_cluster, 2)
     words, token = founded(n1)
     wall(n1, "udp dport 5405")
-    with typed(n2, *words, "--timeout", "30", token=token) as running:
+    with typed(n2, *words, "--timeout", "60", token=token) as running:
         wait_for(lambda: "no quorum yet" in n2.path("/tmp/said").read_text(), "it waits for the quorum")
         n2.pause_corosync()
-        assert "not done after 30 s" in ended(n2, running, code=3)
+        assert "corosync does not answer" in ended(n2, running, code=3)
 
 
-def test_leave_ends_and_forgets_nothing(make_cluster):
+@pytest.mark.parametrize("backlog", ["empty", "full"])
+def test_leave_ends_and_forgets_nothing(make_cluster, backlog):
     (node,) = fresh(make_cluster, 1)
     founded(node)
     before = node.corosync_conf
     node.stop_daemon()
     node.pause_corosync()
+    if backlog == "full":
+        node.run([sys.executable, "-c", FILL_BACKLOG])
     with typed(node, "leave", "--forget", "--yes", "--timeout", "1") as running:
         assert "corosync does not answer" in ended(node, running, code=3)
     assert node.corosync_conf == before
