@@ -21,13 +21,14 @@ from corolistener.cli.setup import last_copies, originals, steps
 from corolistener.client import Client, ClientError
 from corolistener.core.protocol import commands
 from corolistener.coroconf.facts import read_facts
-from corolistener.corosync.errors import CsError, LibraryUnavailable
+from corolistener.corosync.errors import CsError, LibraryUnavailable, NotExist
 from corolistener.effects.keys import certificates
 from corolistener.effects.mirror import teardown
 from corolistener.effects.mirror.names import volume_path
 from corolistener.effects.peer import old_nodes, settings_files
 from corolistener.effects.peer.pull import Pull, ask_removal
 from corolistener.effects.peer.pull_server import ADMIT_S
+from corolistener.effects.state import state_lock
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host import files, systemd
 from corolistener.host.threads import started
@@ -128,7 +129,7 @@ def _dissolve(args: argparse.Namespace) -> int:
             session.request(args.config, "leave", {"removed": False, "forced": True, "drain": True})
     if systemd.systemd():
         systemd.leave()
-    if status := waiting.until(args.timeout, lambda: _stopped(args), "stop both, and repeat the command"):
+    if status := waiting.until(args.timeout, lambda: _stopped(found), "stop both, and repeat the command"):
         return status
     _disable_units()
     _end_mirrors(found)
@@ -279,7 +280,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[in
         return 0
     if before is not None:
         systemd.leave()
-    if (status := waiting.until(args.timeout, lambda: _stopped(args), later)) or not args.remove:
+    if (status := waiting.until(args.timeout, lambda: _stopped(found), later)) or not args.remove:
         return status
     try:
         conf, keys = Path(found.cluster.corosync_conf), steps.key_paths(found)
@@ -314,13 +315,13 @@ def _shut_down(args: argparse.Namespace, names: dict[int, str]) -> bool:
     return True
 
 
-def _stopped(args: argparse.Namespace) -> Seen:
+def _stopped(found: Settings) -> Seen:
     """Check whether corolistener and corosync have exited on this node."""
-    with contextlib.suppress(ClientError), session.reader(args.config):
+    if state_lock.is_owned(found.paths.state):
         return Seen("corolistener is shutting down")
     try:
         started(ring.ask).result(steps.COROSYNC_S)
-    except LibraryUnavailable:
+    except (LibraryUnavailable, NotExist):  # NotExist: libqb is set to use socket files
         return Seen("corolistener and corosync have ended", 0)
     except (CsError, TimeoutError):  # a hung corosync refuses clients once its backlog is full
         return Seen("corosync does not answer")

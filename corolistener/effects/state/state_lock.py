@@ -27,6 +27,15 @@ def owning(directory: str) -> Iterator[None]:
         yield
 
 
+def is_owned(directory: str) -> bool:
+    """Return whether a daemon holds the lock, even one that hangs. Blocks."""
+    try:
+        with owning(directory):
+            return False
+    except EffectError:
+        return True
+
+
 def _lock(descriptor: int, directory: str) -> None:
     for _ in range(TRIES):
         with contextlib.suppress(BlockingIOError):

@@ -1,4 +1,4 @@
-"""corosync's libraries wait without a limit. The commands of the setup must still end after their `--timeout`."""
+"""The commands of the setup end after their `--timeout`, and tell a process that hangs from one that has ended."""
 
 import sys
 
@@ -40,3 +40,25 @@ def test_leave_ends_and_forgets_nothing(make_cluster, backlog):
     with typed(node, "leave", "--forget", "--yes", "--timeout", "1") as running:
         assert "corosync does not answer" in ended(node, running, code=3)
     assert node.corosync_conf == before
+
+
+def test_leave_waits_for_a_daemon_that_has_no_socket(make_cluster):
+    """A daemon closes its sockets before its files."""
+    (node,) = fresh(make_cluster, 1)
+    founded(node)
+    before = node.corosync_conf
+    node.pause_daemon()
+    node.kill_corosync()
+    node.run(["find", "/run/corolistener", "-type", "s", "-delete"])
+    with typed(node, "leave", "--forget", "--yes", "--timeout", "1") as running:
+        assert "corolistener is shutting down" in ended(node, running, code=3)
+    assert node.corosync_conf == before
+
+
+def test_leave_sees_the_end_of_a_corosync_whose_sockets_are_files(make_cluster):
+    (node,) = fresh(make_cluster, 1)
+    node.path("/etc/libqb").unlink(missing_ok=True)
+    node.path("/etc/libqb").mkdir()
+    node.path("/etc/libqb/force-filesystem-sockets").touch()
+    founded(node)
+    assert "have ended" in node.cli("leave", "--forget", "--yes", "--timeout", "30").stdout
