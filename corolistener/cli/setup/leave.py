@@ -129,7 +129,7 @@ def _dissolve(args: argparse.Namespace) -> int:
             session.request(args.config, "leave", {"removed": False, "forced": True, "drain": True})
     if systemd.systemd():
         systemd.leave()
-    if status := waiting.until(args.timeout, lambda: _stopped(found), "stop both, and repeat the command"):
+    if status := waiting.until(args.timeout, lambda: _stopped(args, found), "stop both, and repeat the command"):
         return status
     _disable_units()
     _end_mirrors(found)
@@ -280,7 +280,7 @@ def _leave(args: argparse.Namespace, found: Settings, me: NodeId, names: dict[in
         return 0
     if before is not None:
         systemd.leave()
-    if (status := waiting.until(args.timeout, lambda: _stopped(found), later)) or not args.remove:
+    if (status := waiting.until(args.timeout, lambda: _stopped(args, found), later)) or not args.remove:
         return status
     try:
         conf, keys = Path(found.cluster.corosync_conf), steps.key_paths(found)
@@ -315,9 +315,11 @@ def _shut_down(args: argparse.Namespace, names: dict[int, str]) -> bool:
     return True
 
 
-def _stopped(found: Settings) -> Seen:
+def _stopped(args: argparse.Namespace, found: Settings) -> Seen:
     """Check whether corolistener and corosync have exited on this node."""
     if state_lock.is_owned(found.paths.state):
+        return Seen("corolistener is shutting down")
+    with contextlib.suppress(ClientError), session.reader(args.config):  # not every file system has locks
         return Seen("corolistener is shutting down")
     try:
         started(ring.ask).result(steps.COROSYNC_S)
