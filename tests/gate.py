@@ -31,6 +31,9 @@ STORIES = {
     "command line": ["cli list status check_on_healthy_nodes misuse"],
     "corosync.conf": ["config push show_diff_log_revert a_node_is_lost_after_a_push", "pull with_pull_it_joins"],
     "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good"],
+    "a leave beside hung processes": [
+        "frozen_corosync leave_ends_and_forgets_nothing leave_waits_for_a_daemon_that_has_no_socket",
+    ],
     "installation": ["init three_fresh_machines a_cluster_for_vms_alone", "import a_running_cluster_is_taken_over"],
     "key rotation": ["rotate a_node_that_dies_with_the_new_key_comes_back_and_continues_the_rotation"],
     "ledger": [
