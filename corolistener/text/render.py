@@ -392,7 +392,7 @@ def probation(answer: Changed) -> str:
     """
     if "probation_ms" not in answer:
         return ""
-    return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change is rolled back"
+    return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change may be rolled back"
 
 
 def rolled_back(told: RolledBack, names: Mapping[int, str]) -> str:
