@@ -4,6 +4,7 @@ from corolistener.sim.checkers.rule import Records
 from corolistener.sim.checkers.vms import mirrors
 
 from .room import Room
+from .sides import Sides
 
 NO_COPY = "no working host has a copy that is known to be current"
 LAPSED = "a host had no quorum for its watchdog's timeout, and has not met the other since"
@@ -14,28 +15,27 @@ class Copies:
 
     - `wrong`: the first finding of the simulator's checker.
     - `quorate_at`: when each host last reached the other host or qnetd.
-    - `lapsed`: the hosts about which the other may have had a proof. qnetd remembers no vote (safety rule 25).
     """
 
-    def __init__(self, room: Room) -> None:
+    def __init__(self, room: Room, sides: Sides) -> None:
         self.room = room
+        self.sides = sides
         self.mirrors = room.world.vm_world.mirrors
         self.checker = mirrors.MirrorChecker(Records(room.world))
         self.wrong = None
         self.quorate_at = dict.fromkeys(room.hosts, 0)
-        self.lapsed = set()
 
     def tick(self) -> None:
         self.wrong = self.wrong or self.checker.look({})
         room = self.room
-        together = all(room.has_daemon(host) and room.has_network(host) for host in room.hosts)
+        together = all(room.has_daemon(host) and room.has_network(host) for host in set(room.hosts) - room.removed)
         if together:
-            self.lapsed.clear()
+            self.sides.lapsed.clear()
         for host in room.hosts:
             if together or room.has_storage(host):
                 self.quorate_at[host] = room.now
             elif room.now > self.quorate_at[host] + self.mirrors.options.watchdog_ms and not self._goes_on_alone(host):
-                self.lapsed.add(host)
+                self.sides.lapsed.add(host)
 
     def _goes_on_alone(self, host: int) -> bool:
         return all(each.devices[host].permit for each in self.mirrors.resources.values())
@@ -47,7 +47,7 @@ class Copies:
 
     def why_down(self, name: str, hosts: set[int]) -> str:
         """Return why the mirror lets none of these hosts run the VM, or ''. Two hosts must find their newer copy."""
-        if hosts <= self.lapsed:
+        if hosts <= self.sides.lapsed:
             return LAPSED
         sound = hosts - self.mirrors.hardware.disks.keys()
         current = any(self.mirrors.is_current(name, host) for host in sound)

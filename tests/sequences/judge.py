@@ -48,7 +48,7 @@ class Judge:
         if room.mirrored:
             from .copies import Copies
 
-            self.copies = Copies(room)
+            self.copies = Copies(room, self.sides)
 
     # -- what the simulator reports
 

@@ -18,6 +18,7 @@ class Sides:
     - `leaving`: the hosts that were told to shut down, each with the number of that event.
     - `left`: the hosts that have shut down in order, and have been off since.
     - `handed`: the hosts that became a minority because another shut down in order, and have been on since.
+    - `lapsed`: the hosts about which the other may have had a proof. qnetd remembers no vote (safety rule 25).
     """
 
     def __init__(self, room: Room) -> None:
@@ -28,6 +29,7 @@ class Sides:
         self.leaving = {}
         self.left = set()
         self.handed = set()
+        self.lapsed = set()
 
     def happens(self, event: Event) -> None:
         if event.what in ("shuts-down", "reboots") and not self.room.is_unattended(event.host):
@@ -62,7 +64,8 @@ class Sides:
     def _follow_company(self, host: int, company: set[int]) -> None:
         """One host goes on alone as half of a pair, or if another has shut down. A meeting shares what it did."""
         room = self.room
-        if room.has_storage(host) and not self.why_not(company) and not self.has_given_up(host):
+        may_act = not self.why_not(company) and not company <= self.lapsed
+        if room.has_storage(host) and may_act and not self.has_given_up(host):
             self.quorate_at[host] = room.now
         half = self._votes(company) == 0 and room.has_storage(host)
         if len(company) == 1 and (self.left or half):
