@@ -45,11 +45,14 @@ class Copies:
         devices = (resource.devices[host] for host, _, resource in self.mirrors.guests() if resource.name == name)
         return any(each.frozen or each.pending for each in devices)
 
+    def has_disk(self, host: int) -> bool:
+        return host not in self.mirrors.hardware.disks
+
     def why_down(self, name: str, hosts: set[int]) -> str:
         """Return why the mirror lets none of these hosts run the VM, or ''. Two hosts must find their newer copy."""
         if hosts <= self.sides.lapsed:
             return LAPSED
-        sound = hosts - self.mirrors.hardware.disks.keys()
+        sound = set(filter(self.has_disk, hosts))
         current = any(self.mirrors.is_current(name, host) for host in sound)
         return "" if current or len(sound) == 2 else NO_COPY
 

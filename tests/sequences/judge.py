@@ -130,10 +130,11 @@ class Judge:
         return free < len(room.instances(held)) or unknown
 
     def _has_room(self, host: int, name: str) -> bool:
-        """A host keeps the VMs that it has. A drained host takes no other."""
+        """A host keeps the VMs that it has. A drained host takes no other, nor does one whose mirror disk has failed."""
         instances = self.room.instances(host)
         fits = (len(instances) + 1) * VM_GIB <= HOST_GIB[len(self.room.hosts)]
-        return name in instances or (fits and host not in self.room.intent.drained)
+        has_disk = self.copies is None or self.copies.has_disk(host)
+        return name in instances or (fits and has_disk and host not in self.room.intent.drained)
 
     def ending(self) -> Ending:
         room = self.room
