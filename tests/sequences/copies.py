@@ -1,5 +1,6 @@
 """Judges the mirrors of a sequence. The releases up to 0.5.0 cannot import this module."""
 
+from corolistener.core.ledger import sync
 from corolistener.sim.checkers.rule import Records
 from corolistener.sim.checkers.vms import mirrors
 
@@ -38,7 +39,9 @@ class Copies:
                 self.sides.lapsed.add(host)
 
     def _goes_on_alone(self, host: int) -> bool:
-        return all(each.devices[host].permit for each in self.mirrors.resources.values())
+        """A mirror's permit does not show that: it also follows a failed disk or link."""
+        ledger = self.room.world.machines[host].memory.ledger
+        return bool(sync.marked(ledger, sync.OUT) - {host})
 
     def is_frozen(self, name: str) -> bool:
         """Return whether the VM's guest executes, and waits for its disk."""

@@ -1,5 +1,5 @@
 """Judges a sequence by what the machines did. It reads no ledger, and nothing that a daemon believes.
-Only of mirrors, it asks the ledger which copies count.
+Only of mirrors, it asks the ledger which copies count, and whether a host has gone on alone.
 
 Each reason that it accepts is named in safety.md#what-ordinary-events-can-cost.
 """
