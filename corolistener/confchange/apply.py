@@ -39,7 +39,7 @@ from corolistener.coroconf.rewrite import (
     with_priorities,
     with_version,
 )
-from corolistener.coroconf.successor import needs_no_probation, validate_successor
+from corolistener.coroconf.successor import needs_no_probation, only_removes_nodes, validate_successor
 from corolistener.coroconf.tree import encoded, parse
 from corolistener.errors import ConfigError
 from corolistener.ids import NodeId
@@ -131,8 +131,17 @@ def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
     if in_force is not None:
         changed = rekey.prepared(parse(in_force), parse(changed, draft.label)).to_bytes()
         _check_length(changed, draft.label)
-    facts = (("ring", "same"),) if in_force is not None and needs_no_probation(in_force, changed) else ()
+    facts = (("ring", "same"),) if _is_final(action, in_force, changed) else ()
     return Outcome(Result.DONE, facts=facts, cluster=cluster_of(changed, draft.label), text=changed)
+
+
+def _is_final(action: PrepareConfig, in_force: bytes | None, new: bytes) -> bool:
+    """Return whether a change gets no probation. A removed node is no member, so a rollback would only add an absent vote."""
+    if isinstance(action.change, RemoveNode):
+        return True
+    if in_force is None:
+        return False
+    return needs_no_probation(in_force, new) or only_removes_nodes(in_force, new)
 
 
 def _in_force(store: Store, base: ConfigId, text: bytes) -> bytes | None:

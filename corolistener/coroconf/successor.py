@@ -4,6 +4,7 @@ from difflib import unified_diff
 
 from corolistener.coroconf.accept import refusals
 from corolistener.coroconf.facts import Facts, read_facts
+from corolistener.coroconf.rewrite import with_node_removed
 from corolistener.coroconf.tree import Document, Section, decoded, parse
 from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
@@ -55,6 +56,15 @@ def same_for_corosync(old: bytes, new: bytes) -> bool:
 def same_for_ring(old: bytes, new: bytes) -> bool:
     """Whether the files differ only in settings that cannot break the ring. Raises ConfigError if a file cannot be parsed."""
     return _read(parse(old).root, HARMLESS) == _read(parse(new).root, HARMLESS)
+
+
+def only_removes_nodes(old: bytes, new: bytes) -> bool:
+    """Whether `new` is `old` without some nodes, apart from what cannot break the ring. Raises ConfigError."""
+    listed = {node.nodeid for node in read_facts(parse(new)).nodes}
+    removed = [node.nodeid for node in read_facts(parse(old)).nodes if node.nodeid not in listed]
+    for nodeid in removed:
+        old = with_node_removed(old, nodeid)
+    return bool(removed) and same_for_ring(old, new)
 
 
 def needs_no_probation(old: bytes, new: bytes) -> bool:

@@ -217,8 +217,8 @@ CATALOGUE: dict[str, Entry] = {
     "config-rollback": Entry(
         WARNING,
         "The last change to corosync.conf may have caused the loss of a node or of quorum, so it is rolled back.",
-        "`corolistener config log` shows the change that was rolled back. A loss of quorum undoes no addition or removal of a"
-        " node. If the rollback would cost the quorum, `effect-failed` follows, and the change stays.",
+        "`corolistener config log` shows the change that was rolled back. An added node is kept even if quorum is lost. If the"
+        " rollback would cost the quorum, `effect-failed` follows, and the change stays.",
         fields=("version", "to", "lost", "reason"),
     ),
     "config-stored": Entry(INFO, "A version of corosync.conf is stored on this node.", fields=("version", "sha")),

@@ -390,9 +390,9 @@ def probation(answer: Changed) -> str:
 
     Return "" if the daemon's answer has no probation time. Some changes need no probation, and older daemons do not report it.
     """
-    if "probation_ms" not in answer:
+    if not answer.get("probation_ms"):
         return ""
-    return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change may be rolled back"
+    return f"if a node or the quorum is lost within {answer['probation_ms'] // 1000} s, the change is rolled back"
 
 
 def rolled_back(told: RolledBack, names: Mapping[int, str]) -> str:

@@ -18,16 +18,16 @@ class Probation:
 
     - `added`: the nodes that the change added. Losing such a node causes no rollback, because a new node is expected to start
       and restart corosync at this time.
-    - `survives_quorum_loss`: True if the change only added or removed nodes, so that a rollback would not restore quorum. The
-      votes of added nodes count until there is a proof that these nodes are off. A removed node was absent, and the last node
-      of a pair would wait for it to join.
+    - `only_adds`: True if the change only added nodes. Such a change is kept when quorum is lost. A rollback would not restore
+      quorum, because the votes of the added nodes count until there is a proof that these nodes are off. Starting the added
+      nodes can restore quorum.
     """
 
     config: ConfigId
     base: ConfigId
     until: Instant
     added: frozenset[NodeId] = frozenset()
-    survives_quorum_loss: bool = False
+    only_adds: bool = False
 
 
 @dataclass(frozen=True, slots=True)

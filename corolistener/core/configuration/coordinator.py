@@ -57,7 +57,7 @@ def quorum_lost(s: ConfigurationScope, fact: QuorumLost, now: Instant) -> None:
     There is no master without quorum, so each node rolls back its own file.
     """
     changes = (s.changes.rollback, s.changes.probation, _in_reload(s, now))
-    recent = [each for each in changes if each is not None and now < each.until and not each.survives_quorum_loss]
+    recent = [each for each in changes if each is not None and now < each.until and not each.only_adds]
     if fact.had and recent:
         newest = max(recent, key=lambda each: each.config.version)
         s.local_file.roll_back_alone(newest.base, s.group.present, s.out)
@@ -105,11 +105,11 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
         return
     _forget_failed_rollback(s)
     added = frozenset(entry.id for entry in message.nodes) - {entry.id for entry in s.in_force.nodes}
-    survives = s.changes.offer is not None and s.changes.offer.cause in (Cause.NODE_ADDED.value, Cause.NODE_REMOVED.value)
+    only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
     s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
     s.out.note(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
-    s.changes.probation = Probation(message.config, message.base, until, added, survives) if message.watched else None
+    s.changes.probation = Probation(message.config, message.base, until, added, only_adds) if message.watched else None
     s.changes.rollback = None
     # Give the members time to report the file version that their corosync has loaded.
     s.changes.reload_at = Instant(now + RELOAD_AGAIN_MS)

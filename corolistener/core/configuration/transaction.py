@@ -63,7 +63,7 @@ class Request:
     asked_by: NodeId = NodeId(0)
     number: int = 0
     harmless: bool = False
-    """True if the prepared file has the same ring settings as the file in force."""
+    """True if the prepared file has the same ring settings as the file in force, or only lacks absent nodes."""
 
     @property
     def operators(self) -> bool:

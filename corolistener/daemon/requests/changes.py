@@ -3,7 +3,7 @@
 from corolistener.answers.changes import (
     Changed,
 )
-from corolistener.core.model.edits import AddNode, AddNodes, Change
+from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode
 from corolistener.daemon.node.node import Node
 
 
@@ -14,6 +14,8 @@ def answer_to_change(local: Node, change: Change, fields: dict[str, str]) -> Cha
         done["votes"], done["needed"] = int(fields["votes"]), int(fields["needed"])
     if local.core.files().on_probation:
         done["probation_ms"] = local.config.timing.rollback_ms
+    elif isinstance(change, RemoveNode):
+        done["probation_ms"] = 0  # programs may rely on the key in this answer
     nodes = local.status()["nodes"]
     members = [node for node in nodes if node["member"]]
     done["stored"] = sum((node["config_version"] or 0) >= done["version"] for node in members)

@@ -71,7 +71,7 @@ def test_a_new_key_or_cipher_and_its_rollback_get_prompt_retransmits(
 
 def test_an_undone_change_is_told_for_a_day(typed: Type, scene: Scene, root: Path) -> None:
     got = _pushed(typed, scene, root)
-    assert got.out.endswith("if a node or the quorum is lost within 30 s, the change may be rolled back\n")
+    assert got.out.endswith("if a node or the quorum is lost within 30 s, the change is rolled back\n")
     assert "was rolled back" not in typed("status").out
     scene.play("kill n4", "advance 5s")
     [line] = [line for line in typed("status").out.splitlines() if "was rolled back" in line]

@@ -322,7 +322,7 @@ def test_an_edit_in_place_is_rolled_back_and_the_next_daemon_knows_it(make_clust
     n2, n4, n8 = cluster.nodes
     before = conf_bytes(n4)
     n4.corosync_conf = risky(n4, "in place")
-    assert "the change may be rolled back" in n4.cli("config", "push", CONF).stdout
+    assert "the change is rolled back" in n4.cli("config", "push", CONF).stdout
     in_force(cluster, 2)
     n8.power_off()
     assert in_force(cluster, 3, [n2, n4]) == stamped(before, 3)
