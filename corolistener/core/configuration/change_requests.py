@@ -20,7 +20,7 @@ from corolistener.core.model.edits import (
     SetPriorities,
 )
 from corolistener.core.model.levels import ADD_NODES_SINCE
-from corolistener.core.model.quorum import wholes
+from corolistener.core.model.quorum import Whole, wholes
 from corolistener.core.protocol.actions import Answer, Multicast
 from corolistener.core.protocol.events import ChangeAsked, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -102,6 +102,8 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
         return outcome
     if why := _costs_quorum(s, cluster):
         return Outcome(Result.FAILED, f"{why}: first start the nodes that are off, and add fewer nodes at a time")
+    if _needs_silent_device(s, cluster):
+        return Outcome(Result.FAILED, "the members would need the quorum device then, and it does not vote: repair it first")
     if request.operators and (changed := _votes_changed(s, cluster)) > 1:
         why = (
             f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
@@ -146,6 +148,15 @@ def _costs_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
     """Return why the members would lose quorum with this file; '' if they would keep quorum."""
     here, votes = _least_majority(s, cluster, s.in_force.nodes)
     return "" if 2 * here > votes else f"{here} of {votes} votes would be here then, and that is no quorum"
+
+
+def _needs_silent_device(s: ConfigurationScope, cluster: Cluster) -> bool:
+    """Return whether members that have gone on alone would lose their quorum when the last absent node is dismissed."""
+    if not s.quorum.without or not cluster.device or cluster.arbiter:
+        return False
+    whole = Whole.of_votes({entry.id: entry.votes for entry in cluster.nodes}, cluster.device)
+    all_in_sync = all(whole.nodes.isdisjoint(out) for out in s.quorum.without)
+    return all_in_sync and not whole.most(s.group.present, s.quorum.cast(s.group.present))
 
 
 def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:
