@@ -21,6 +21,7 @@ SECOND_EVENT = "a second event hit the hosts that were taking over"
 RECOVERED = "an operator has recovered a host whose VMs were suspended for long"
 TARGET_LOST = "a migration lost its target, and its source lost its lease"
 NO_QUORUM = "a host was shut down that got no quorum within `start_grace_s`"
+STILL_WAITING = "a host was shut down while it had to wait for the other"
 
 
 @dataclass
@@ -140,6 +141,8 @@ class Memory:
             loss.reason = RECOVERED
         elif self.sides.has_given_up(host):
             loss.reason = NO_QUORUM
+        elif leaving and host in self.sides.lapsed:
+            loss.reason = STILL_WAITING
         else:
             loss.reason = self.daemons.excuse(host)
 

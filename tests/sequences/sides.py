@@ -64,8 +64,7 @@ class Sides:
     def _follow_company(self, host: int, company: set[int]) -> None:
         """One host goes on alone as half of a pair, or if another has shut down. A meeting shares what it did."""
         room = self.room
-        may_act = not self.why_not(company) and not company <= self.lapsed
-        if room.has_storage(host) and may_act and not self.has_given_up(host):
+        if room.has_storage(host) and not self.why_not(company) and not self.has_given_up(host):
             self.quorate_at[host] = room.now
         half = self._votes(company) == 0 and room.has_storage(host)
         if len(company) == 1 and (self.left or half):
