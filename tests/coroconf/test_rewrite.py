@@ -17,7 +17,7 @@ from corolistener.coroconf.rewrite import (
     with_version,
     without_device,
 )
-from corolistener.coroconf.successor import diff, needs_no_probation
+from corolistener.coroconf.successor import diff, needs_no_probation, only_removes_nodes
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import new_errors
 from corolistener.errors import ConfigError
@@ -142,6 +142,15 @@ def test_a_quorum_device_replaces_two_node_without_probation() -> None:
     assert needs_no_probation(device, again)
     for section, key, value in (("quorum", "expected_votes", "9"), ("totem", "token", "77")):
         assert not needs_no_probation(two, with_setting(document, section, key, value).to_bytes())
+
+
+def test_a_removal_is_told_from_other_changes() -> None:
+    one = with_node_removed(TWO, 2)
+    assert only_removes_nodes(TWO, one)
+    assert not only_removes_nodes(TWO, TWO)
+    assert not only_removes_nodes(one, TWO)
+    assert not only_removes_nodes(TWO, with_node_added(one, NodeSpec(3, ("10.9.0.3",))))
+    assert not only_removes_nodes(TWO, with_setting(parse(one), "totem", "token", "77").to_bytes())
 
 
 def test_two_node_stays_if_one_node_is_left_so_that_another_can_join() -> None:
