@@ -9,7 +9,9 @@ class Changed(TypedDict):
     version: Annotated[int, "The new config_version."]
     stored: NotRequired[Annotated[int, "Number of members that have stored the file. Missing if nothing had to change."]]
     of: NotRequired[Annotated[int, "Number of members."]]
-    probation_ms: NotRequired[Annotated[int, "Period in which the loss of a node or of quorum rolls the change back."]]
+    probation_ms: NotRequired[
+        Annotated[int, "Period in which the loss of a node or of quorum rolls the change back; 0 if none."]
+    ]
     votes: NotRequired[Annotated[int, "The votes present. Only if the loss of one more vote would end the quorum."]]
     needed: NotRequired[Annotated[int, "The votes that a quorum needs. Only together with `votes`."]]
     id: NotRequired[Annotated[int, "After `node-add` with `address`: id of the new node."]]

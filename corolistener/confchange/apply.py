@@ -136,7 +136,7 @@ def _prepare(store: Store, me: NodeId, action: PrepareConfig) -> Outcome:
 
 
 def _is_final(action: PrepareConfig, in_force: bytes | None, new: bytes) -> bool:
-    """Return whether a change gets no probation. A removed node is no member, so a rollback would only add an absent vote."""
+    """Return whether a change gets no probation. A removed node is no member, so a rollback brings no vote back."""
     if isinstance(action.change, RemoveNode):
         return True
     if in_force is None:

@@ -103,7 +103,8 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
     if why := _costs_quorum(s, cluster):
         return Outcome(Result.FAILED, f"{why}: first start the nodes that are off, and add fewer nodes at a time")
     if _needs_silent_device(s, cluster):
-        return Outcome(Result.FAILED, "the members would need the quorum device then, and it does not vote: repair it first")
+        mend = "first repair it, or take it out with `corolistener config push`"
+        return Outcome(Result.FAILED, f"the members would need the quorum device then, and it does not vote: {mend}")
     if request.operators and (changed := _votes_changed(s, cluster)) > 1:
         why = (
             f"this changes {changed} votes at once, so the old and the new file could each give a part of the cluster a quorum"
@@ -155,8 +156,9 @@ def _needs_silent_device(s: ConfigurationScope, cluster: Cluster) -> bool:
     if not s.quorum.without or not cluster.device or cluster.arbiter:
         return False
     whole = Whole.of_votes({entry.id: entry.votes for entry in cluster.nodes}, cluster.device)
+    removes = any(entry.id not in whole.nodes for entry in s.in_force.nodes)
     all_in_sync = all(whole.nodes.isdisjoint(out) for out in s.quorum.without)
-    return all_in_sync and not whole.most(s.group.present, s.quorum.cast(s.group.present))
+    return removes and all_in_sync and not whole.most(s.group.present, s.quorum.cast(s.group.present))
 
 
 def margin(s: ConfigurationScope, cluster: Cluster) -> tuple[tuple[str, str], ...]:

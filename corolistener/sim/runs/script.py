@@ -476,6 +476,7 @@ def _parameters(do: Callable[..., None]) -> list[Parameter]:
 EDITS: dict[str, Callable[[bytes, str], bytes]] = {
     "token": lambda text, value: text.replace(b"totem {\n", b"totem {\n\ttoken: %s\n" % value.encode(), 1),
     "expected": lambda text, value: text.replace(b"quorum {\n", b"quorum {\n\texpected_votes: %s\n" % value.encode(), 1),
+    "two_node": lambda text, value: text.replace(b"quorum {\n", b"quorum {\n\ttwo_node: %s\n" % value.encode(), 1),
     "garbage": lambda text, value: b"totem {%s\n" % bytes.fromhex(value),
     "without": lambda text, value: without(text, [NodeId(int(value.removeprefix("n")))]),
     "version": lambda text, value: text.replace(b"config_version: ", b"config_version: %s\n#" % value.encode(), 1),

@@ -3,10 +3,12 @@
 import pytest
 
 from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.coroconf.rewrite import without_device
 from lab import qdevice
 from lab.cluster import Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
 from lab.install.test_init import DISTRIBUTIONS, INIT, ended, founded, fresh, typed
+from lab.membership.test_config import put
 from lab.pairs import survivable
 from lab.stories import everything, in_force, master_is, noted, refused, settled, status
 
@@ -97,3 +99,28 @@ def test_init_and_join_use_a_fresh_qnetd_and_a_dead_host_is_replaced(make_cluste
     n2.cli("leave", "--remove", "--forget", "--yes")
     n2.power_off()
     master_is(cluster, n3)
+
+
+@pytest.mark.long
+def test_a_host_outlives_both_its_peer_and_qnetd(make_cluster: MakeCluster) -> None:
+    n1, n2 = fresh(make_cluster, 2)
+    device = qdevice.Qnetd(n1.cluster, fresh=True)
+    with typed(n1, *INIT, "--qdevice", qdevice.ADDRESS) as running:
+        token = ended(n1, running).split()[-1]
+    join(n2, n1, token)
+    n1.power_off()
+    master_is(n2.cluster, n2)
+    n2.cli("fence", "--confirm", "1")
+    wait_for(lambda: noted(n2, "ledger-alone"), "n2 goes on alone")
+    losses = noted(n2, "quorum-lost")
+    device.stop()
+    wait_for(lambda: not qdevice.votes(n2), "the device's vote is gone")
+    assert "config push" in refused(n2, "node", "remove", "n1")
+
+    n2.cli("config", "push", put(n2, without_device(n2.corosync_conf.encode())))
+    n2.stop("qdevice")
+    assert "rolled back" not in n2.cli("node", "remove", "n1").stdout
+    wait_for(lambda: noted(n2, NoteCode.DISMISSED.value), "the ledger no longer counts n1")
+    n2.cli("node", "edit", "n2", "--priority", "7")
+    assert noted(n2, "quorum-lost") == losses
+    assert everything(n2)
