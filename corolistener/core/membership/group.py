@@ -139,6 +139,10 @@ class Group:
         self.seen = dict.fromkeys(self.seen, now)
         self.round_since = now
 
+    def synchronised(self, now: Instant) -> None:
+        """Restart the timeout of the Hellos, because corosync has delivered no message of the new ring until now."""
+        self.round_since = now
+
     def ledger_opened(self, version: Version, owner: str, owned: bool) -> None:
         """Record that all members now have the given ledger version and owner."""
         self.peers = {

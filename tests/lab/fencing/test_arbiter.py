@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import signal
 
 import pytest
 
@@ -261,3 +262,23 @@ def test_the_arbiter_decides_between_halves_of_four_nodes_and_follows_their_numb
         assert f"Expected votes:   {max(len(rest), 3 * (len(rest) == 2))}" in n1.run(["corosync-quorumtool", "-s"]).stdout
     assert everything(n1)
     assert not noted(n1, "lease-ended")
+
+
+def test_a_master_that_answers_just_after_a_synchronisation_stays(make_cluster):
+    """The signals stand for a corosync that spins on the only core, while it waits for the daemon's vote."""
+    cluster = make_cluster(nodes=4, daemons=True, settings={**FENCING, "disk": QUICK}, **TIMERS)
+    n1, n2, n3, n4 = cluster.nodes
+    settled(cluster, n1)
+    ready(*cluster.nodes)
+    n4.stop_daemon()
+    n4.stop("corosync")
+    cluster.wait_quorate([n1, n2, n3])
+    views = noted(n2, "view")
+    n1.send("daemon", signal.SIGSTOP)
+    n4.start_corosync(wait=False)
+    wait_for(lambda: "lost contact with quorum device" in n1.output("corosync"), "corosync waits no longer")
+    stays(lambda: not noted(n2, "absent"), "n2 waits for n1", 0.3)
+    n1.send("daemon", signal.SIGCONT)
+    wait_for(lambda: noted(n2, "view") != views, "the new ring has a view")
+    assert not noted(n2, "absent")
+    assert everything(n1)
