@@ -43,6 +43,7 @@ class Group:
     possible holder of the service, that entry is ignored."""
     open: bool = False
     round_since: Instant = Instant(0)
+    own_hello_at: Instant = Instant(0)
     sent: tuple[RingId, tuple[NodeId, ...]] | None = None
     said: dict[NodeId, Hello] = field(default_factory=dict)
     unawaited: set[NodeId] = field(default_factory=set)
@@ -137,10 +138,6 @@ class Group:
     def restart_clocks(self, now: Instant) -> None:
         """Restart the timeouts of all members, because this process could not receive their messages."""
         self.seen = dict.fromkeys(self.seen, now)
-        self.round_since = now
-
-    def synchronised(self, now: Instant) -> None:
-        """Restart the timeout of the Hellos, because corosync has delivered no message of the new ring until now."""
         self.round_since = now
 
     def ledger_opened(self, version: Version, owner: str, owned: bool) -> None:
@@ -256,6 +253,8 @@ class Group:
             return
         if not self.open:
             self.open_round(now)
+        if sender == self.me:
+            self.own_hello_at = now
         self.said[sender] = hello
         self.unawaited.discard(sender)
 
@@ -346,7 +345,7 @@ class Group:
     def silent(self, now: Instant, hello_ms: int, lease_ms: int | None, restart_ms: int) -> tuple[NodeId, ...]:
         """Return the nodes that must be declared absent, because their Hello, heartbeat or daemon restart is overdue."""
         found: set[NodeId] = set()
-        if self.open and now >= self.round_since + hello_ms:
+        if self.open and now >= self._round_ends(hello_ms):
             found |= {node for node in self.awaited if now >= self.spoke.get(node, self.round_since) + hello_ms}
         if lease_ms is not None and now >= min(self.seen.values(), default=now) + lease_ms:
             found |= {node for node in self.present if now >= self.seen.get(node, now) + lease_ms}
@@ -355,7 +354,11 @@ class Group:
 
     def hellos_due(self, hello_ms: int) -> list[Instant]:
         """Return the times at which a node may be declared absent because its Hello is missing."""
-        return [Instant(since + hello_ms) for since in (self.round_since, *self.spoke.values())]
+        return [self._round_ends(hello_ms), *(Instant(since + hello_ms) for since in self.spoke.values())]
+
+    def _round_ends(self, hello_ms: int) -> Instant:
+        """Leave the others a moment after this node's Hello, which corosync may have held back (design.md#synchronisation)."""
+        return Instant(max(self.round_since + hello_ms, self.own_hello_at + hello_ms // 4))
 
     def silences(self, lease_ms: int, last: Instant) -> list[Instant]:
         """Return deadlines at which a silent peer can be declared absent. The result can omit some deadlines, but always

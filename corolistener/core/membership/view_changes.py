@@ -78,8 +78,6 @@ def tell_lost(
 
 
 def quorum_changed(s: MembershipScope, event: QuorumChanged) -> Facts:
-    if event.ring != s.quorum.ring:
-        s.group.synchronised(s.pace.last_step)
     s.quorum.ring, s.quorum.said = event.ring, event.quorate
     if not event.quorate and not s.quorum.quorate and not _may_win(s, s.group.ring_nodes):
         yield from end_lease(s, Reason.QUORUM_LOST)

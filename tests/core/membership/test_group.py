@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -9,7 +10,8 @@ from corolistener.core.membership.formation import Peer
 from corolistener.core.membership.group import Group
 from corolistener.core.model.config import ConfigId
 from corolistener.core.model.reports import Inventory
-from corolistener.core.protocol.messages import Stored
+from corolistener.core.model.view import Epoch
+from corolistener.core.protocol.messages import Hello, Stored
 from corolistener.ids import Instant, NodeId
 
 ME = NodeId(1)
@@ -55,3 +57,13 @@ def test_who_is_silent(seen: dict[int, int], now: int) -> None:
     plain = {node for node, at in seen.items() if node != ME and now >= at + LEASE_MS}
     assert set(made.silent(Instant(now), 50, LEASE_MS, 70)) == plain
     assert made.silent(Instant(now), 50, None, 70) == (), "a node without a lease declares no peer absent"
+
+
+@pytest.mark.parametrize(("arrival", "due"), [(10, 2000), (2000, 2500), (4000, 4500)])
+def test_no_hello_is_overdue_when_the_own_has_just_arrived(arrival: int, due: int) -> None:
+    made = group(1, 2)
+    made.open_round(0)
+    made.hello(ME, Hello(made.ring, made.here, "boot", "run", Epoch(), ConfigId(), ConfigId(), ()), arrival)
+    assert made.silent(due - 1, 2000, None, 5000) == ()
+    assert made.silent(due, 2000, None, 5000) == (2,)
+    assert made.hellos_due(2000) == [due]

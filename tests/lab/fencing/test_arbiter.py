@@ -277,7 +277,7 @@ def test_a_master_that_answers_just_after_a_synchronisation_stays(make_cluster):
     n1.send("daemon", signal.SIGSTOP)
     n4.start_corosync(wait=False)
     wait_for(lambda: "lost contact with quorum device" in n1.output("corosync"), "corosync waits no longer")
-    stays(lambda: not noted(n2, "absent"), "n2 waits for n1", 0.3)
+    stays(lambda: not noted(n2, "absent"), "n2 waits for n1", 0.1)
     n1.send("daemon", signal.SIGCONT)
     wait_for(lambda: noted(n2, "view") != views, "the new ring has a view")
     assert not noted(n2, "absent")
