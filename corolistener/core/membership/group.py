@@ -44,6 +44,7 @@ class Group:
     open: bool = False
     round_since: Instant = Instant(0)
     own_hello_at: Instant = Instant(0)
+    """When this node's last Hello was delivered."""
     sent: tuple[RingId, tuple[NodeId, ...]] | None = None
     said: dict[NodeId, Hello] = field(default_factory=dict)
     unawaited: set[NodeId] = field(default_factory=set)
@@ -357,7 +358,7 @@ class Group:
         return [self._round_ends(hello_ms), *(Instant(since + hello_ms) for since in self.spoke.values())]
 
     def _round_ends(self, hello_ms: int) -> Instant:
-        """Leave the others a moment after this node's Hello, which corosync may have held back (design.md#synchronisation)."""
+        """Return when a missing Hello is overdue. corosync may have held all of them back (design.md#synchronisation)."""
         return Instant(max(self.round_since + hello_ms, self.own_hello_at + hello_ms // 4))
 
     def silences(self, lease_ms: int, last: Instant) -> list[Instant]:
