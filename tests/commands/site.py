@@ -6,6 +6,7 @@ from functools import partial
 
 from sequences.events import Event
 from sequences.room import TICK_MS, Room, Timers
+from sequences.sides import Sides
 
 from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.actions import Answer
@@ -47,7 +48,7 @@ class Recorder:
         if room.mirrored:
             from sequences.copies import Copies  # PRODUCT may name a checkout without mirrors
 
-            self.copies = Copies(room)
+            self.copies = Copies(room, Sides(room))
 
     def look(self) -> None:
         world = self.room.world
