@@ -103,7 +103,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
     if why := _costs_quorum(s, cluster):
         return Outcome(Result.FAILED, f"{why}: first start the nodes that are off, and add fewer nodes at a time")
     if _needs_silent_device(s, cluster):
-        mend = "first repair it, or take it out with `corolistener config push`"
+        mend = "first repair it, or take it out with `corolistener config push FILE`"
         return Outcome(Result.FAILED, f"the members would need the quorum device then, and it does not vote: {mend}")
     if request.operators and (changed := _votes_changed(s, cluster)) > 1:
         why = (
