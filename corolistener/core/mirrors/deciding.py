@@ -198,6 +198,7 @@ def _succeeded(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
         return replace(row, home=survivor)
     for node, host in knowledge.offers(s).items():
         if node != survivor and not host.why and host.free >= row.size and host.sector == row.sector:
-            sides = row.sides_with(gone.node, Side(node, host.address, gone.serial + 1))
+            serial = max(side.serial for side in row.sides) + 1  # this member may have had either side before
+            sides = row.sides_with(gone.node, Side(node, host.address, serial))
             return replace(row, sides=sides, kept=node if row.kept else NO_NODE)
     return None
