@@ -85,7 +85,11 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     if _is_deposed(seen.copy):
         return f"in vain, because only the copy on {peer} counts", _reset(seen.copy, names)
     if seen.copy["state"] != "current":
-        remedy = "repair the failed disk" if seen.other["state"] == "failed" else back
+        remedy = back
+        if seen.other["state"] == "failed":
+            remedy = _mend(seen.mirror, seen.other, names)
+        if seen.copy["state"] == "failed" and seen.mirror["sole"] == seen.copy["node"]:
+            remedy = _mend(seen.mirror, seen.copy, names)
         return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
     if seen.other["node"] in hold_text.held(answers):
         return f"for the mirror's link, or for the daemon of {peer}", f"bring that link back; on {peer}, {hold_text.REPAIR}"
@@ -94,6 +98,14 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
     if seen.other["node"] not in _members(answers) and not (answers["ledger"]["open"] and answers["ledger"]["committed"]):
         return f"for {peer}, or for a proof that it is off", render.wait_advice(answers) if render.waits(answers) else back
     return "until the cluster has recorded which copy counts", f"that takes seconds; if it lasts, {back}"
+
+
+def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
+    host = names(copy["node"])
+    remedy = f"mend the disk of {host}, then run `corolistener mirror repair {mirror['name']}`"
+    if copy["frozen"]:
+        remedy += f"; if the writes stay frozen, migrate the other VMs off {host}, and reset it"
+    return remedy
 
 
 def _is_deposed(copy: MirrorCopy) -> bool:
@@ -122,9 +134,19 @@ def _is_missed(seen: Seen) -> bool:
     copies = seen.mirror["copies"]
     if _are_apart(seen) or any(each["state"] == "current" or each["awaited"] for each in copies):
         return False
+    if _is_needed_to_confirm(seen.copy, seen.other):
+        return True
+    if _is_needed_to_confirm(seen.other, seen.copy):
+        return False
     if seen.mirror["sole"] is not None:
         return seen.mirror["sole"] == seen.copy["node"]
     return seen.copy is min(copies, key=lambda each: (each["reported"], _is_whole(each)))
+
+
+def _is_needed_to_confirm(copy: MirrorCopy, other: MirrorCopy) -> bool:
+    """Return whether the other copy only waits for a comparison with this one."""
+    is_lacking = copy["state"] in ("failed", "missing") or not copy["reported"]
+    return is_lacking and other["state"] == "unconfirmed" and _is_whole(other)
 
 
 def _is_whole(copy: MirrorCopy) -> bool:
@@ -137,9 +159,7 @@ def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
     host = names(seen.copy["node"])
     remedy = f"bring {host} back"
     if seen.copy["state"] == "failed":
-        remedy = f"mend the disk of {host}, then run `corolistener mirror repair {seen.mirror['name']}`"
-        if seen.copy["frozen"] and seen.mirror["sole"] is None:
-            remedy += f"; if the writes stay frozen, migrate the other VMs off {host}, and reset it"
+        remedy = _mend(seen.mirror, seen.copy, names)
     elif seen.copy["node"] in _members(answers):
         remedy = f"see `corolistener check` and `journalctl -k` on {host}"
     if seen.other["disk"] == "inconsistent":
@@ -148,6 +168,8 @@ def _way_out(answers: Answers, seen: Seen, names: Names) -> str:
     if not _is_whole(seen.other) or not (seen.copy["reported"] or is_off):
         return remedy  # the master would refuse a discard
     cost = f"goes on with the other copy, and LOSES every write that only {host} has"
+    if seen.copy["frozen"]:
+        cost += f"; reset {host} before that, to end the waiting guest"
     return f"{remedy}; only if its data is gone for good, {_discard(seen, names)} {cost}"
 
 

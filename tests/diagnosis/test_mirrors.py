@@ -55,6 +55,22 @@ def test_a_disk_that_fails_in_a_freeze_needs_a_reset():
     assert "off n1, and reset it" in remedies["mirror-unusable"]
 
 
+def test_a_guest_that_waits_for_its_only_disk_has_each_way_out():
+    failed = {"state": "failed", "disk": "diskless", "frozen": True, "connected": False}
+    stale = {"state": "behind", "disk": "outdated", "connected": False}
+    remedies = {each["code"]: each["remedy"] for each in problems(answers() | mirror(failed, stale, sole=2))}
+    assert "mirror repair web" in remedies["mirror-frozen"]
+    for way in ("mirror repair web", "off beta, and reset it", "discard web --on beta", "reset beta before that"):
+        assert way in remedies["mirror-unusable"]
+
+
+def test_a_named_copy_that_cannot_be_compared_waits_for_the_other_disk():
+    named = {"state": "unconfirmed", "disk": "consistent", "connected": False}
+    failed = {"state": "failed", "disk": "diskless", "connected": False}
+    remedies = {each["code"]: each["remedy"] for each in problems(answers() | mirror(named, failed, sole=2))}
+    assert "discard web --on gamma" in remedies["mirror-unusable"]
+
+
 def test_fifty_copies_of_a_host_are_one_problem():
     given = answers("mirror-behind")
     assert [each["text"] for each in problems(given)] == ["gamma's copy of web is behind: 43 %, 4 minutes left"]

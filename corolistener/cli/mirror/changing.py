@@ -43,6 +43,8 @@ def _check_pair(follower: Follower, mirror: MirroredDisk) -> None:
         host = follower.called(copy["node"])
         if follower.lasts(f"disk {host}", copy["state"] == "failed"):
             remedy = f"see `dmesg` there, mend the disk, and run `corolistener mirror repair {follower.name}`"
+            if copy["frozen"]:
+                remedy += f"; if the disk works, migrate the other VMs off {host}, and reset it"
             raise RequestRefused("failed", f"the disk of {follower.name} on {host} fails: {remedy}")
     follower.check_link(mirror)
     idle = all(each["connected"] and not each["resyncing"] and each["percent"] is None for each in mirror["copies"])

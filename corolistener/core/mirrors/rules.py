@@ -91,6 +91,7 @@ def may_connect(f: Facts) -> bool:
     """Return whether DRBD may meet its peer.
 
     A meeting makes a Consistent or Outdated copy UpToDate, and lets a frozen primary send or acknowledge its waiting writes.
+    DRBD finds the newer copy only if both hosts have their disks.
     """
     if f.other is None or f.row.kept or not f.made:
         return False
@@ -101,7 +102,8 @@ def may_connect(f: Facts) -> bool:
         return False
     if f.copy.good:
         return True
-    if must_stay_frozen(theirs):
+    compares = f.copy.disk in ATTACHED and theirs.disk in ATTACHED
+    if not (theirs.good or compares):
         return False
     return _may_catch_up(f, f.other)
 
@@ -111,16 +113,11 @@ def _may_catch_up(f: Facts, other: CopyReport) -> bool:
     if f.row.excludes(f.me):
         return other.stand is Stand.HOLDS and other.number == f.row.number and not (theirs.good and theirs.frozen)
     if f.holds:
-        if f.copy.disk not in ATTACHED and not (f.copy.connected and theirs.good):
+        if f.copy.disk not in ATTACHED and (not f.copy.connected or theirs.peer_good):
             return False
         may_be_frozen = theirs.good and (other.primary or theirs.frozen)
         return f.copy.disk is Disk.OUTDATED or not may_be_frozen
-    return not f.row.sole and f.copy.disk in ATTACHED and _compares_uuids(theirs) and not theirs.good
-
-
-def _compares_uuids(copy: CopyState) -> bool:
-    """A primary without a disk remembers the UUID of the data that it has served."""
-    return copy.disk in ATTACHED or (copy.primary and copy.disk is Disk.DISKLESS)
+    return not f.row.sole and not theirs.good
 
 
 def must_stay_frozen(copy: CopyState) -> bool:
@@ -139,7 +136,9 @@ def may_blank(f: Facts) -> bool:
         return False
     if f.row.stage is MirrorStage.CREATING:
         return True
-    other_has_data = f.other is not None and f.other_made and f.other.state.disk in WHOLE
+    if f.other is None or not f.other_made:
+        return False
+    other_has_data = f.other.state.good or (f.row.accepted and f.other.state.disk in WHOLE)
     return other_has_data and f.row.excludes(f.me) and not f.row.kept
 
 

@@ -132,8 +132,7 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
         if tending.done is None:
             yield LAST_STEPS[f.row.stage]
     elif sure:
-        cut_off = f.row.excludes(s.me) and not (f.made and f.copy.connected)
-        if unused and (f.claim is MirrorClaim.NONE or cut_off):
+        if unused and (f.claim is MirrorClaim.NONE or _is_cut_off(f)):
             yield MirrorStep.DEMOTE
         yield from _volume(f, tending)
         yield from _role(s, f, now)
@@ -141,6 +140,12 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
         yield from _size(f)
     elif _awaits_attach(s, f):
         yield MirrorStep.ATTACH
+
+
+def _is_cut_off(f: Facts) -> bool:
+    """Return whether this host neither has nor reaches data that counts."""
+    needs_peer = f.row.excludes(f.me) or f.copy.disk is Disk.DISKLESS
+    return needs_peer and not (f.made and f.copy.connected)
 
 
 def _awaits_attach(s: MirrorsScope, f: Facts) -> bool:
@@ -160,7 +165,8 @@ def leaving_steps(s: MirrorsScope, row: Mirror, uses: Uses) -> Iterator[MirrorSt
 
 
 def _permit(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
-    if rules.stand(f) is Stand.HOLDS:
+    """A permit that is written during a removal could outlast the deletion."""
+    if rules.stand(f) is Stand.HOLDS and f.row.stage is not MirrorStage.REMOVING:
         if not f.copy.permit and not rules.must_stay_frozen(f.copy):
             yield MirrorStep.PERMIT
     elif f.copy.permit or (f.holds and not tending.forbidden):

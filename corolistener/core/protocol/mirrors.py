@@ -31,7 +31,7 @@ class MirrorStep(Enum):
     ATTACH = "attach"
     """Make the device, and attach its disk. It never connects.
 
-    A copy that was connected when it lost its disk or its power is not UpToDate before it has met its peer.
+    core/mirrors/trust says in which state the copy attaches. The permit of an earlier mirror of this name is removed.
     """
     CONNECT = "connect"
     DISCONNECT = "disconnect"

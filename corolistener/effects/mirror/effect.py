@@ -28,6 +28,7 @@ class MirrorEffect:
         self._steps = Steps(site, self._tools, self._watch)
         self._bug = bug
         self._lanes: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._inherited: set[str] = set()
         self._tasks: list[asyncio.Task[None]] = []
 
     def open(self) -> None:
@@ -35,11 +36,13 @@ class MirrorEffect:
         watch = self._watch
         try:
             run_files.prepare()
+            run_files.remove_stale_permits()
             watch.records = run_files.records()
         except OSError as error:
             raise failure(files.words(error, names.RUN)) from None
+        self._inherited = set(watch.records)
         jobs = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, self._revive_handlers)
-        self._tasks = [asyncio.create_task(self._lasting(job)) for job in jobs]
+        self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*jobs, self._adopt_all)]
 
     async def close(self) -> None:
         """Stop watching. Devices and permits stay."""
@@ -62,6 +65,8 @@ class MirrorEffect:
             try:
                 if self._watch.no_listing and lane != MirrorStep.PERMIT.lane:
                     await self._watch.listed()
+                if action.step is MirrorStep.CONNECT:
+                    await self._adopt(action.mirror.name)
                 await step(action.mirror)
             except EffectError as error:
                 outcome = Outcome(Result.FAILED, error.why)
@@ -73,10 +78,25 @@ class MirrorEffect:
     async def _lasting(self, job: Callable[[], Awaitable[None]]) -> None:
         while True:
             try:
-                await job()
+                return await job()
             except Exception:  # noqa: BLE001 - without its listings, a frozen mirror would never get a permit
                 self._bug(traceback.format_exc())
                 await asyncio.sleep(AGAIN_S)
+
+    async def _adopt_all(self) -> None:
+        """Adopt the resources of an earlier daemon. A listing comes first, because the handler needs its marks."""
+        while self._inherited:
+            for name in sorted(self._inherited):
+                with contextlib.suppress(EffectError, OSError):  # the next round tries again, and so does the step CONNECT
+                    async with self._lanes[MirrorStep.CONNECT.lane, name]:
+                        await self._adopt(name)
+            await asyncio.sleep(AGAIN_S)
+
+    async def _adopt(self, name: str) -> None:
+        if name in self._inherited and name in self._watch.records:
+            await self._watch.listed()
+            await self._steps.adopt(self._watch.records[name])
+        self._inherited.discard(name)
 
     async def _revive_handlers(self) -> None:
         """DRBD calls its handler once. A primary that stays frozen in spite of its permit has lost that call."""

@@ -24,6 +24,7 @@ class Resource:
     primary: bool = False
     frozen: bool = False
     awaits_handler: bool = False
+    requests_wait: bool = False
     disk: Disk = Disk.DOWN
     size: int = 0
     has_peer: bool = False
@@ -56,6 +57,7 @@ def _note(resource: Resource, kind: str, values: dict[str, str]) -> None:
         case "device":
             resource.minors.append(int(values["minor"]))
             resource.disk = DISKS.get(values.get("disk", ""), Disk.UNKNOWN)
+            resource.requests_wait = values.get("upper-pending") != "0"
             resource.size = int(values.get("size", 0)) << 10
         case "connection":
             resource.has_peer = True

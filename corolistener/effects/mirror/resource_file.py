@@ -9,7 +9,9 @@ from corolistener.effects.mirror.run_files import Record
 GLOBAL = "usage-count no; disable-ip-verification; cmd-timeout-short 0; cmd-timeout-medium 0; cmd-timeout-long 0;"
 """By default, drbdadm kills a handler after ten minutes."""
 OPTIONS = "on-no-data-accessible suspend-io;"
-DISK = "on-io-error detach; resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
+ON_IO_ERROR = "call-local-io-error"
+"""DRBD 8.4 then calls the handler, and detaches the disk. The handler cannot read the state of DRBD 9."""
+DISK = "resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
 NET = "protocol C; allow-two-primaries yes; timeout 20; ping-int 3; ping-timeout 10; connect-int 3; max-buffers 8000;"
 FENCING = "fencing resource-and-stonith;"
 HERE = "_this_host"
@@ -33,11 +35,12 @@ def text(record: Record, group: str, handler: str, secret: str, nine: bool) -> s
         net += f' cram-hmac-alg sha256; shared-secret "{secret}";'
     if nine:
         options += " auto-promote no; quorum off;"
+        disk += " on-io-error detach;"
         net += f" {FENCING}"
         own += f" node-id {record.place};"
         peer += f" node-id {1 - record.place};"
     else:
-        disk += f" {FENCING}"
+        disk += f" on-io-error {ON_IO_ERROR}; {FENCING}"
     # Without the `exit`, the shell may replace itself. drbdadm reports success for a child that a signal has killed.
     return f"""global {{ {GLOBAL} }}
 resource "{names.resource(record.name)}" {{
@@ -50,6 +53,8 @@ resource "{names.resource(record.name)}" {{
     handlers {{
         fence-peer "{shlex.quote(handler)} fence-peer; exit";
         before-resync-source "{shlex.quote(handler)} before-resync-source; exit";
+        unfence-peer "{shlex.quote(handler)} unfence-peer; exit";
+        local-io-error "{shlex.quote(handler)} local-io-error; exit";
     }}
     on "{HERE}" {{ {own} }}
     on "_peer" {{ {peer} }}

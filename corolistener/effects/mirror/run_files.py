@@ -1,4 +1,4 @@
-"""What this boot knows of the mirrors: permits, links, and which of DRBD's resources are ours.
+"""What this boot knows of the mirrors: permits, marks, links, and which of DRBD's resources are ours.
 
 The files outlast the daemon. They are in memory, so no call waits for a disk. All functions raise OSError.
 """
@@ -70,7 +70,7 @@ def forget(name: str) -> None:
     """Remove the files of a resource that is down."""
     unpublish(name)
     wake(name)
-    for kind in ("conf", "json"):
+    for kind in ("paired", "conf", "json"):
         path(name, kind).unlink(missing_ok=True)
 
 
@@ -86,6 +86,33 @@ def permit(row: Mirror) -> None:
 
 def forbid(name: str) -> None:
     names.permit(name).unlink(missing_ok=True)
+
+
+def forbid_others(record: Record) -> None:
+    """Remove the permit of an earlier mirror of this name. The handler knows only the name."""
+    with contextlib.suppress(FileNotFoundError):
+        if names.permit(record.name).read_text() != record.id:
+            forbid(record.name)
+
+
+def remove_stale_permits() -> None:
+    """Remove each permit that is not that of a resource. The core writes one again that has only come before its attach."""
+    wanted = {names.permit(each.name): each.id for each in records().values()}
+    for each in names.RUN.glob("*.permit"):
+        if each.read_text() != wanted.get(each):
+            each.unlink()
+
+
+def is_paired(name: str) -> bool:
+    """Return whether the mark of `trust.is_paired` is set. The handler changes it too."""
+    return path(name, "paired").exists()
+
+
+def set_paired(name: str, paired: bool) -> None:
+    if paired:
+        path(name, "paired").touch()
+    else:
+        path(name, "paired").unlink(missing_ok=True)
 
 
 def wake(name: str) -> None:

@@ -4,8 +4,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
+from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
-from corolistener.effects.mirror import helper, names, network, resource_file, run_files, teardown
+from corolistener.effects.mirror import helper, metadata, names, network, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
@@ -17,9 +18,6 @@ from corolistener.ids import NodeId
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
-CONNECTED = 7
-PEER_OUTDATED = 9
-"""The places of two flags in the line of `drbdmeta get-gi`. `set-gi` keeps the fields that are left empty."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -96,30 +94,57 @@ class Steps:
         if volume is None or volume.serial != row.side(self._site.me).serial:
             raise failure(self._watch.group.why or f"{names.volume_path(self._site.group, row.name)} is missing")
         await self._watch.volumes.activate(row)
+        if state.disk is Disk.DISKLESS and not state.primary and state.link is not Link.CONNECTED:
+            await self.down(row)  # the device may remember a freeze, and would begin a generation at the next meeting
+            state = Resource()
         record = self._new_record(row, volume.size)
         if state.link is not Link.ALONE:
             record = replace(record, size=state.size or record.size, route=self._record(row).route)
         self._keep(record)
+        run_files.forbid_others(record)
         if state.disk is Disk.DOWN:
             await self._adm(row, "new-resource")
             await self._adm(row, "new-minor")
         if not _is_nine():
-            await self._doubt_source(row)
+            await self._prepare_metadata(row)
         try:
             await self._adm(row, "attach")
         except EffectError as error:
             if TOO_SMALL not in error.why:
                 raise
             await self._with(replace(record, size=0), "attach")  # DRBD sees larger metadata only after an attach
+        if state.primary:
+            await self._watch.listed()
+            await self._release_requests(record)
 
-    async def _doubt_source(self, row: Mirror) -> None:
-        """Make a copy that was lost while it fed a resync attach Consistent. The target may have finished, and gone on."""
-        metadata = (str(names.minor(row.slot)), "v08", names.meta_path(self._site.group, row.name), "flex-external")
-        fields = (await self._tools.run("drbdmeta", *metadata, "get-gi")).strip().split(":")
-        if len(fields) <= PEER_OUTDATED:
-            raise failure("`drbdmeta get-gi` prints no flags; install drbd-utils 9")
-        if fields[CONNECTED] == fields[PEER_OUTDATED] == "1":
-            await self._tools.run("drbdmeta", *metadata, "set-gi", ":" * PEER_OUTDATED + "0", "--force")
+    async def _prepare_metadata(self, row: Mirror) -> None:
+        found = await metadata.read(self._tools, self._site.group, row)
+        if self._state(row).primary:
+            await self._watch.listed()  # DRBD has no event for waiting requests
+            state = self._state(row)
+            if state.peer_disk is not Disk.UP_TO_DATE and not trust.may_attach_alone(found, state.requests_wait):
+                raise failure(trust.NOT_UNDER_GUEST)
+        wanted = trust.corrected(found, named=row.sole == self._site.me)
+        await metadata.change(self._tools, self._site.group, row, found, wanted)
+
+    async def _release_requests(self, record: Record) -> None:
+        """End the requests that DRBD has queued for the peer after a failure of the disk. They would block the next handshake.
+
+        A read is repeated on the disk, and a write fails. In any other state, `resume-io` would bypass the permit.
+        """
+        state = self._watch.resource(record.name)
+        writes_alone = state.primary and state.disk is Disk.UP_TO_DATE and state.link is Link.ALONE
+        if writes_alone and not state.awaits_handler and not _is_nine():
+            await self._tools.run("drbdsetup", "suspend-io", str(names.minor(record.slot)))
+            await self._tools.run("drbdsetup", "resume-io", str(names.minor(record.slot)))
+
+    async def adopt(self, record: Record) -> None:
+        """Give a resource of an earlier daemon the present handlers and options, and finish an interrupted attach."""
+        self._keep(record)
+        if self._watch.resource(record.name).disk in ATTACHED and not _is_nine():
+            option = f"--on-io-error={resource_file.ON_IO_ERROR}"
+            await self._tools.run("drbdsetup", "disk-options", str(names.minor(record.slot)), option)
+            await self._release_requests(record)
 
     async def connect(self, row: Mirror) -> None:
         state = self._state(row)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
+from corolistener.core.mirrors import trust
 from corolistener.core.model.health import WHY_MOST
 from corolistener.core.model.mirrors import MIRRORS_MOST, SECTOR, CopyState, Disk, Link, MirrorHost
 from corolistener.core.protocol.mirrors import MirrorsSeen
@@ -157,8 +158,10 @@ class Watch:
         """Post the state. Without an answer of DRBD, our resources keep their last state."""
         try:
             permits = run_files.permits()  # before DRBD is asked: safety rule 52
+            marks = {name: run_files.is_paired(name) for name in self.records}
             await self._load_module()
             self.resources = listing.parse(await self._tools.run("drbdsetup", "events2", "--now", "--statistics", "all"))
+            self._mark(marks, permits | run_files.permits())
         except EffectError as error:
             self.no_listing = error.why
         except OSError as error:
@@ -172,6 +175,15 @@ class Watch:
             self._tell(self._copies(set()))
         elif self._posted is not None:
             self._tell(self._posted.copies)
+
+    def _mark(self, before: dict[str, bool], permits: set[str]) -> None:
+        """Update the marks "paired". Only changes are written, because the handler may know better by now."""
+        for name in before.keys() & self.records.keys():
+            record = self.records[name]
+            copy = self._with_device(CopyState(record.id, permit=record.id in permits), record)
+            paired = trust.is_paired(copy, before[name])
+            if paired != before[name]:
+                run_files.set_paired(name, paired)
 
     async def _load_module(self) -> None:
         if not _is_loaded():

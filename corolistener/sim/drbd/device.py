@@ -1,7 +1,7 @@
 """The DRBD device of one host, and what each change of its state implies (sanitize_state, after_state_ch)."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from enum import Enum
 
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link
@@ -23,6 +23,14 @@ class Sync(Enum):
     TARGET = "target"
 
 
+@dataclass(slots=True)
+class RunFiles:
+    """The handler's files on one host. All mirrors of one name share them. `permit` has a mirror's id, or ''."""
+
+    permit: str = ""
+    paired: bool = False
+
+
 @dataclass(slots=True, eq=False)
 class Device:
     """What one host has of a mirror. Only `volume` outlives the power.
@@ -34,10 +42,13 @@ class Device:
     - `pending`: the writes that are not acknowledged yet.
     - `timer`: when it gives a silent peer up, or meets a waiting one.
     - `sync_ms`: how much of the resync is left.
+    - `at_death`: the volume as it was when its disk died. DRBD notices that only at its next request.
+    - `refusals`: how often a working disk could not be attached under a guest that waits.
     """
 
     node: NodeId
     uuids: Iterator[int]
+    files: RunFiles
     volume: Volume | None = None
     disk: Disk = Disk.DOWN
     link: Link = Link.ALONE
@@ -56,8 +67,13 @@ class Device:
     pending: int = 0
     timer: int | None = None
     sync_ms: int = 0
-    permit: bool = False
     published: bool = False
+    at_death: Volume | None = None
+    refusals: int = 0
+
+    @property
+    def permit(self) -> bool:
+        return bool(self.files.permit)
 
     @property
     def backing(self) -> Volume:
@@ -80,9 +96,15 @@ class Device:
     def frozen(self) -> bool:
         return self.fenced or (self.primary and Disk.UP_TO_DATE not in (self.disk, self.peer_disk))
 
+    @property
+    def needs_reset(self) -> bool:
+        """True if an operator would now follow the last advice of `status`."""
+        return self.primary and self.frozen and self.refusals > 1
+
     def attach(self) -> None:
         """Take the state from the metadata."""
         volume = self.backing
+        self.refusals = 0
         self.crashed = volume.crashed and not (self.primary and self.frozen)
         self.disk = volume.state
         if volume.peer_outdated and self.disk is Disk.CONSISTENT:
@@ -94,6 +116,16 @@ class Device:
         """Lose the disk. Its metadata stays as it was."""
         self.disk = Disk.DISKLESS
         self.sync = Sync.NONE
+
+    def uses_disk(self) -> bool:
+        """Make a request. If the disk is dead, detach it, act as the handler `local-io-error`, and return False."""
+        if self.at_death is None:
+            return True
+        self.volume = replace(self.at_death)
+        self.detach()
+        if self.link is not Link.ALONE and not (self.files.paired and self.connected):
+            self.disconnect(Link.ALONE)
+        return False
 
     def store(self) -> None:
         """Write the state to the metadata."""
@@ -108,6 +140,8 @@ class Device:
         volume.crashed = self.crashed or self.primary or (self.peer_primary and self.peer_disk is Disk.DISKLESS)
         if self.good:
             self.exposed = volume.current
+        if self.at_death not in (None, volume):
+            self.uses_disk()
 
     def begin_generation(self) -> None:
         self.generation_due = False
@@ -131,6 +165,8 @@ class Device:
     def disconnect(self, link: Link) -> None:
         """Drop the connection. A primary freezes, unless it knows that the peer is behind."""
         was_connected = self.connected
+        if self.link is not Link.ALONE and self.primary and not self.attached:  # conn_try_outdate_peer gives up
+            self.fenced = False
         self.link = link
         self.peer = None
         self.timer = None
@@ -143,6 +179,7 @@ class Device:
 
     def outdate_peer(self) -> None:
         """Go on alone, because the handler `fence-peer` has agreed."""
+        self.files.paired = False
         self.see_peer(Disk.OUTDATED, primary=False)
         if self.fenced and self.generation_due:
             self.begin_generation()

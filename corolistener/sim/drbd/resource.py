@@ -3,13 +3,14 @@
 Both sides end a handshake at the same moment. A resync copies all that differs, as if bitmap and activity log never erred.
 """
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from itertools import count
 
 from corolistener.core.model.mirrors import WHOLE, Disk, Link
 from corolistener.ids import NodeId
-from corolistener.sim.drbd.device import Device, Sync
+from corolistener.sim.drbd.device import Device, RunFiles, Sync
 from corolistener.sim.drbd.volume import Age, compare
 from corolistener.sim.heap import Chance, Heap
 
@@ -31,6 +32,7 @@ class Hardware:
     wired: Callable[[NodeId, NodeId], bool]
     resync_ms: int
     disks: dict[NodeId, str] = field(default_factory=dict)
+    files: defaultdict[tuple[NodeId, str], RunFiles] = field(default_factory=lambda: defaultdict(RunFiles))
 
 
 class Resource:
@@ -40,7 +42,7 @@ class Resource:
         self.name = name
         self.hardware = hardware
         self.uuids = count(1)
-        self.devices = {node: Device(node, self.uuids) for node in nodes}
+        self.devices = {node: Device(node, self.uuids, hardware.files[node, name]) for node in nodes}
         self.writes = 0
         self.acknowledged = 0
         self.split = False
@@ -49,7 +51,8 @@ class Resource:
         """Take a device out of the kernel, without a word to its peer."""
         old = self.devices[node]
         old.peer = None
-        self.devices[node] = Device(node, self.uuids, old.volume)
+        old.files.paired = False
+        self.devices[node] = Device(node, self.uuids, old.files, old.volume, at_death=old.at_death)
         return self.devices[node]
 
     def reached(self, device: Device) -> Device | None:
@@ -75,15 +78,14 @@ class Resource:
         """Let TICK_MS pass."""
         devices = [each for each in self.devices.values() if each.disk is not Disk.DOWN and self.hardware.runs(each.node)]
         for device in devices:
-            if device.attached and self.hardware.disks.get(device.node) == "fails":
-                device.detach()
-        for device in devices:
             if device.connected:
                 self._listen(device)
             elif device.asks and device.permit:
                 device.outdate_peer()
             elif device.link is Link.WAITING:
                 self._call(device)
+        for device in devices:
+            device.store()
         for device in devices:
             self._resync(device)
             self._send(device)
@@ -164,6 +166,8 @@ class Resource:
         target = self.reached(source) if source.sync in (Sync.SOURCE_WAITS, Sync.SOURCE) else None
         if target is None or self._hangs(source) or self._hangs(target):
             return
+        if target.sync is Sync.NONE or not (source.uses_disk() and target.uses_disk()):
+            return
         if target.sync is Sync.TARGET_WAITS and source.permit:
             self._begin_resync(source, target)
         elif target.sync is Sync.TARGET:
@@ -174,6 +178,7 @@ class Resource:
     def _begin_resync(self, source: Device, target: Device) -> None:
         most_ms = self.hardware.resync_ms
         source.sync_ms = target.sync_ms = self.hardware.chance.vary(most_ms, TICK_MS, most_ms)
+        source.files.paired = False
         source.sync = Sync.SOURCE
         target.sync = Sync.TARGET
         source.peer_disk = target.disk = Disk.INCONSISTENT
@@ -185,11 +190,13 @@ class Resource:
         """Write to each disk that takes part, and acknowledge when all have the data. A waiting source writes alone."""
         if not device.pending or device.frozen or self._hangs(device):
             return
-        if device.attached:
+        if device.attached and device.pending & ~device.backing.data:
+            if not device.uses_disk():
+                return
             device.backing.data |= device.pending
         if device.peer_disk is Disk.UP_TO_DATE or device.sync is Sync.SOURCE:
             peer = self.reached(device)
-            if peer is None or not peer.attached or self._hangs(peer):
+            if peer is None or not peer.attached or self._hangs(peer) or not peer.uses_disk():
                 return
             peer.backing.data |= device.pending
         self.acknowledged |= device.pending
@@ -204,6 +211,7 @@ def hear(device: Device, peer: Device) -> None:
     if device.sync is Sync.SOURCE and peer.good:
         device.sync = Sync.NONE
         device.backing.replace_bitmap(0)
+        device.files.paired = True  # the handler `unfence-peer`
     device.see_peer(disk, peer.primary)
     if device.sync is Sync.NONE and device.disk is Disk.OUTDATED:
         device.disk = Disk.UP_TO_DATE

@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import WHOLE, Disk, Link, Mirror, MirrorStage
 from corolistener.core.protocol.mirrors import MirrorStep
 from corolistener.ids import NodeId
@@ -57,10 +58,10 @@ class Call:
             raise Refused("Input/output error")
 
     def _permit(self) -> None:
-        self.device.permit = True
+        self.device.files.permit = self.row.id
 
     def _forbid(self) -> None:
-        self.device.permit = False
+        self.device.files.permit = ""
 
     def _make(self) -> None:
         serial = self.row.side(self.node).serial
@@ -82,16 +83,32 @@ class Call:
             return
         if device.volume is None:
             raise Refused("the volume is missing")
+        if not (device.primary or device.connected):
+            device = self.resource.remove(self.node)
+        if device.files.permit != self.row.id:
+            self._forbid()
         device.disk = Disk.DISKLESS
         self._use_disk()
         peer = self._peer()
-        if device.primary and device.peer_disk is not Disk.UP_TO_DATE and device.exposed != device.volume.current:
+        alone = device.primary and device.peer_disk is not Disk.UP_TO_DATE
+        if alone:
+            device.refusals += 1
+        if alone and not trust.may_attach_alone(device.volume.metadata, bool(device.pending)):
+            raise Refused(trust.NOT_UNDER_GUEST)
+        self._correct(device.volume)
+        if alone and device.exposed != device.volume.current:
             raise Refused("Can only attach to the data we lost last")
-        if device.volume.connected:
-            device.volume.peer_outdated = False
         device.attach()
         if peer is not None and not self.resource.meet(device, peer):
             device.detach()
+
+    def _correct(self, volume: Volume) -> None:
+        wanted = trust.corrected(volume.metadata, named=self.row.sole == self.node)
+        volume.state = wanted.disk
+        volume.connected = wanted.connected
+        volume.peer_outdated = wanted.peer_outdated
+        if wanted.leads and not volume.bitmap:
+            volume.bitmap = next(self.resource.uuids)
 
     def _connect(self) -> None:
         if self.device.disk is Disk.DOWN:
@@ -170,10 +187,10 @@ class Call:
             peer.disconnect(Link.WAITING)
         device.disconnect(Link.ALONE)
         device.store()
-        self.resource.remove(self.node).permit = device.permit
+        self.resource.remove(self.node)
 
     def _delete(self) -> None:
         self._down()
         self._use_disk()
         self.device.volume = None
-        self.device.permit = False
+        self._forbid()

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum
 
+from corolistener.core.mirrors.trust import Metadata
 from corolistener.core.model.mirrors import Disk
 
 BLANK = -1
@@ -31,6 +32,16 @@ class Volume:
     current: int = BLANK
     bitmap: int = 0
     history: tuple[int, ...] = ()
+
+    @property
+    def metadata(self) -> Metadata:
+        return Metadata(
+            disk=self.state,
+            connected=self.connected,
+            peer_outdated=self.peer_outdated,
+            leads=bool(self.bitmap),
+            crashed=self.crashed,
+        )
 
     def begin_generation(self, uuid: int) -> None:
         self.bitmap = self.current

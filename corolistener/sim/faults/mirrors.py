@@ -52,7 +52,7 @@ def _cut(world: World, node: NodeId, words: Sequence[str]) -> Undo:
 
 
 def _is_redundant(world: World, node: NodeId) -> bool:
-    """Return whether no mirror depends on this host alone, as safety rule 52 assumes of a disk that fails."""
+    """Return whether no mirror depends on this host alone."""
     found = _vm_world(world).mirrors
     for resource in found.resources.values():
         others = (each for each in resource.devices.values() if each.node != node and each.good)
@@ -66,15 +66,18 @@ def _is_redundant(world: World, node: NodeId) -> bool:
 
 def _disk(fault: str, world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
     """Break the disk of the volume group. It returns with its old data. With `redundant`, a needed copy is spared."""
-    disks = _vm_world(world).mirrors.hardware.disks
     if "redundant" in words and not _is_redundant(world, node):
         return None
-    disks[node] = fault
+    found = _vm_world(world).mirrors
+    found.set_disk(node, fault)
+    return partial(found.set_disk, node, "")
 
-    def works() -> None:
-        disks.pop(node, None)
 
-    return works
+def _idle(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """The host's guests stop writing, so DRBD does not notice a dead disk."""
+    idle = _vm_world(world).mirrors.idle
+    idle.add(node)
+    return partial(idle.discard, node)
 
 
 def _wiped(world: World, node: NodeId, words: Sequence[str]) -> None:
@@ -85,13 +88,18 @@ def _wiped(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def repair(world: World) -> None:
-    """Run `mirror repair` for each detached copy whose disk works again."""
+    """Run `mirror repair` for each detached copy whose disk works again. Reset a host whose guest waits in spite of that."""
     if world.vm_world is None:
         return
     found = world.vm_world.mirrors
     for resource in found.resources.values():
-        for node, device in resource.devices.items():
-            if device.disk is Disk.DISKLESS and node not in found.hardware.disks:
+        for node, device in list(resource.devices.items()):
+            if device.disk is not Disk.DISKLESS or node in found.hardware.disks:
+                continue
+            if device.needs_reset:
+                world.power_off(node)
+                world.power_on(node)
+            else:
                 command(world, node, ["repair", resource.name])
 
 
@@ -107,6 +115,7 @@ MIRROR_FAULTS = {
     "mirror-cut": Fault(_cut),
     "mirror-disk-fails": Fault(partial(_disk, "fails")),
     "mirror-disk-hangs": Fault(partial(_disk, "hangs")),
+    "mirror-idle": Fault(_idle),
     "mirror-wiped": Fault(_wiped),
     "operator-mirrors": Fault(command),
 }

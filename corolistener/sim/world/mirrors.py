@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 
+from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import DIRECTORY, CopyState, Disk, Link, MirrorHost
 from corolistener.core.model.needs import mirrors_of
 from corolistener.core.protocol.events import Outcome, Result
@@ -53,7 +54,10 @@ class Override:
 
 
 class Mirrors:
-    """All mirrors, by id. `cuts` counts the faults of each host's link. `shown`: the last listing for each daemon."""
+    """All mirrors, by id.
+
+    `cuts` counts the faults of each host's link. `idle`: hosts whose guests do not write. `shown`: each daemon's last listing.
+    """
 
     def __init__(self, world: Nodes, options: VmOptions, paths: Mapping[NodeId, Path], users: Users) -> None:
         self.world = world
@@ -64,6 +68,7 @@ class Mirrors:
         self.hardware = Hardware(world.heap, world.chance, self._runs, self._wired, options.resync_ms)
         self.resources: dict[str, Resource] = {}
         self.cuts: Counter[NodeId] = Counter()
+        self.idle: set[NodeId] = set()
         self.writers: dict[tuple[Instance, Resource], Writer] = {}
         self.overrides: list[Override] = []
         self.shown: dict[Daemon, MirrorsSeen] = {}
@@ -110,8 +115,19 @@ class Mirrors:
     def power_off(self, node: NodeId) -> None:
         if node in self.hypervisors:
             for resource in self.resources.values():
-                resource.remove(node)
+                resource.remove(node).files.permit = ""
             self._offer(node)
+
+    def set_disk(self, node: NodeId, fault: str) -> None:
+        """Let the host's disk work with '', or else break it."""
+        if fault:
+            self.hardware.disks[node] = fault
+        else:
+            self.hardware.disks.pop(node, None)
+        for device in (each.devices[node] for each in self.resources.values() if node in each.devices):
+            device.at_death = None
+            if fault == "fails" and device.volume is not None:
+                device.at_death = replace(device.volume)
 
     def override(self, resource: Resource, staying: NodeId) -> None:
         """Record that the last request of an operator accepts the copy of this host."""
@@ -161,7 +177,7 @@ class Mirrors:
     def _write(self, node: NodeId, instance: Instance, resource: Resource) -> None:
         writer = self.writers.setdefault((instance, resource), Writer())
         chance = self.world.chance
-        if self.world.heap.now >= writer.next_at and not resource.devices[node].pending:
+        if self.world.heap.now >= writer.next_at and not resource.devices[node].pending and node not in self.idle:
             writer.wrote |= resource.write(node)
             writer.next_at = self.world.heap.now + (IDLE_MS if chance.happens(IDLE_SHARE) else chance.vary(*WRITE_MS))
 
@@ -183,16 +199,24 @@ class Mirrors:
     def _list(self, daemon: Daemon) -> None:
         node = daemon.machine.id
         devices = ((key, each.devices[node]) for key, each in self.resources.items())
-        copies = tuple(self._state(key, each) for key, each in devices if each.volume is not None or each.permit)
+        copies = tuple(self._state(key, each) for key, each in devices if each.volume is not None or each.files.permit == key)
+        self._mark(node, copies)
         free = GROUP_SIZE - sum(each.volume_size for each in copies)
         listing = MirrorsSeen(MirrorHost("vg0", f"172.31.224.{node}", free), copies)
         if listing != self.shown.get(daemon):
             self.shown[daemon] = listing
             self._post(daemon, partial(daemon.take, listing))
 
+    def _mark(self, node: NodeId, copies: tuple[CopyState, ...]) -> None:
+        for copy in copies:
+            if copy.disk is not Disk.DOWN:
+                files = self.resources[copy.id].devices[node].files
+                files.paired = trust.is_paired(copy, files.paired)
+
     def _state(self, key: str, device: Device) -> CopyState:
+        permit = device.files.permit == key
         if device.volume is None:
-            return CopyState(key, permit=device.permit)
+            return CopyState(key, permit=permit)
         resyncing = device.sync in (Sync.SOURCE, Sync.TARGET)
         tenths_left = -(-10 * device.sync_ms // self.options.resync_ms)
         return _copy_state(
@@ -207,7 +231,7 @@ class Mirrors:
             peer_primary=device.peer_primary,
             frozen=device.frozen,
             awaits_handler=device.fenced,
-            permit=device.permit,
+            permit=permit,
             published=device.published,
             resyncing=resyncing,
             percent=100 - 10 * tenths_left if resyncing else None,

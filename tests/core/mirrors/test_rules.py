@@ -39,7 +39,10 @@ MEETINGS = {
     "the named host has neither disk nor link": (facts(SERVED, GOOD, ME), facts(DISKLESS, GOOD, ME)),
     "a good copy has no row": (facts(BOOTED, BOOTED), facts(BOOTED, GOOD)),
     "the peer has no disk": (facts(BOOTED, BOOTED), facts(BOOTED, DISKLESS)),
-    "the peer without a disk is secondary": (facts(BOOTED, replace(DISKLESS, primary=True)), facts(BOOTED, DISKLESS)),
+    "the peer without a disk is primary": (facts(BOOTED, BOOTED), facts(BOOTED, replace(DISKLESS, primary=True))),
+    "the excluded peer has no disk": (facts(BOOTED, BOOTED, ME), facts(BOOTED, DISKLESS, ME)),
+    "this excluded host has no disk": (facts(DISKLESS, GOOD, OTHER), facts(DISKLESS, BOOTED, OTHER)),
+    "the peer has not listed the failure": (facts(SERVED, GOOD, ME), facts(SERVED, PAIRED, ME)),
     "the peer's copy is discarded": (facts(GOOD), facts(GOOD, replace(GOOD, serial=0))),
     "the loser is still primary": (facts(GOOD, PRIMARY, ME), replace(facts(GOOD, PRIMARY, ME), other_owns=False)),
 }
@@ -81,6 +84,9 @@ def test_promote():
 def test_a_copy_is_made_blank_only_beside_a_named_whole_one():
     missing = CopyState("id")
     assert rules.may_blank(facts(missing, sole=OTHER))
+    unconfirmed = facts(missing, BOOTED, OTHER)
+    assert not rules.may_blank(unconfirmed)
+    assert rules.may_blank(replace(unconfirmed, row=replace(unconfirmed.row, accepted=True)))
     assert not rules.may_blank(facts(missing))
     assert not rules.may_blank(facts(missing, DISKLESS, OTHER))
     assert not rules.may_blank(facts(replace(GOOD, serial=2), sole=OTHER))

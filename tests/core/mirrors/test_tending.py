@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.mirrors import tending
-from corolistener.core.model.mirrors import Disk, Link
+from corolistener.core.model.mirrors import Disk, Link, MirrorStage
 from corolistener.core.protocol.mirrors import MirrorStep
 from corolistener.core.vms import mirrored
 from corolistener.sim.runs.script import Teller
@@ -51,6 +51,21 @@ def test_a_disk_that_has_failed_in_a_freeze_gets_no_permit():
     assert MirrorStep.PERMIT in named.steps()
     named.lists(permit=False, awaits_handler=True, disk=Disk.DISKLESS)
     assert MirrorStep.PERMIT not in named.steps()
+
+
+def test_a_mirror_that_is_being_removed_gets_no_permit():
+    named = Pair("fault mirror-cut n1", "advance 6s")
+    rows = named.state.mirrors.rows
+    rows["web"] = replace(rows["web"], stage=MirrorStage.REMOVING)
+    named.lists(permit=False)
+    assert named.steps() == [MirrorStep.FORBID, MirrorStep.DELETE]
+
+
+def test_a_named_host_without_a_disk_stops_waiting_for_its_peer():
+    named = Pair("fault mirror-cut n1", "advance 6s")
+    named.lists(disk=Disk.DISKLESS)
+    tending.proceed(named.state, tending.Uses({"web"}, {"web"}, host_stops=False), named.state.lease.ends - 1)
+    assert named.state.mirrors.tending[named.copy.id].is_doing(MirrorStep.DISCONNECT)
 
 
 def test_no_vm_starts_beside_a_consistent_peer(pair):

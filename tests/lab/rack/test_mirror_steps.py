@@ -230,7 +230,8 @@ def test_a_source_that_was_lost_in_a_resync_must_meet_its_peer(pair, web):
     write(a, "last")
     assert acknowledged(a)
     a.boot()
-    assert a.do(web, "attach").disk is Disk.CONSISTENT
+    assert a.do(web, "attach").disk is Disk.OUTDATED
+    assert a.do(web, "down attach").disk is Disk.OUTDATED
     b.sh("drbdsetup disk-options 7400 --resync-rate=50M")
     a.do(web, "permit")
     reunite(pair, web)

@@ -1,0 +1,71 @@
+"""What a host knows about the age of the two copies without the ledger (safety rule 52, points 10 and 11).
+
+DRBD forgets which copy is newer when a disk fails. The effect for mirrors asks these rules, and so does the simulator.
+"""
+
+from dataclasses import dataclass, replace
+
+from corolistener.core.model.mirrors import CopyState, Disk
+
+NOT_UNDER_GUEST = "the waiting guest could lose a write; migrate the other VMs off this host, and reset it"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Metadata:
+    """What DRBD 8.4 has last stored about a copy.
+
+    - `disk`: INCONSISTENT, OUTDATED or CONSISTENT.
+    - `peer_outdated`: the peer was Outdated or Inconsistent.
+    - `leads`: it has a bitmap UUID. So it has gone on without the other copy, and has not seen the end of a resync since.
+    - `crashed`: it was in use when it lost its power or its disk.
+    """
+
+    disk: Disk
+    connected: bool
+    peer_outdated: bool
+    leads: bool
+    crashed: bool
+
+
+def attaches_as(found: Metadata) -> Disk:
+    """Return the state that a copy may claim before it has met its peer."""
+    if found.disk is not Disk.CONSISTENT:
+        return found.disk
+    if found.connected and found.peer_outdated:
+        return Disk.OUTDATED  # it fed a resync: the target may have finished, and gone on
+    if found.leads or found.peer_outdated:
+        return Disk.UP_TO_DATE
+    return Disk.CONSISTENT
+
+
+def corrected(found: Metadata, named: bool) -> Metadata:
+    """Return the metadata with which the copy attaches. `named`: the row says that only this copy counts."""
+    state = attaches_as(found)
+    if state is Disk.UP_TO_DATE:
+        return replace(found, connected=False, peer_outdated=True)
+    if state is Disk.CONSISTENT and named and found.crashed:
+        # A thaw acknowledges writes even if the disk cannot store the new UUID. So this copy must win a tie.
+        return replace(found, disk=Disk.OUTDATED, leads=True)
+    return replace(found, disk=state, peer_outdated=False)
+
+
+def may_attach_alone(found: Metadata, requests_wait: bool) -> bool:
+    """Return whether a primary without a good peer may attach this copy.
+
+    DRBD repeats failed writes only on a disk that attaches UpToDate. Otherwise it acknowledges them when the peer has them,
+    and the resync then overwrites them there.
+    """
+    if not found.leads:
+        return False
+    return attaches_as(found) is Disk.UP_TO_DATE or not requests_wait
+
+
+def is_paired(copy: CopyState, before: bool) -> bool:
+    """Return whether the handler may let this host go on through its peer if its own disk fails."""
+    if copy.disk is Disk.UNKNOWN:
+        return before  # the handler may be running, and DRBD already calls the peer UpToDate
+    if copy.awaits_handler:
+        return before  # no write is acknowledged, and the link may return without a daemon
+    if copy.permit:
+        return before and copy.peer_good  # the handler may have let this host write alone since the listing
+    return copy.peer_good

@@ -1,0 +1,120 @@
+"""What the effect does with permits, marks and metadata. DRBD's programs are stand-ins; the rack has the real ones."""
+
+import asyncio
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.mirrors import trust
+from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
+from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
+from corolistener.effects.mirror import metadata, names, run_files, steps, watch
+from corolistener.effects.mirror.effect import MirrorEffect
+from corolistener.effects.mirror.run_files import Record
+from corolistener.effects.mirror.tools import Tools
+from corolistener.host import programs
+
+WEB = Mirror("web", "new", 0, 1 << 30, (Side(1, "192.0.2.1"), Side(2, "192.0.2.2")), 1, MirrorStage.READY)
+RECORD = Record("web", "new", 0, 0, 1, WEB.size, WEB.size)
+SITE = steps.Site(me=1, group="vg0", handler="hook", address=lambda: "192.0.2.1", key=bytes, users=list, grown=print)
+ALONE = """exists resource name:mirror-web role:Primary suspended:no
+exists device name:mirror-web minor:7400 disk:UpToDate size:1048576
+exists -
+"""
+FROZEN = ALONE.replace("suspended:no", "suspended:fencing")
+WHOLE = f"exists peer-device name:mirror-web replication:Established peer-disk:UpToDate\n{ALONE}"
+
+
+@pytest.fixture(autouse=True)
+def root(tmp_path, monkeypatch):
+    """Each program notes its call in `calls`, and prints the file that has its name and `.says`."""
+    for name in ("drbdsetup", "drbdadm", "drbdmeta", "lvm"):
+        (tmp_path / name).write_text(f'#!/bin/sh\necho {name} "$@" >>{tmp_path}/calls\ncat $0.says\n')
+        (tmp_path / name).chmod(0o755)
+        (tmp_path / f"{name}.says").touch()
+    (tmp_path / "version").write_text("8.4.11\n")
+    monkeypatch.setitem(programs.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
+    monkeypatch.setattr(names, "RUN", tmp_path)
+    monkeypatch.setattr(run_files, "DIRECTORY", str(tmp_path / "links"))
+    monkeypatch.setattr(watch, "MODULE", tmp_path)
+    monkeypatch.setattr(steps, "MODULE", tmp_path)
+    run_files.keep(RECORD)
+    return tmp_path
+
+
+def run_daemon(root, state, step):
+    """Start the effect beside a running mirror, and do a step. Return the calls of programs."""
+
+    async def run():
+        effect = MirrorEffect(SITE, lambda seen: None, pytest.fail)
+        effect.open()
+        try:
+            await effect.perform(ChangeMirror(0, step, WEB))
+        finally:
+            await effect.close()
+
+    (root / "drbdsetup.says").write_text(state)
+    asyncio.run(run())
+    return (root / "calls").read_text()
+
+
+def test_a_starting_daemon_removes_the_permits_of_removed_mirrors(root):
+    run_files.keep(replace(RECORD, name="db", id="valid", slot=1))
+    for name, key in (("web", "earlier"), ("gone", "removed"), ("db", "valid")):
+        run_files.permit(replace(WEB, name=name, id=key))
+    run_daemon(root, WHOLE, MirrorStep.CONNECT)
+    assert run_files.permits() == {"valid"}
+
+
+def test_only_the_permit_of_another_mirror_is_removed():
+    run_files.permit(WEB)
+    run_files.forbid_others(RECORD)
+    assert run_files.permits() == {"new"}
+    run_files.forbid_others(replace(RECORD, id="successor"))
+    assert not run_files.permits()
+
+
+def test_a_permit_comes_and_goes(root):
+    run_daemon(root, ALONE, MirrorStep.PERMIT)
+    assert names.permit("web").exists()
+    run_daemon(root, ALONE, MirrorStep.FORBID)
+    assert not names.permit("web").exists()
+
+
+def test_a_running_mirror_gets_the_handler_for_failed_disks(root):
+    assert "disk-options 7400 --on-io-error=call-local-io-error" in run_daemon(root, WHOLE, MirrorStep.CONNECT)
+    text = run_files.path("web", "conf").read_text()
+    assert "on-io-error call-local-io-error;" in text
+    assert 'local-io-error "hook local-io-error; exit";' in text
+
+
+def test_the_mark_follows_the_listing(root):
+    run_daemon(root, WHOLE, MirrorStep.FORBID)
+    assert run_files.is_paired("web")
+    run_daemon(root, ALONE, MirrorStep.FORBID)
+    assert not run_files.is_paired("web")
+
+
+def test_a_frozen_primary_is_not_resumed(root):
+    assert "resume-io" not in run_daemon(root, FROZEN, MirrorStep.CONNECT)
+    assert "resume-io" in run_daemon(root, ALONE, MirrorStep.CONNECT)
+
+
+@pytest.mark.parametrize(
+    ("line", "last_call"),
+    [
+        pytest.param("A1:00:C0:D0:1:1:1:1:0:0:0", "get-gi", id="equal"),
+        pytest.param("A1:B0:C0:D0:1:1:1:1:0:0:0", "set-gi :::::1::0::1 --force", id="ahead"),
+        pytest.param("A1:B0:C0:D0:1:1:1:1:0:1:0", "set-gi :::::0::1::0 --force", id="feeding"),
+        pytest.param("A1:B0:C0:D0:1:0:0:0:0:0:0", "get-gi", id="outdated"),
+    ],
+)
+def test_the_flags_are_corrected(root, line, last_call):
+    async def run():
+        tools = Tools()
+        found = await metadata.read(tools, "vg0", WEB)
+        await metadata.change(tools, "vg0", WEB, found, trust.corrected(found, named=False))
+
+    (root / "drbdmeta.says").write_text(line)
+    asyncio.run(run())
+    assert (root / "calls").read_text().endswith(f" {last_call}\n")
