@@ -157,7 +157,7 @@ class Room:
                 for host in sorted(self.intent.struck_by(event)):
                     self._set_daemon(host)
             case ["disk", "fails"]:
-                self.teller.play([f"fault mirror-disk-fails n{event.host} redundant"])
+                self.teller.play([f"fault mirror-disk-fails n{event.host}"])
             case ["disk", "repaired"]:
                 self.teller.play([f"fault-ends mirror-disk-fails n{event.host}"])
                 self._repair(event.host)

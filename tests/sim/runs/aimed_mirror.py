@@ -38,6 +38,17 @@ def entries(dice: Random, nodes: Sequence[NodeId]) -> Iterator[Entry]:
         when = dice.choice(list(MIRROR_CONDITIONS)) if dice.random() < 0.35 else None
         yield from _event(dice, nodes, now, when)
         now += dice.randint(0, dice.choice(GAPS_MS))
+    yield from _silent_death(Random(now), now)  # its own dice keep the other faults of a seed that has once failed
+
+
+def _silent_death(dice: Random, until: int) -> Iterator[Entry]:
+    """In half of the runs, a disk dies under idle guests, mostly while a mirror depends on it."""
+    if dice.random() < 0.5:
+        at = dice.randint(BEGIN_MS, until)
+        host = dice.choice(HOSTS)
+        when = dice.choice((None, "mirror-permitted", "mirror-permitted", "mirror-frozen", "resync-runs"))
+        yield Entry(at, "mirror-idle", host, (), dice.choice(OUTAGES_MS), when)
+        yield Entry(at + dice.choice((0, 2000)), "mirror-disk-fails", host, (), dice.choice(OUTAGES_MS), when)
 
 
 def _event(dice: Random, nodes: Sequence[NodeId], at: int, when: str | None) -> Iterator[Entry]:
@@ -51,7 +62,7 @@ def _event(dice: Random, nodes: Sequence[NodeId], at: int, when: str | None) -> 
             name = dice.choice(("power-off", "port-down", "daemon-killed"))
             yield from (Entry(at, name, each, (), dice.choice(OUTAGES_MS), when) for each in HOSTS)
         case "disk":
-            yield Entry(at, "mirror-disk-fails", host, ("redundant",), lasts, when)
+            yield Entry(at, "mirror-disk-fails", host, (), lasts, when)
         case "daemon":
             name = dice.choice(DAEMON_FAULTS)
             yield Entry(at, name, node, ALL_FAULTS[name].words(dice, nodes), lasts, when)
