@@ -64,8 +64,6 @@ def is_paired(copy: CopyState, before: bool) -> bool:
     """Return whether the handler may let this host go on through its peer if its own disk fails."""
     if copy.disk is Disk.UNKNOWN:
         return before  # the handler may be running, and DRBD already calls the peer UpToDate
-    if copy.awaits_handler:
-        return before  # no write is acknowledged, and the link may return without a daemon
     if copy.permit:
         return before and copy.peer_good  # the handler may have let this host write alone since the listing
     return copy.peer_good

@@ -38,6 +38,7 @@ def test_a_waiting_write_gets_only_a_disk_on_which_it_is_repeated():
 def test_the_mark_is_set_only_on_sure_knowledge():
     assert trust.is_paired(PAIRED, before=False)
     assert not trust.is_paired(GOOD, before=True)
-    for unsure in (replace(PAIRED, disk=Disk.UNKNOWN), replace(PAIRED, permit=True), replace(GOOD, awaits_handler=True)):
+    assert not trust.is_paired(replace(GOOD, awaits_handler=True), before=True)
+    for unsure in (replace(PAIRED, disk=Disk.UNKNOWN), replace(PAIRED, permit=True)):
         assert not trust.is_paired(unsure, before=False)
         assert trust.is_paired(unsure, before=True)
