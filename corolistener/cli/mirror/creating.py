@@ -11,10 +11,12 @@ import os
 import secrets
 import time
 from collections.abc import Iterator
+from functools import partial
 
 from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session
-from corolistener.cli.mirror import changing, images, sizes
+from corolistener.cli.common.parser import complain
+from corolistener.cli.mirror import changing, images, sizes, writers
 from corolistener.cli.mirror.following import REPEAT, STALL_S, Follower, HostFails, Late, copy_on
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
@@ -30,7 +32,7 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
     before = follower.find()
     finished = before is not None and before["stage"] == "ready"
     if args.source and not finished:
-        images.examined(args.source, args.format, args.size)
+        _examine(args)
     if args.dry_run and finished:
         return f"{args.name} exists already, and nothing would be written"
     if args.dry_run:
@@ -41,6 +43,13 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
         if not args.wait:
             return f"{mirror['path']} will be ready on {follower.called(follower.me)}"
         return _finish(args, follower, mirror, mirror["id"] == own_id, lock)
+
+
+def _examine(args: argparse.Namespace) -> None:
+    warnings = set[str]()
+    images.examined(args.source, args.format, args.size, lambda paths: warnings.update(writers.refuse(args.config, paths)))
+    for warning in sorted(warnings):
+        complain(warning)
 
 
 @contextlib.contextmanager
@@ -123,13 +132,14 @@ def _fill(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, ze
     path = names.device(mirror["slot"])
     remedy = f"{follower.name} is unfinished: {REPEAT}, or run `corolistener mirror remove {follower.name}`"
     try:
-        image = images.examined(mirror["source"], args.format, mirror["size"])
+        image = images.examined(mirror["source"], args.format, mirror["size"], partial(writers.refuse, args.config))
         with open(path, "r+b", buffering=0) as device:
             states = _unfinished(follower, mirror["id"])
             next(each for each in states if each["committed"])
             with images.writing(image, path, zeroed, (lock, device.fileno())) as writing:
                 _await_writing(follower, states, writing)
             os.fsync(device)  # qemu-img does not report a failure of its last flush
+        writers.refuse(args.config, [image.path])  # a VM may have started meanwhile
     except OSError as error:
         raise RequestRefused("failed", f"{error.filename or path}: {error.strerror}; {remedy}") from None
     except images.Unusable as error:

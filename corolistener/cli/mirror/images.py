@@ -1,7 +1,9 @@
 """Examines the image of `mirror create --from`, and writes it to a device, with qemu-img."""
 
+import bisect
 import contextlib
 import fcntl
+import itertools
 import json
 import os
 import re
@@ -9,15 +11,20 @@ import stat
 import struct
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import IO, Any, NamedTuple
 
-from corolistener.cli.mirror import sizes
+from corolistener.cli.mirror import contents, sizes
 from corolistener.errors import RequestRefused
 
 FORMATS = ("raw", "qcow2", "qed", "vdi", "vhdx", "vmdk", "vpc")
 CHAIN_MOST = 100
 INFO_S = 60.0
+SCAN_S = 6 * 3600.0
+"""The limit for reading all tables of an image, or all of its compressed data."""
+CHECKED = (0, 3, 63)
+"""The good exit statuses of `qemu-img check`: sound, only leaks, and a format without a check."""
+AGAIN = "fetch or copy it again"
 KILL_S = 5.0
 WRITER_BYTE = 101
 """QEMU locks this byte of an image while it may write."""
@@ -39,23 +46,102 @@ class Image(NamedTuple):
     format: str
 
 
-def examined(path: str, stated: str | None, room: int) -> Image:
-    """Return the image, if it is readable, unused and at most `room` bytes large. Raises RequestRefused."""
+def examined(path: str, stated: str | None, room: int, require_unused: Callable[[list[str]], object] = lambda _: None) -> Image:
+    """Return the image, if it is whole, unused and at most `room` bytes large. Raises RequestRefused.
+
+    `require_unused` gets the image's files before they are judged, because an image in use can look damaged.
+    """
+    require_unused([path])
+    _check_kind(path, stated)
     info = _info(path, stated)
     if stated is None:
         _doubt_guess(path, info)
-    _check_chain(path, info)
+    chain = dict(_chain(path, info))
+    parts = {part for name, each in chain.items() for part, _ in _parts(name, each)}
+    if others := sorted({*chain, *parts} - {path}):
+        require_unused(others)
     if not info["virtual-size"]:
-        raise Unusable(path, "it is empty")
+        raise Unusable(path, f"it is empty; {AGAIN}")
     if info["virtual-size"] > room:
         raise Unusable(path, f"it does not fit into {sizes.typed(room)}; give at least {sizes.typed(info['virtual-size'])}")
+    try:
+        for name, each in reversed(chain.items()):
+            if each["format"] != "raw":
+                _check_whole(name, each)
+            elif stated is None or os.path.isfile(name):
+                _check_partitions(name)
+    except OSError as error:
+        raise Unusable(error.filename or path, str(error.strerror)) from None
     return Image(path, info["format"])
+
+
+def _check_kind(path: str, stated: str | None) -> None:
+    """A guest can write an archive to its raw disk. But such a disk has whole sectors, unlike nearly every download."""
+    _check_file(path)
+    try:
+        head = contents.head_of(path)
+        could_be_raw = contents.size_of(path) % contents.SECTOR == 0
+    except OSError as error:
+        raise Unusable(path, str(error.strerror)) from None
+    if not head:
+        raise Unusable(path, f"it is empty; {AGAIN}")
+    why = contents.why_no_disk(head)
+    if not why or (stated == "raw" and could_be_raw):
+        return
+    if could_be_raw:
+        why += ", or add --format raw if it is a guest's raw disk"
+    raise Unusable(path, why)
+
+
+def _check_partitions(path: str) -> None:
+    needed = contents.partitioned_size(contents.head_of(path))
+    if needed > contents.size_of(path):
+        anyway = f"extend it with `truncate -s {needed}`" if os.path.isfile(path) else "add --format raw"
+        raise Unusable(path, f"it is cut short of its partition table; {AGAIN}, or {anyway} if that is intended")
+
+
+def _check_whole(path: str, info: dict[str, Any]) -> None:
+    """A dirty image has only its reference counts wrong. A compressed vmdk shows a cut only when it is read."""
+    if _is_cut(path, info):
+        raise Unusable(path, f"it is cut short; {AGAIN}")
+    if not info.get("dirty-flag"):
+        _qemu_img(path, ["check", "-f", info["format"], path], SCAN_S, CHECKED)
+    if any(each.get("compressed") for each in _details(info).get("extents", ())):
+        nowhere = f"driver=null-co,size={info['virtual-size']}"
+        _qemu_img(path, ["convert", "-n", "-f", info["format"], "--target-image-opts", path, nowhere], SCAN_S)
+
+
+def _is_cut(path: str, info: dict[str, Any]) -> bool:
+    details = _details(info)
+    if info["format"] == "vhdx":  # qemu-img notices each missing sector, and maps nothing
+        return contents.size_of(path) % contents.SECTOR != 0
+    deflated = details.get("compression-type") != "zstd"
+    if info["format"] == "qcow2" and contents.qcow2_is_cut(path, details.get("extended-l2", False), deflated):
+        return True
+    parts = _parts(path, info)
+    ends = list(itertools.accumulate(length for _, length in parts))
+    stored = [contents.size_of(name) for name, _ in parts]
+    runs = json.loads(_qemu_img(path, ["map", "--output=json", "-f", info["format"], path], SCAN_S))
+    own = (run for run in runs if run["depth"] == 0 and run["data"] and "offset" in run)
+    return any(run["offset"] + run["length"] > stored[bisect.bisect(ends, run["start"])] for run in own)
+
+
+def _details(info: dict[str, Any]) -> dict[str, Any]:
+    return dict(info.get("format-specific", {}).get("data", {}))
+
+
+def _parts(path: str, info: dict[str, Any]) -> list[tuple[str, int]]:
+    """Return the files with the image's own data, each with the bytes of the disk that it stands for."""
+    details = _details(info)
+    if "extents" in details:
+        return [(each["filename"], each["virtual-size"]) for each in details["extents"]]
+    return [(details.get("data-file", path), info["virtual-size"])]
 
 
 def _doubt_guess(path: str, info: dict[str, Any]) -> None:
     """A guest can write any header to its raw disk. A header that names other files would copy the host's files to it."""
     found = info["format"]
-    details = info.get("format-specific", {}).get("data", {})
+    details = _details(info)
     if found not in FORMATS:
         raise Unusable(path, f"it looks like {found}; add --format raw to copy it as it is, or convert it with qemu-img")
     choice = f"add --format {found} if you trust that, or --format raw if it is a guest's raw disk"
@@ -66,8 +152,10 @@ def _doubt_guess(path: str, info: dict[str, Any]) -> None:
         raise Unusable(path, f"it looks like {found}; {choice}")
 
 
-def _check_chain(path: str, info: dict[str, Any]) -> None:
+def _chain(path: str, info: dict[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield the image and its backing files."""
     for _ in range(CHAIN_MOST):
+        yield path, info
         if info.get("encrypted"):
             raise Unusable(path, "it is encrypted; decrypt it with `qemu-img convert` first")
         if "backing-filename" not in info:
@@ -78,25 +166,29 @@ def _check_chain(path: str, info: dict[str, Any]) -> None:
         if not os.path.isabs(backing):
             raise Unusable(path, "its backing file is no local file; flatten it with `qemu-img convert` first")
         path = backing
+        _check_kind(path, info["backing-filename-format"])
         info = _info(path, info["backing-filename-format"])
     raise Unusable(path, f"its backing files form a loop, or are more than {CHAIN_MOST}")
 
 
 def _info(path: str, stated: str | None) -> dict[str, Any]:
-    _check_file(path)
-    command = ["qemu-img", "info", "--output=json", path]
+    words = ["info", "--output=json", path]
     if stated:
-        command += ["-f", stated]
+        words += ["-f", stated]
+    info: dict[str, Any] = json.loads(_qemu_img(path, words, INFO_S))
+    return info
+
+
+def _qemu_img(path: str, words: list[str], limit_s: float, good: tuple[int, ...] = (0,)) -> bytes:
     try:
-        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=INFO_S, check=False)
+        done = subprocess.run(["qemu-img", *words], stdin=subprocess.DEVNULL, capture_output=True, timeout=limit_s, check=False)
     except OSError as error:
         raise RequestRefused("failed", f"qemu-img: {error.strerror}; --from needs the package qemu-utils") from None
     except subprocess.TimeoutExpired:
-        raise Unusable(path, f"qemu-img could not read it within {INFO_S:g} s") from None
-    if done.returncode:
-        raise Unusable(path, _complaint(done.stderr, done.returncode))
-    info: dict[str, Any] = json.loads(done.stdout)
-    return info
+        raise Unusable(path, f"qemu-img could not read it within {limit_s:g} s") from None
+    if done.returncode not in good:
+        raise Unusable(path, f"{_complaint(done.stderr, done.returncode).rstrip('.')}; if it is cut short or damaged, {AGAIN}")
+    return done.stdout
 
 
 def _check_file(path: str) -> None:

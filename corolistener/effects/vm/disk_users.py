@@ -1,13 +1,13 @@
-"""Finds the VMs of this host that name a block device, managed or not. All functions block, and raise EffectError."""
+"""Finds the VMs of a host that name a disk, managed or not. All functions block, and raise EffectError."""
 
 import contextlib
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.effects.vm.connections import Domain
+from corolistener.effects.vm.connections import Connection, Domain
 from corolistener.errors import EffectError
 
 
@@ -32,6 +32,43 @@ def grown(uri: str, paths: set[str], size: int) -> None:
                     domain.blockResize(target.get("dev"), size, libvirt.VIR_DOMAIN_BLOCK_RESIZE_BYTES)
 
 
+def written(uri: str) -> list[tuple[str, str]]:
+    """Return each instance with each path to which it may write."""
+    found = []
+    libvirt.registerErrorHandler(lambda *_: None, None)
+    with _connected(uri, "cannot list its VMs") as connection:
+        places = _pools(connection)
+        for domain in connection.listAllDomains(libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE):
+            found += [(domain.name(), path) for path in written_by(domain.XMLDesc(), places)]
+    return found
+
+
+def written_by(definition: str | bytes, places: Mapping[str, str]) -> Iterator[str]:
+    """Yield the paths of the writable disks, and of the targets of their copy jobs. `places`: the result of `pools`."""
+    for disk in ElementTree.fromstring(definition).iterfind("devices/disk"):
+        if disk.find("readonly") is not None:
+            continue
+        for source in (*disk.iterfind("source"), *disk.iterfind("mirror/source")):
+            if path := source.get("dev") or source.get("file"):
+                yield path
+            elif place := places.get(source.get("pool", "")):
+                yield f"{place}/{source.get('volume')}"
+
+
+def pools(uri: str) -> dict[str, str]:
+    """Return the path of each storage pool."""
+    with _connected(uri, "cannot list its pools") as connection:
+        return _pools(connection)
+
+
+def _pools(connection: Connection) -> dict[str, str]:
+    found = {}
+    with contextlib.suppress(libvirt.libvirtError):  # the storage driver is optional
+        for pool in connection.listAllStoragePools():
+            found[pool.name()] = ElementTree.fromstring(pool.XMLDesc()).findtext("target/path", "")
+    return found
+
+
 def _names(domain: Domain, source: ElementTree.Element, paths: set[str]) -> bool:
     """Links are followed only in /dev, because a share may hang."""
     path = source.get("dev") or source.get("file") or ""
@@ -45,8 +82,14 @@ def _names(domain: Domain, source: ElementTree.Element, paths: set[str]) -> bool
 
 @contextlib.contextmanager
 def _domains(uri: str, flags: int, failure: str) -> Iterator[list[Domain]]:
+    with _connected(uri, failure) as connection:
+        yield connection.listAllDomains(flags)
+
+
+@contextlib.contextmanager
+def _connected(uri: str, failure: str) -> Iterator[Connection]:
     try:
         with contextlib.closing(libvirt.open(uri)) as connection:
-            yield connection.listAllDomains(flags)
+            yield connection
     except libvirt.libvirtError as error:
         raise EffectError("libvirt", f"libvirt {failure}: {error}") from None

@@ -1,6 +1,7 @@
 """`mirror create`."""
 
 import fcntl
+import gzip
 import shutil
 
 import pytest
@@ -96,3 +97,20 @@ def test_a_lost_host_is_noticed(pair, said):
     scene = pair("fault mirror-cut n2", "mirror n1 create web", "advance 2s")
     scene.clock.events.append(lambda: scene.play("kill n2"))
     assert "waits for n2, which is no member" in said("create web 1G", 1)
+
+
+def test_nothing_is_made_from_a_packed_image(pair, said, image, device):
+    pair()
+    image.write_bytes(gzip.compress(image.read_bytes()))
+    assert "gunzip" in said(f"create web 4M --from {image}", 1)
+    assert said("list --names") == ""
+    assert device.read_bytes() == OLD
+
+
+def test_the_mirror_of_a_running_vm_is_not_cloned(pair, said, image, device, root):
+    pair("mirror n2 create web", "advance 4s", "vm create a on n2 mirrors=web", "advance 3s")
+    (root / "link").symlink_to(device)
+    for path in (root / "link", "/dev/mirror/web"):
+        assert "the VM a on n2 writes to it" in said(f"create db 4M --from {path}", 1)
+    assert said("list --names") == "web\n"
+    assert "would be made" in said(f"create db 4M --from {image} --dry-run")

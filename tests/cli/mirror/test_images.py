@@ -1,8 +1,14 @@
 """Images, with the real qemu-img."""
 
+import bz2
+import gzip
+import lzma
 import os
+import random
 import shutil
+import struct
 import subprocess
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -88,3 +94,82 @@ def test_holes_are_skipped_only_on_a_zeroed_disk(tmp_path, zeroed, hole):
 def test_a_failed_write_has_the_line_of_qemu_img(tmp_path):
     with pytest.raises(images.Unusable, match="not written: qemu-img: Could not open"):
         write(images.Image(made(tmp_path / "a", "raw"), "raw"), tmp_path / "none", True)
+
+
+def converted(directory: Path, words: str) -> Path:
+    """Return an image that is full of data which can be compressed."""
+    (directory / "disk").write_bytes(random.Random(1).randbytes(MIB // 2).hex().encode())
+    subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", *words.split(), "disk", "image"], cwd=directory, check=True)
+    return directory / "image"
+
+
+def cut(path: Path, missing: int) -> None:
+    os.truncate(path, path.stat().st_size - missing)
+
+
+def test_a_qcow2_that_lacks_one_byte_is_refused(tmp_path):
+    base = converted(tmp_path, "qcow2")
+    overlay = made(tmp_path / "overlay", "qcow2", "-b", "image", "-F", "qcow2")
+    images.examined(overlay, "qcow2", 8 * MIB)
+    cut(base, 1)
+    assert refusal(base) == refusal(overlay, "qcow2") == f"{base}: it is cut short; fetch or copy it again"
+    only_tables = Path(made(tmp_path / "tables", "qcow2"))
+    cut(only_tables, 1)
+    assert "cut short" in refusal(only_tables)
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        *("qcow2 -c", "qcow2 -c -o compression_type=zstd", "qcow2 -o extended_l2=on", "qed", "vdi", "vhdx", "vpc", "vmdk"),
+        *(f"vmdk -o subformat={each}" for each in ("streamOptimized", "monolithicFlat", "twoGbMaxExtentSparse")),
+    ],
+)
+def test_each_format_is_refused_without_the_end_of_its_data(tmp_path, words):
+    path = converted(tmp_path, words)
+    kind = words.split()[0]
+    images.examined(str(path), kind, 8 * MIB)
+    data = max(tmp_path.glob("image*"), key=lambda each: each.stat().st_size)
+    if kind == "vpc":
+        cut(data, 512)  # the footer
+    data.write_bytes(data.read_bytes().rstrip(b"\0"))
+    if "-c" in words:
+        images.examined(str(path), kind, 8 * MIB)
+    cut(data, 8)
+    assert "cut short" in refusal(path, kind)
+
+
+def test_leaked_clusters_are_harmless(tmp_path):
+    path = converted(tmp_path, "qcow2")
+    with open(path, "r+b") as file:
+        file.seek(0x40000)  # the first entry of the L2 table
+        file.write(bytes(8))
+    assert subprocess.run(["qemu-img", "check", "-q", path], capture_output=True, check=False).returncode == 3
+    images.examined(str(path), None, 8 * MIB)
+
+
+@pytest.mark.parametrize("gpt", [False, True])
+def test_a_raw_disk_must_hold_its_partitions(tmp_path, gpt):
+    entry = struct.pack("<4xB3xII", 0xEE, 1, 2**32 - 1) if gpt else struct.pack("<4xB3xII", 0x83, 1024, 1024)
+    head = bytes(446) + entry + bytes(48) + b"\x55\xaa" + struct.pack("<8s24xQ", b"EFI PART", 2047)
+    path = tmp_path / "any.qcow2.xz"
+    path.write_bytes(head.ljust(MIB, b"\0"))
+    assert images.examined(str(path), None, MIB).format == "raw"
+    cut(path, 512)
+    assert f"truncate -s {MIB}" in refusal(path) == refusal(path, "raw")
+
+
+def test_a_download_that_is_no_disk_is_refused(tmp_path):
+    path = tmp_path / "a.img"
+    for content, remedy in (
+        (lzma.compress(b"disk", preset=0), "unxz"),
+        (gzip.compress(b"disk"), "gunzip"),
+        (bz2.compress(b"disk"), "bunzip2"),
+        (b"<!DOCTYPE html>" + b" " * 600, "fetch the image again"),
+        (b"404: Not Found", "fetch the image again"),
+    ):
+        path.write_bytes(content)
+        assert remedy in refusal(path) == refusal(path, "raw") == refusal(path, "qcow2")
+    path.write_bytes(tarfile.TarInfo("a.ovf").tobuf())
+    assert "`tar -xf` first, or add --format raw" in refusal(path)
+    images.examined(str(path), "raw", MIB)
