@@ -116,12 +116,14 @@ class Terms(msgspec.Struct, frozen=True, array_like=True, tag="terms"):
     - `qnetd`: host and port of the quorum device's server.
     - `group`, `network`: the server's settings for mirrors.
     - `second`: True if the cluster has only one other node.
+    - `fingerprint`: that of the server's `group` (host/volume_groups), or ''.
     """
 
     qnetd: tuple[str, int] | None = None
     group: str | None = None
     network: str | None = None
     second: bool = False
+    fingerprint: str = ""
 
 
 class File(msgspec.Struct, frozen=True, array_like=True):

@@ -5,7 +5,7 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 from corolistener.cli.common import modules
@@ -13,7 +13,7 @@ from corolistener.core.model.mirrors import DIRECTORY
 from corolistener.effects.mirror import helper
 from corolistener.effects.vm.settings import XEN, kind_of
 from corolistener.errors import EffectError
-from corolistener.host import lvm_filter
+from corolistener.host import lvm_filter, volume_groups
 from corolistener.host.local_node import own_addresses
 from corolistener.host.programs import ENVIRONMENT
 
@@ -38,12 +38,22 @@ def lacks(uri: str | None, group: str, network: str | None) -> Iterator[str]:
 
 
 def _lacks_in_lvm(group: str) -> Iterator[str]:
-    groups = _groups()
+    groups = volume_groups.usable()
     if Path(DIRECTORY).name in groups:
         yield f"the volume group mirror has {DIRECTORY}, which mirrors need: rename it with vgrename"
     if group not in groups:
         others = f", only {', '.join(groups)}" if groups else ""
-        yield f"this machine has no volume group {group}{others}: `vgcreate {group} DEVICE` makes it"
+        yield not_own(group) or f"this machine has no volume group {group}{others}: `vgcreate {group} DEVICE` makes it"
+
+
+def not_own(group: str, storages: Collection[str] = ()) -> str:
+    """Return why a group is not this host's own, with the remedy, or ''. `storages` are shared. Raises EffectError."""
+    why = ""
+    if f"/dev/{group}" in storages:
+        why = "is a shared storage"
+    elif installed("lvm") and os.geteuid() == 0:
+        why = volume_groups.why_not_own(group)
+    return why and f"the volume group {group} {why}: mirrors need a group on this host's own disks"
 
 
 def installed(program: str) -> bool:
@@ -62,14 +72,6 @@ def _objection_to_options() -> str:
     options = _run("modprobe", "--show-depends", "drbd").stdout if installed("modprobe") else ""
     named = re.findall(r'usermode[_-]helper="?([^\s"]*)', options)
     return helper.objection(named[-1]) if named else ""
-
-
-def _groups() -> list[str]:
-    hidden = () if lvm_filter.hides_mirrors() else ("--config", f"devices {{ filter = [ {lvm_filter.RULE} ] }}")
-    done = _run("lvm", "vgs", "--readonly", "--noheadings", "--options", "vg_name", *hidden)
-    if done.returncode and not done.stdout:
-        raise EffectError("vgs", " ".join(done.stderr.split()))
-    return done.stdout.split()
 
 
 def _run(*words: str) -> subprocess.CompletedProcess[str]:

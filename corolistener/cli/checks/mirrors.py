@@ -38,6 +38,8 @@ def _host(found: Found) -> Iterator[Finding]:
         yield Finding(NOTE, TOPIC, "this node holds no mirrors: `corolistener init --mirror GROUP` changes that")
     elif reasons := list(mirror_host.lacks(vms.uri, vms.mirror_group, vms.mirror_network)):
         yield from (Finding(ERROR, TOPIC, why) for why in reasons)
+    elif why := mirror_host.not_own(vms.mirror_group, vms.shared_storage):
+        yield Finding(WARNING, TOPIC, why)
     elif os.geteuid() == 0:
         yield Finding(OK, TOPIC, f"this node has DRBD and the volume group {vms.mirror_group}")
 

@@ -63,6 +63,8 @@ def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, 
     if not found.vms.mirrors:
         settings[USED] = True
     storages = given.get(("vms", "shared_storage"), found.vms.shared_storage)
+    if found.vms.mirror_group is None and (why := mirror_host.not_own(args.mirror, storages)):
+        raise RequestRefused("unfit", why)
     if DIRECTORY not in storages:
         settings["vms", "shared_storage"] = [*storages, DIRECTORY]
     if args.mirror_network and found.vms.mirror_network is None:

@@ -7,7 +7,9 @@ from corolistener.cli.checks import mirror_host
 from corolistener.cli.common.parser import complain
 from corolistener.cli.hooks import hooks
 from corolistener.cli.setup import mirroring, qdevice_client
+from corolistener.core.model.mirrors import one_group
 from corolistener.errors import RequestRefused
+from corolistener.host import volume_groups
 from corolistener.settings.words import NONE
 from corolistener.wire.pull import Terms
 
@@ -18,7 +20,7 @@ def refuse_options(args: argparse.Namespace) -> None:
         return
     if args.vms == NONE:
         raise RequestRefused("bad-request", "--mirror needs a hypervisor: leave out `--vms none`")
-    for why in mirror_host.lacks(None, args.mirror, None):
+    if why := next(mirror_host.lacks(None, args.mirror, None), "") or mirror_host.not_own(args.mirror):
         raise RequestRefused("unfit", why)
 
 
@@ -36,7 +38,7 @@ def accept(args: argparse.Namespace, terms: Terms) -> str | None:
 def _group(given: str | None, terms: Terms) -> str | None:
     """The second node must hold mirrors. Any further node holds them if it can."""
     group = given or terms.group
-    why = next(mirror_host.lacks(None, group, terms.network), "") if group else "the member names no volume group"
+    why = _objection(group, terms) if group else "the member names no volume group"
     if not why:
         return group
     if given:
@@ -45,3 +47,11 @@ def _group(given: str | None, terms: Terms) -> str | None:
         raise RequestRefused("unfit", f"{why}; `--mirror` names another group, or none")
     complain(f"this node will hold no mirrors, because {why}; `corolistener init --mirror GROUP` adds them later")
     return None
+
+
+def _objection(group: str, terms: Terms) -> str:
+    if why := next(mirror_host.lacks(None, group, terms.network), "") or mirror_host.not_own(group):
+        return why
+    if terms.fingerprint and terms.fingerprint == volume_groups.fingerprint_of(group):
+        return one_group(group, "this machine and the member")
+    return ""

@@ -188,6 +188,7 @@ class MirrorHost:
     - `taken`: the slots whose minor or port is in use.
     - `why`: why it can make no mirror now, with the remedy, or ''.
     - `sector`: the logical sector size of the group's disks.
+    - `fingerprint`: equal on all hosts that see this group (host/volume_groups); '' if unknown.
     """
 
     group: str
@@ -196,6 +197,16 @@ class MirrorHost:
     taken: tuple[int, ...] = ()
     why: str = ""
     sector: int = SECTOR
+    fingerprint: str = ""
+
+    def shares_group(self, other: "MirrorHost") -> bool:
+        return bool(self.fingerprint) and self.fingerprint == other.fingerprint
+
+
+def one_group(group: str, hosts: str) -> str:
+    """Return the refusal of hosts whose groups have the same fingerprint."""
+    clone = f"if one is only a clone of the other, run `vgchange --addtag corolistener.$(hostname) {group}` on it"
+    return f"{hosts} see the same volume group {group}: give each a group on its own disks; {clone}"
 
 
 def path_of(name: str) -> str:

@@ -72,6 +72,9 @@ def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     if peer == request.node:
         raise Refusal("refused", "a mirror needs two different hosts")
     second = _with_room(s, peer, request.size)
+    if first.shares_group(second):
+        hosts = f"{presence.called(s, request.node)} and {presence.called(s, peer)}"
+        raise Refusal("refused", mirrors.one_group(first.group, hosts))
     if first.sector != second.sector:
         sizes = f"{first.sector} bytes on {presence.called(s, request.node)}, and {second.sector} on {presence.called(s, peer)}"
         raise Refusal("refused", f"the disks have sectors of {sizes}; use disks with the same logical sector size")

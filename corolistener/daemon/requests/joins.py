@@ -17,6 +17,7 @@ from corolistener.coroconf.tree import parse
 from corolistener.daemon.process.waiting import until
 from corolistener.effects.config import corosync_check
 from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host import volume_groups
 from corolistener.host.local_node import node_here
 from corolistener.host.resolver import address_of
 from corolistener.host.threads import detached
@@ -66,7 +67,8 @@ class Newcomers:
         except ConfigError as error:
             raise RequestRefused("no-file", str(error)) from None
         others = [node for node in facts.nodes if set(node.addresses).isdisjoint(newcomer.own)]
-        return Terms(qnetd_of(document), vms.mirror_group, vms.mirror_network, second=len(others) == 1)
+        fingerprint = volume_groups.fingerprint_of(vms.mirror_group)
+        return Terms(qnetd_of(document), vms.mirror_group, vms.mirror_network, second=len(others) == 1, fingerprint=fingerprint)
 
     async def admit(self, newcomer: Newcomer, adds: bool) -> None:
         """Check a joining machine. If `adds` is True, add the machine to the nodelist unless it is already listed.

@@ -11,6 +11,7 @@ from corolistener.core.model.mirrors import SIZE_UNIT
 from corolistener.effects.mirror import names
 from corolistener.effects.mirror.tools import Tools
 from corolistener.errors import EffectError
+from corolistener.host import volume_groups
 
 ID_TAG = "corolistener.mirror"
 SERIAL_TAG = "corolistener.serial"
@@ -88,6 +89,7 @@ class Group:
         self.name = name
         self.volumes: dict[str, Volume] = {}
         self.free = 0
+        self.fingerprint = ""
         self.sectors: set[int] = set()
         self.why = "LVM has not answered yet; try `vgs`"
         self._tools = tools
@@ -129,7 +131,9 @@ class Group:
                 self._overrides = overrides(await self._tools.run("lvm", "lvmconfig"))
             summary = await self.call("vgs", *REPORT, SUMMARY, self.name)
             if summary != self._summary:
+                reports = [await self.call(verb, *REPORT, fields, self.name) for verb, fields in volume_groups.IDENTIFYING]
                 self.volumes = parse(await self.call("lvs", *REPORT, "name,size,origin,tags", self.name))
+                self.fingerprint = volume_groups.fingerprint(*reports)
                 self._summary = summary
         except EffectError as error:
             self.why = error.why

@@ -34,8 +34,8 @@ class Cluster:
         assert dict(answer.fields).get("why", "") == foretold
         return foretold
 
-    def offer(self, **fields: object) -> None:
-        daemon = self.teller.w.daemons[2]
+    def offer(self, node: int = 2, **fields: object) -> None:
+        daemon = self.teller.w.daemons[node]
         seen = self.teller.vm_world.mirrors.shown[daemon]
         daemon.take(replace(seen, host=replace(seen.host, **fields)))
         self.play("advance 100ms")
@@ -108,3 +108,13 @@ def test_a_removal_does_not_wait_for_zeros():
     cluster.teller.w.machines[2].hung |= {"mirror-make"}
     cluster.play(*WEB, "mirror n1 remove web", "advance 3s")
     assert row_of(cluster.teller.vm_world.newest(), "web") is None
+
+
+def test_two_hosts_with_one_volume_group_get_no_new_mirror():
+    pair = Cluster(*WEB)
+    pair.offer(1, fingerprint="a")
+    pair.offer(2, fingerprint="a")
+    assert "n1 and n2 see the same volume group vg0" in pair.refusal("create", name="db", id="e" * 16)
+    assert pair.refusal("create") == "", "an existing mirror goes on"
+    pair.offer(2, fingerprint="b")
+    assert pair.refusal("create", name="db", id="e" * 16) == ""

@@ -20,6 +20,9 @@ cat >lvm <<END
 #!/bin/sh
 case "\\$*" in
 config*) grep -o 'global_filter.*]' /etc/lvm/lvmlocal.conf || : ;;
+vgs*vg_attr*) echo "  $1|wz--n-|"; echo "  san|wz--ns|"; echo "  theirs|wz--n-|n9" ;;
+vgs*vg_tags*) echo "  uuid-of-$1|" ;;
+lvs*lv_tags*) ;;
 vgs*vg_name*) echo "  $1" ;;
 *) exit 5 ;;
 esac
@@ -60,6 +63,9 @@ def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> N
     for words, why in (
         (("init", "--yes", "--mirror", "vg0"), "needs --vms"),
         ((*INIT, "--mirror-network", "10.9.0.0/24"), "needs --mirror"),
+        ((*INIT, "--mirror", "san"), "is shared between hosts"),
+        ((*INIT, "--mirror", "theirs"), "belongs to the host n9"),
+        ((*INIT, "--mirror", "vg0", "--shared-storage", "/dev/vg0"), "is a shared storage"),
         ((*INIT, "--mirror", "vg9"), "no volume group vg9, only vg0"),
         ((*INIT, "--mirror", "vg0", "--mirror-network", "10.9.0.0/24"), "no address in 10.9.0.0/24"),
         (("init", "--yes", "--vms", "xen:///system", "--mirror", "vg0"), "only with QEMU"),
@@ -86,6 +92,8 @@ def test_two_hosts_and_two_nodes_without_mirrors(make_cluster: MakeCluster) -> N
     assert "begin your global_filter" in said(n2, *join, "--mirror", "vg1", token=once)
     token = text.split()[-1]
     assert "will hold no mirrors" in said(n3, *join, token=token)
+    equip(n4, "vg0")
+    assert "see the same volume group vg0" in said(n4, *join, "--mirror", "vg0", token=token, code=1)
     assert "with equal settings" in said(n4, *join, "--vms", "none", token=token)
     n2.cli("config", "pull", "--from", n4.address, "--settings")
     assert [own(node) for node in (n1, n2, n3, n4)] == [

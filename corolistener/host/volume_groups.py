@@ -1,0 +1,68 @@
+"""Asks LVM whose a volume group is. Nothing is changed, and no mirror is opened. Blocks, and raises EffectError."""
+
+import hashlib
+import subprocess
+
+from corolistener.errors import EffectError
+from corolistener.host import lvm_filter
+from corolistener.host.programs import ENVIRONMENT
+
+OUR_TAGS = "corolistener."
+IDENTIFYING = (("vgs", "vg_uuid,vg_tags"), ("lvs", "lv_uuid,lv_tags"))
+"""The reports that `fingerprint` needs, with | between their fields."""
+
+
+def usable() -> list[str]:
+    """Return the groups that LVM lets this machine use."""
+    return _report("vgs", "vg_name").split()
+
+
+def why_not_own(group: str) -> str:
+    """Return how LVM marks a group as that of other hosts, or ''."""
+    for line in _report("vgs", "vg_name,vg_attr,vg_systemid", "--foreign", "--shared").splitlines():
+        name, _, rest = line.strip().partition("|")
+        attributes, _, owner = rest.partition("|")
+        if name != group:
+            continue
+        if attributes[5:6] in ("s", "c"):
+            return "is shared between hosts"
+        if attributes[2:3] == "x":
+            return "is exported"
+        if owner and group not in usable():
+            return f"belongs to the host {owner}"
+    return ""
+
+
+def fingerprint(of_group: str, of_volumes: str) -> str:
+    """Return a value that is equal on all hosts that see one group.
+
+    Hosts that were cloned from one disk have the same UUID too. Their mirrors tell them apart, or an operator's tag.
+    """
+    uuid, _, tags = of_group.strip().partition("|")
+    own_tags = [each for each in tags.split(",") if each.startswith(OUR_TAGS)]
+    volumes = [line.strip().partition("|")[0] for line in of_volumes.splitlines() if OUR_TAGS in line]
+    if not uuid:
+        return ""
+    return hashlib.sha256(" ".join([uuid, *sorted(own_tags), *sorted(volumes)]).encode()).hexdigest()[:16]
+
+
+def fingerprint_of(group: str | None) -> str:
+    """Return '' without a group, or if LVM fails."""
+    if group is None:
+        return ""
+    try:
+        return fingerprint(*(_report(verb, fields, group) for verb, fields in IDENTIFYING))
+    except EffectError:
+        return ""
+
+
+def _report(verb: str, fields: str, *more: str) -> str:
+    hidden = () if lvm_filter.hides_mirrors() else ("--config", f"devices {{ filter = [ {lvm_filter.RULE} ] }}")
+    words = ["lvm", verb, "--readonly", "--noheadings", "--separator", "|", "--options", fields, *hidden, *more]
+    try:
+        done = subprocess.run(words, capture_output=True, text=True, env=ENVIRONMENT, timeout=lvm_filter.LIMIT_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise EffectError("lvm", str(error)) from None
+    if done.returncode and not done.stdout:
+        raise EffectError(verb, " ".join(done.stderr.split()))
+    return done.stdout

@@ -1,0 +1,14 @@
+"""Which hosts see the same volume group."""
+
+from corolistener.host.volume_groups import fingerprint
+
+GROUP = "  vlJdJg-XMJs-6vY0-yIir-kEdR-2w6R-AxKBw8|"
+
+
+def test_a_users_changes_do_not_hide_a_common_group():
+    assert fingerprint(f"{GROUP}\n", "") == fingerprint(f"{GROUP}backup\n", "  X6eCCC|\n")
+
+
+def test_clones_differ_by_their_mirrors_or_by_a_tag():
+    assert fingerprint(GROUP, "  X6eCCC|corolistener.mirror=1\n") != fingerprint(GROUP, "  N1ERxx|corolistener.mirror=1\n")
+    assert fingerprint(GROUP, "") != fingerprint(f"{GROUP}corolistener.n2", "")
