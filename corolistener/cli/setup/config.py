@@ -8,6 +8,7 @@ import json
 import shlex
 import sys
 import time
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -304,7 +305,9 @@ def _token_in(path: Path) -> str:
 
 
 def _push(args: argparse.Namespace) -> int:
-    text = base64.b64encode(_read(args.file)).decode()
+    pushed = _read(args.file)
+    _refuse_namesake(args, lambda _: pushed)
+    text = base64.b64encode(pushed).decode()
     try:
         return _change(args, "config-push", {"text": text})
     except RequestRefused as refused:
@@ -313,7 +316,21 @@ def _push(args: argparse.Namespace) -> int:
 
 
 def _revert(args: argparse.Namespace) -> int:
+    _refuse_namesake(args, lambda versions: versions.kept(args.version))
     return _change(args, "config-revert", {"version": args.version})
+
+
+def _refuse_namesake(args: argparse.Namespace, wanted: "Callable[[Versions], bytes]") -> None:
+    """Refuse a file whose new quorum device serves another cluster of this name. The daemon reports an invalid file."""
+    from corolistener.cli.setup import qnetd
+    from corolistener.coroconf.facts import qnetd_of
+    from corolistener.coroconf.tree import parse
+    from corolistener.host.corosync_conf import Versions
+
+    with contextlib.suppress(ConfigError):
+        versions = Versions(session.load(args.config).cluster.corosync_conf)
+        if why := qnetd.against_change(parse(versions.read()), qnetd_of(parse(wanted(versions)))):
+            raise RequestRefused("refused", why)
 
 
 def _change(args: argparse.Namespace, verb: str, arguments: dict[str, object]) -> int:

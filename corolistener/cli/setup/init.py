@@ -23,11 +23,11 @@ from corolistener.cli.common import countdown, session, waiting
 from corolistener.cli.common.parser import Parser, complain
 from corolistener.cli.common.waiting import Seen
 from corolistener.cli.settings import changing
-from corolistener.cli.setup import disk, init_options, mirroring, obstacles, qdevice_client, repeated, steps
+from corolistener.cli.setup import disk, init_options, mirroring, obstacles, qdevice_client, qnetd, repeated, steps
 from corolistener.cli.setup.init_options import CAVEAT, SOFTDOG, TIMERS, Wanted
 from corolistener.client import ClientError
 from corolistener.confchange.apply import config_id
-from corolistener.coroconf.facts import QNETD_PORT, Facts, read_facts
+from corolistener.coroconf.facts import QNETD_PORT, Facts, qnetd_of, read_facts
 from corolistener.coroconf.first import first_file
 from corolistener.coroconf.rewrite import DEVICE_SYNC_MS, with_device
 from corolistener.coroconf.tree import parse
@@ -72,6 +72,8 @@ def run(args: argparse.Namespace) -> int:
     if args.qdevice:
         if why := qdevice_client.lack(args.qdevice, QNETD_PORT):
             raise RequestRefused("unfit", why)
+        if why := qnetd.against_founding(args.qdevice, QNETD_PORT, wanted.cluster):
+            raise RequestRefused("unfit", why)
         text = with_device(text, args.qdevice, QNETD_PORT, tls=False, path=str(conf))
     with disk.for_init(args, found, wanted.settings.get(("vms", "shared_storage"), ())) as (formatting, plan):
         wanted = _with_disk(wanted, formatting)
@@ -87,7 +89,7 @@ def run(args: argparse.Namespace) -> int:
             if formatting is not None:
                 formatting.discard()
             raise
-    return _finish(args, read_facts(parse(text)))
+    return _finish(args, read_facts(parse(text)), new=True)
 
 
 def _with_disk(wanted: Wanted, formatting: Formatting | None) -> Wanted:
@@ -150,12 +152,12 @@ def _outages(wanted: Wanted, found: Settings, facts: Facts) -> list[str]:
     short_ms = given.get(ISOLATION, found.fencing.isolation_watchdog_ms)
     fencing = replace(settings.fencing, watchdog_timeout_ms=timeout_ms, isolation_watchdog_ms=short_ms)
     settings = replace(settings, fencing=fencing)
-    qnetd = facts.qdevice and not facts.arbiter
-    timing = settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if qnetd else 0)
-    figures = outages.expected(settings, timing, able=not wanted.slow, qnetd=qnetd)
+    has_qnetd = facts.qdevice and not facts.arbiter
+    timing = settings.timing(token_ms, token_ms * CONSENSUS_PERCENT // 100, DEVICE_SYNC_MS if has_qnetd else 0)
+    figures = outages.expected(settings, timing, able=not wanted.slow, qnetd=has_qnetd)
     why = ", because the storage is reached through the ring's only link" if WATCHDOG in given else ""
     use = f"use watchdogs with a timeout of {timeout_ms / 1000:g} s{why}"
-    if short_ms is not None and short_ms < timeout_ms and not qnetd:
+    if short_ms is not None and short_ms < timeout_ms and not has_qnetd:
         usual = f"{timeout_ms / 1000:g} s while a node cannot isolate its VMs"
         use = f"use watchdogs with a timeout of {short_ms / 1000:g} s, and of {usual}"
     soft = [f"accept software watchdogs and nodes that are VMs as reliable; {CAVEAT}"] if SOFTDOG.keys() <= given.keys() else []
@@ -254,16 +256,36 @@ def _restarted(config: str | None, me: int | None) -> Seen:
     return Seen("waiting until you restart corolistener")
 
 
-def _finish(args: argparse.Namespace, facts: Facts) -> int:
+def _finish(args: argparse.Namespace, facts: Facts, new: bool = False) -> int:
     """Wait until this node is a member, and print the join command for the other nodes and the verdict."""
     me = node_here(facts.nodes)
     assert me is not None, "the caller has checked that this machine is in the nodelist"
-    if status := steps.wait(args, facts.cluster_name, me, others=False):
+    if status := _wait(args, facts, me, new):
         return status
     closing = [steps.tell_join, steps.tell_failover]
     for tell in closing if sys.stdout.isatty() else reversed(closing):  # scripts take the last word for the token
         tell(args)
     return 0
+
+
+def _wait(args: argparse.Namespace, facts: Facts, me: int, new: bool) -> int:
+    """Wait for the membership. A first client of qnetd that gets no vote is stopped: it would wait for a namesake's place.
+
+    A client that was set up before stays, because the cluster needs it when qnetd is back.
+    """
+    server = qnetd_of(steps.corosync_conf(args))
+    if server is None or len(facts.nodes) > 1 or not (new or qdevice_client.is_withdrawn()):
+        return steps.wait(args, facts.cluster_name, me, others=False)
+    if not new and qnetd.ask(*server, facts.cluster_name) is qnetd.Reply.TAKEN:
+        mend = "run `corolistener leave --forget`, and then `init` with another --name"
+        raise RequestRefused("unfit", f"{qnetd.taken(server[0], facts.cluster_name)}: {mend}")
+    status = 1
+    try:
+        status = steps.wait(args, facts.cluster_name, me, others=False)
+    finally:
+        if status and not qdevice_client.has_vote():
+            qdevice_client.withdraw()
+    return status
 
 
 # -- writing the configuration files

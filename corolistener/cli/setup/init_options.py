@@ -5,6 +5,7 @@ import contextlib
 import ipaddress
 import os
 import re
+import secrets
 import socket
 from collections.abc import Callable, Iterable, Mapping
 from functools import partial
@@ -38,7 +39,7 @@ CAVEAT = "softdog is a timer of the kernel: if the kernel hangs and later goes o
 
 def arguments(parser: Parser) -> None:
     """Add an option for each interactive prompt of `init`, and the options --dry-run, --yes and --timeout."""
-    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER}; with --qdevice, cluster-HOSTNAME)")
+    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER}; with --qdevice, one that no other cluster has)")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
     parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
     parser.add_argument("--device", metavar="DEV", help="the bridge that gets the cloud IP (default: vmbr0)")
@@ -107,8 +108,8 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
 
 
 def _usual_name(args: argparse.Namespace, plain: bool) -> str:
-    if args.qdevice:  # qnetd tells its clusters apart only by their names
-        return f"cluster-{socket.gethostname().partition('.')[0]}"
+    if args.qdevice:  # qnetd tells its clusters apart only by their names, and host names repeat
+        return f"cluster-{socket.gethostname().partition('.')[0]}-{secrets.token_hex(3)}"
     return "cluster" if plain else CLUSTER
 
 

@@ -4,7 +4,7 @@ import argparse
 import shutil
 
 from corolistener.cli.common import modules, session
-from corolistener.cli.setup import edits, steps
+from corolistener.cli.setup import edits, qnetd, steps
 from corolistener.cli.setup.qdevice_client import CERTIFICATES, PROGRAM, unreachable
 from corolistener.coroconf.facts import QNETD_PORT, Facts, read_facts
 from corolistener.coroconf.rewrite import with_device, without_device
@@ -34,6 +34,8 @@ def run(args: argparse.Namespace) -> int:
     else:
         port = args.port or QNETD_PORT
         if why := _objection(facts, args.host, not args.no_tls) or unreachable(args.host, port):
+            raise RequestRefused("refused", why)
+        if why := qnetd.against_change(steps.corosync_conf(args), (args.host, port)):
             raise RequestRefused("refused", why)
         answer = edits.everywhere(args.config, lambda text: with_device(text, args.host, port, not args.no_tls))
     print(render.done(answer))

@@ -15,6 +15,7 @@ from corolistener.errors import EffectError
 from corolistener.host import files, systemd
 from corolistener.host.local_node import own_addresses
 from corolistener.host.resolver import address_of, resolved
+from corolistener.host.threads import started
 from corolistener.settings.words import clears
 
 PROGRAM = "corosync-qdevice"
@@ -72,6 +73,36 @@ def start(conf: Document) -> None:
             print(f"{PROGRAM} runs, and starts with corosync")
         except EffectError as error:
             complain(f"the quorum device does not vote here: {error}")
+
+
+def has_vote() -> bool:
+    """Return whether corosync says that the device votes for this node."""
+    from corolistener.corosync.errors import CsError
+    from corolistener.corosync.votequorum import Flag, VoteQuorum
+
+    def ask() -> bool:
+        with VoteQuorum() as handle:
+            return Flag.QDEVICE_CAST_VOTE in handle.getinfo(0).flags
+
+    try:
+        return started(ask).result(CONNECT_S)
+    except (CsError, TimeoutError):
+        return False
+
+
+def withdraw() -> None:
+    """Stop the client, also for the next boot. Raises EffectError."""
+    if systemd.systemd():
+        forget()
+        systemd.withdraw(systemd.Before(frozenset(), frozenset()), [UNIT])
+        complain(f"the quorum device has not voted, so {PROGRAM} is stopped: see `journalctl -u {PROGRAM}`, and repeat `init`")
+    else:
+        complain(f"the quorum device has not voted: stop {PROGRAM}, which can harm another cluster with this name")
+
+
+def is_withdrawn() -> bool:
+    """Return whether the client neither runs nor would be started. Raises EffectError."""
+    return systemd.systemd() and not LINK.is_symlink() and not any(systemd.observe([UNIT]))
 
 
 def forget() -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.coroconf.rewrite import without_device
+from corolistener.coroconf.rewrite import with_device, without_device
 from lab import qdevice
 from lab.cluster import Node, daemon_argv, wait_for
 from lab.conftest import MakeCluster
@@ -124,3 +124,63 @@ def test_a_host_outlives_both_its_peer_and_qnetd(make_cluster: MakeCluster) -> N
     n2.cli("node", "edit", "n2", "--priority", "7")
     assert noted(n2, "quorum-lost") == losses
     assert everything(n2)
+
+
+def test_a_namesake_gets_no_place_at_qnetd(make_cluster: MakeCluster) -> None:
+    first, second = fresh(make_cluster, 2)
+    qdevice.Qnetd(first.cluster)
+    with typed(first, *INIT, "--qdevice", qdevice.ADDRESS) as running:
+        ended(first, running)
+    init = [daemon_argv()[0], "init", "--dry-run", "--qdevice", qdevice.ADDRESS]
+    assert "serves a cluster named lab already" in second.run([*init, "--name", "lab"], check=False).stderr
+    assert second.run(init).stdout != second.run(init).stdout, "equal host names give different names"
+    assert qdevice.votes(first)
+    assert not noted(first, "quorum-lost")
+
+
+@pytest.mark.long
+def test_a_running_namesake_is_refused_and_the_first_pair_fails_over(make_cluster: MakeCluster) -> None:
+    n1, n2, n3, n4 = fresh(make_cluster, 4)
+    qdevice.Qnetd(n1.cluster, at_boot=False, fresh=True)
+    for node in (n1, n2):
+        node.at_boot.append(qdevice.start)
+    with typed(n1, *INIT, "--qdevice", qdevice.ADDRESS) as running:
+        token = ended(n1, running).split()[-1]
+    join(n2, n1, token)
+    add = ("config", "qdevice", qdevice.ADDRESS, "--no-tls")
+    n1.cli(*add)
+
+    with typed(n3, "init", "--yes", "--name", "lab") as running:
+        token = ended(n3, running).split()[-1]
+    with typed(n4, "join", n3.address, token=token) as running:
+        ended(n4, running)
+    pushed = put(n3, with_device(n3.corosync_conf.encode(), qdevice.ADDRESS, 5403, tls=False))
+    for words in (add, ("config", "push", pushed)):
+        assert "serves a cluster named lab already" in refused(n3, *words)
+    n1.power_off()
+    wait_for(lambda: status(n2)["master"] == 2 and qdevice.votes(n2), "n2 takes over")
+    assert "serves a cluster named lab already" in refused(n3, *add)
+
+
+SYSTEMCTL = """
+for each in systemd logrotate.d tmpfiles.d; do [ ! -L /etc/$each ] || rm /etc/$each; done
+mkdir -p /run/systemd/system; mount -t tmpfs tools /usr/local/sbin; cd /usr/local/sbin
+printf '#!/bin/sh\\necho "$*" >>/tmp/calls\\ncase $1 in is-*) test -e /tmp/runs; esac\\n' >systemctl; chmod +x systemctl
+"""
+"""A systemd that starts nothing, and notes its calls."""
+
+
+def test_an_init_without_a_vote_stops_the_client_that_it_has_started(make_cluster: MakeCluster) -> None:
+    (node,) = fresh(make_cluster, 1)
+    qdevice.Qnetd(node.cluster)
+    node.run(["sh", "-ec", SYSTEMCTL])
+
+    def last_calls() -> list[str]:
+        done = node.run([daemon_argv()[0], *INIT, "--qdevice", qdevice.ADDRESS, "--timeout", "0.1"], check=False)
+        assert done.returncode == 3, done
+        return [each.split()[0] for each in node.path("/tmp/calls").read_text().splitlines() if "qdevice" in each][-3:]
+
+    assert last_calls() == ["start", "stop", "disable"]
+    assert last_calls() == ["start", "stop", "disable"]
+    node.path("/tmp/runs").touch()
+    assert last_calls()[-1] == "start", "the client of an established node stays"
