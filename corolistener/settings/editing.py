@@ -31,6 +31,21 @@ def with_agents(text: str, agents: Sequence[Mapping[str, Any]]) -> str:
     return _checked(document, wanted, "".join(_agent_text(agent) for agent in agents if agent not in before))
 
 
+def without_fencing_of(text: str, node: int, name: str) -> str:
+    """Return the text in which no fence agent names this node.
+
+    An agent without another node stays, under a name that no node has, because `fence agent remove` goes by position.
+    """
+    wanted = tomllib.loads(text)
+    document: Any = tomlkit.parse(text)
+    for position, agent in enumerate(wanted.get("fencing", {}).get("agent", ())):
+        others = [each for each in agent["nodes"] if each not in (node, name)]
+        if others != agent["nodes"]:
+            agent["nodes"] = others or [f"removed-{name or node}"]
+            document["fencing"]["agent"][position]["nodes"] = agent["nodes"]
+    return text if wanted == tomllib.loads(text) else _checked(document, wanted, "")
+
+
 def combined(own: str, shared: str) -> str:
     """Return one text with the values that a node gets from these two."""
     tables = tomllib.loads(shared)

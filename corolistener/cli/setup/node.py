@@ -198,6 +198,8 @@ def _edit(args: argparse.Namespace) -> int:
 
 
 def _remove(args: argparse.Namespace) -> int:
+    from corolistener.cli.setup import leftovers
+
     session.tell_names(args.config, [args.node])
     node = session.node_id(args.config, args.node)
     with session.admin(args.config) as daemon:
@@ -209,4 +211,5 @@ def _remove(args: argparse.Namespace) -> int:
     session.change(args.config, "node-remove", {"id": node})
     if remains := last_copies.remains(mirrors, node, name):
         print(remains)
+    leftovers.tell(args.config, node, name)
     return 0

@@ -67,6 +67,21 @@ def _dismissed(s: RecoveryScope) -> Rows:
         stays_out = node in out and node in ledger.known
         marks = () if stays_out else sync.removed(s, node)
         return Rows(dismissed=(node,), extras=(*marks, *drill_results.removed(ledger, node)))
+    return _left_behind(s, listed)
+
+
+def _left_behind(s: RecoveryScope, listed: set[NodeId]) -> Rows:
+    """End the maintenance and the drill results of a removed node that is not dismissed. A new node may get its id.
+
+    A failed drill must count until the node is proven off.
+    """
+    ledger = s.replica.ledger
+    for node in sorted({*ledger.known, *ledger.maintenance} - listed):
+        if presence.here(s, node) or (node in ledger.known and ledger.proven(node) is None):
+            continue
+        recalled = (node,) if node in ledger.maintenance else ()
+        if rows := Rows(recalled=recalled, extras=drill_results.removed(ledger, node)):
+            return rows
     return EMPTY
 
 

@@ -1,10 +1,24 @@
-"""Builds the answer to a change of corosync.conf."""
+"""Builds the answer to a change of corosync.conf, and changes the shared settings that depend on it."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 
 from corolistener.answers.changes import (
     Changed,
 )
+from corolistener.core.model.config import ConfigId
 from corolistener.core.model.edits import AddNode, AddNodes, Change, RemoveNode
 from corolistener.daemon.node.node import Node
+from corolistener.errors import ConfigError, RequestRefused
+from corolistener.host import files
+from corolistener.host.threads import detached
+from corolistener.settings import shared
+from corolistener.wire.control.arguments import one_line
+
+TRIES = 8
+AGAIN_S = 0.25
 
 
 def answer_to_change(local: Node, change: Change, fields: dict[str, str]) -> Changed:
@@ -31,3 +45,49 @@ def answer_to_change(local: Node, change: Change, fields: dict[str, str]) -> Cha
 def _first(addresses: str) -> str:
     """Return the first of a node's ring addresses, which are separated by commas."""
     return addresses.partition(",")[0].strip()
+
+
+async def staged(local: Node, text: str, current: ConfigId) -> ConfigId:
+    """Store the successor of the shared settings `current` on this node, and return its id. Raises RequestRefused."""
+    try:
+        offered = shared.stamped(text, current.version + 1, one_line(local.core.roster().called(local.config.me)))
+        await detached(partial(local.shared.stage, offered))
+    except ConfigError as error:
+        raise RequestRefused("refused", f"{error}; nothing was changed") from None
+    except OSError as error:
+        raise RequestRefused("refused", f"{files.words(error, local.shared.store.path)}; nothing was changed") from None
+    return shared.identity(offered)
+
+
+@contextlib.asynccontextmanager
+async def retiring_agents(
+    local: Node, change: Change, change_settings: Callable[[ConfigId, ConfigId], Awaitable[None]]
+) -> AsyncIterator[None]:
+    """Take a node out of the shared fence agents, after the block has removed it.
+
+    For a successor with its id or name, they would report the old machine as off, and a VM could run twice. A node that
+    has never been a member keeps the agents that were prepared for it. `node remove` reports an agent that is left.
+    """
+    if not isinstance(change, RemoveNode) or not local.settings.shared.agents or not local.core.boot_of(change.id):
+        yield
+        return
+    name = next((each["name"] for each in local.status()["nodes"] if each["id"] == change.id), "")
+    yield
+    for _ in range(TRIES):
+        with contextlib.suppress(RequestRefused, ConfigError, OSError):
+            base = await detached(local.shared.store.installed)
+            current = local.core.shared_settings()[0]
+            if shared.identity(base) != current:
+                raise RequestRefused("conflict", "this node lacks the shared settings in force")
+            text = shared.body(base, str(local.shared.store.path))
+            edited = await detached(partial(_without_fencing, text, change.id, name))
+            if edited != text:
+                await change_settings(await staged(local, edited, current), current)
+            return
+        await asyncio.sleep(AGAIN_S)
+
+
+def _without_fencing(text: str, node: int, name: str) -> str:
+    from corolistener.settings import editing  # tomlkit is heavy, and rarely needed
+
+    return editing.without_fencing_of(text, node, name)

@@ -63,7 +63,7 @@ from corolistener.daemon.node.node import Node
 from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.waiting import until
-from corolistener.daemon.requests.changes import answer_to_change
+from corolistener.daemon.requests.changes import answer_to_change, retiring_agents
 from corolistener.daemon.requests.incoming import Arrival
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.effects.peer.links import signs_of_life
@@ -502,8 +502,9 @@ class Operators:
 
     async def change(self, change: Change, progress: Progress) -> Changed:
         """Change corosync.conf on all nodes, and return the answer for the client. Raises RequestRefused."""
-        fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
-        return answer_to_change(self.node, change, fields)
+        async with retiring_agents(self.node, change, self.change_settings):
+            fields = await self._ask(lambda number: ChangeAsked(number, change), progress)
+            return answer_to_change(self.node, change, fields)
 
     async def change_settings(self, config: ConfigId, base: ConfigId) -> None:
         """Put shared settings that this node has stored into force on all nodes. Raises RequestRefused."""

@@ -1,17 +1,12 @@
 """Answers the requests about the shared settings. No answer contains a value of a setting."""
 
-from functools import partial
-
 from corolistener.answers.changes import SettingsUser, SharedSettings
 from corolistener.daemon.control.sessions import Request
 from corolistener.daemon.control.verbs import verb
+from corolistener.daemon.requests.changes import staged
 from corolistener.daemon.requests.operators import Operators
-from corolistener.errors import ConfigError, RequestRefused
-from corolistener.host import files
-from corolistener.host.threads import detached
+from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.settings import shared
-from corolistener.wire.control.arguments import one_line
 from corolistener.wire.control.frames import CLIENT
 
 
@@ -33,19 +28,12 @@ class SettingsRequests:
         text, base = request.args.get("text"), request.args.get("base")
         if not isinstance(text, str) or not isinstance(base, str | None):
             raise RequestRefused("bad-request", "settings-change: `text` and `base` must be strings")
-        effect, current = self._node.shared, self._node.core.shared_settings()[0]
+        current = self._node.core.shared_settings()[0]
         if base not in (None, current.sha256):
             raise RequestRefused(
                 "conflict", f"version {current.version} of the shared settings has replaced the edited version"
             )
-        try:
-            offered = shared.stamped(text, current.version + 1, one_line(self._node.core.roster().called(self._node.config.me)))
-            await detached(partial(effect.stage, offered))
-        except ConfigError as error:
-            raise RequestRefused("refused", f"{error}; nothing was changed") from None
-        except OSError as error:
-            raise RequestRefused("refused", f"{files.words(error, effect.store.path)}; nothing was changed") from None
-        await self._operators.change_settings(shared.identity(offered), current)
+        await self._operators.change_settings(await staged(self._node, text, current), current)
         return self._state()
 
     def _state(self) -> SharedSettings:

@@ -1,6 +1,7 @@
 """`leave`: a node takes itself out of a running cluster."""
 
 import re
+import tomllib
 from pathlib import Path
 
 from corolistener.host.systemd import ALONE, UNITS
@@ -72,3 +73,23 @@ def test_systemd_does_not_restart_what_was_shut_down(rack: Cluster, package: Pat
         host.run(["corosync-cmapctl", "-s", "cfg.shutdown_timeout", "u32", "60000"])
         host.run(door.split())
         wait_for(stopped, f"{door} stops both units")
+
+
+def test_a_removed_nodes_fence_agents_reach_no_successor(make_cluster: MakeCluster) -> None:
+    cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
+    n2, n4, n8 = cluster.nodes
+    settled(cluster, n4)
+    agents = "".join(f'[[fencing.agent]]\nnodes = {each}\nprogram = "/bin/false"\n' for each in ([8], [2, 4, 8]))
+    n4.path("/tmp/agents.toml").write_text(agents)
+    n4.cli("settings", "edit", "--file", "/tmp/agents.toml")
+
+    def named() -> list[list[int | str]]:
+        shared = tomllib.loads(n4.path("/etc/corolistener/corolistener.shared.toml").read_text())
+        return [each["nodes"] for each in shared["fencing"]["agent"]]
+
+    n8.power_off()
+    settled(cluster, n4, [n2, n4])
+    assert "fence agent still names" not in n4.cli("node", "remove", "8").stderr
+    assert named() == [["removed-8"], [2, 4]]
+    n2.cli("leave", "--remove")
+    assert named() == [["removed-8"], [4]]
