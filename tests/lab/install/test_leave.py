@@ -79,7 +79,8 @@ def test_a_removed_nodes_fence_agents_reach_no_successor(make_cluster: MakeClust
     cluster = make_cluster(daemons=True, settings=FENCING, **CALM, **SEED)
     n2, n4, n8 = cluster.nodes
     settled(cluster, n4)
-    agents = "".join(f'[[fencing.agent]]\nnodes = {each}\nprogram = "/bin/false"\n' for each in ([8], [2, 4, 8]))
+    rest = 'program = "/bin/false"\noptions = { plug = "{node}" }\n'
+    agents = "".join(f"[[fencing.agent]]\nnodes = {each}\n{rest}" for each in ([8], [2, 4, 8]))
     n4.path("/tmp/agents.toml").write_text(agents)
     n4.cli("settings", "edit", "--file", "/tmp/agents.toml")
 

@@ -4,7 +4,7 @@ import sys
 
 import pytest
 
-from lab.cluster import Node
+from lab.cluster import Node, wait_for
 from lab.vm_stories import vms
 
 pytestmark = pytest.mark.long
@@ -29,7 +29,7 @@ def test_a_writer_is_found_on_any_host(machine_can: None) -> None:
         n2.hypervisor.stop()
         assert "the VM web on n2 writes to it" in found(n1, image)
         n2.hypervisor.start()
-        n2.cli("vm", "set", "web", "--manage", "no")
+        wait_for(lambda: n2.cli("vm", "set", "web", "--manage", "no", check=False).returncode == 0, "web is released")
         assert "the VM web on n2 writes to it" in found(n1, image)
         n2.hypervisor.virsh("destroy", "web")
         assert found(n1, image) == "[]\n"
