@@ -30,7 +30,10 @@ STORIES = {
     "drift": ["drift a_snapshot_on_a_held_host_keeps_its_vm_from_the_old_image"],
     "command line": ["cli list status check_on_healthy_nodes misuse"],
     "corosync.conf": ["config push show_diff_log_revert a_node_is_lost_after_a_push", "pull with_pull_it_joins"],
-    "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good"],
+    "nodelist": ["nodes a_fourth_node", "leave a_node_is_removed_for_good a_removed_nodes_fence_agents_reach_no_successor"],
+    "namesakes at qnetd": [
+        "qdevice a_namesake_gets_no_place_at_qnetd an_init_without_a_vote_stops_the_client_that_it_has_started",
+    ],
     "a leave beside hung processes": [
         "frozen_corosync leave_ends_and_forgets_nothing leave_waits_for_a_daemon_that_has_no_socket",
     ],

@@ -356,6 +356,7 @@ def test_node_edit_and_remove_by_id_or_name(typed: Type, daemon: Told) -> None:
         ("node-edit", {"id": 9, "priority": 0}),
         ("node-edit", {"id": 13, "replication": "on"}),
         ("node-remove", {"id": 9}),
+        ("vms", {}),
     ]
 
 
