@@ -43,7 +43,7 @@ NAMES: dict[type, str] = {
         "id serial volume_size device_size disk link primary peer_disk peer_primary frozen permit published resyncing "
         "percent left_s route awaits_handler?"
     ),
-    MirrorHost: "group address free taken why sector fingerprint",
+    MirrorHost: "group address free taken why sector fingerprint?",
     mirrors.CopyReport: "state stand number promoting used done failed why",
     mirrors.MirrorReport: "host copies",
     mirrors.MirrorRequest: "verb name id size node peer source",

@@ -196,7 +196,10 @@ def _succeeded(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
         return None
     if row.home == gone.node:
         return replace(row, home=survivor)
-    for node, host in knowledge.offers(s).items():
+    offers = knowledge.offers(s)
+    for node, host in offers.items():
+        if survivor not in offers or host.shares_group(offers[survivor]):
+            continue
         if node != survivor and not host.why and host.free >= row.size and host.sector == row.sector:
             serial = max(side.serial for side in row.sides) + 1  # this member may have had either side before
             sides = row.sides_with(gone.node, Side(node, host.address, serial))

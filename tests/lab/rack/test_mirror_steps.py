@@ -95,6 +95,7 @@ def wrap_lvm(host, verb, lines):
 def test_each_step_can_be_repeated_and_nothing_is_left(pair):
     a, b = pair.hosts
     free = a.seen().host.free
+    assert a.seen().host.fingerprint != b.seen().host.fingerprint
     on_all(pair.hosts, soil)
     (web,) = pair.create([pair.row("web", 0)])
     write(a, "one")
