@@ -43,7 +43,6 @@ class Device:
     - `timer`: when it gives a silent peer up, or meets a waiting one.
     - `sync_ms`: how much of the resync is left.
     - `at_death`: the volume as it was when its disk died. DRBD notices that only at its next request.
-    - `refusals`: how often a working disk could not be attached under a guest that waits.
     """
 
     node: NodeId
@@ -69,7 +68,6 @@ class Device:
     sync_ms: int = 0
     published: bool = False
     at_death: Volume | None = None
-    refusals: int = 0
 
     @property
     def permit(self) -> bool:
@@ -96,15 +94,9 @@ class Device:
     def frozen(self) -> bool:
         return self.fenced or (self.primary and Disk.UP_TO_DATE not in (self.disk, self.peer_disk))
 
-    @property
-    def needs_reset(self) -> bool:
-        """True if an operator would now follow the last advice of `status`."""
-        return self.primary and self.frozen and self.refusals > 1
-
     def attach(self) -> None:
         """Take the state from the metadata."""
         volume = self.backing
-        self.refusals = 0
         self.crashed = volume.crashed and not (self.primary and self.frozen)
         self.disk = volume.state
         if volume.peer_outdated and self.disk is Disk.CONSISTENT:

@@ -91,8 +91,6 @@ class Call:
         self._use_disk()
         peer = self._peer()
         alone = device.primary and device.peer_disk is not Disk.UP_TO_DATE
-        if alone:
-            device.refusals += 1
         if alone and not trust.may_attach_alone(device.volume.metadata, bool(device.pending)):
             raise Refused(trust.NOT_UNDER_GUEST)
         self._correct(device.volume)

@@ -14,6 +14,9 @@ from corolistener.sim.world.options import gib_kib
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import Predicate, World
 
+REPAIRS_MOST = 8
+"""After this many repairs in vain, the operator follows the next advice of `status`."""
+
 
 def _vm_world(world: World) -> VmWorld:
     if world.vm_world is None or not world.vm_world.options.mirrors:
@@ -96,7 +99,8 @@ def repair(world: World) -> None:
         for node, device in list(resource.devices.items()):
             if device.disk is not Disk.DISKLESS or node in found.hardware.disks:
                 continue
-            if device.needs_reset:
+            found.repairs[device] += 1
+            if device.primary and device.frozen and found.repairs[device] > REPAIRS_MOST:
                 world.power_off(node)
                 world.power_on(node)
             else:

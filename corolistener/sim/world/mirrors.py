@@ -69,6 +69,7 @@ class Mirrors:
         self.resources: dict[str, Resource] = {}
         self.cuts: Counter[NodeId] = Counter()
         self.idle: set[NodeId] = set()
+        self.repairs: Counter[Device] = Counter()
         self.writers: dict[tuple[Instance, Resource], Writer] = {}
         self.overrides: list[Override] = []
         self.shown: dict[Daemon, MirrorsSeen] = {}
@@ -128,6 +129,12 @@ class Mirrors:
             device.at_death = None
             if fault == "fails" and device.volume is not None:
                 device.at_death = replace(device.volume)
+
+    def heal(self) -> None:
+        self.cuts.clear()
+        self.idle.clear()
+        for node in self.hypervisors:
+            self.set_disk(node, "")
 
     def override(self, resource: Resource, staying: NodeId) -> None:
         """Record that the last request of an operator accepts the copy of this host."""

@@ -429,8 +429,7 @@ class VmWorld:
     def heal(self) -> None:
         """Clear all hypervisor, disk, storage, fence agent and VM identity faults."""
         self.unmeasured.clear()
-        self.mirrors.cuts.clear()
-        self.mirrors.hardware.disks.clear()
+        self.mirrors.heal()
         for node, at in self.nodes.items():
             at.hypervisor.full = ""
             self.world.machines[node].memory.full = False
