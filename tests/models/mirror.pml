@@ -3,15 +3,15 @@
  * Two hosts and one VM. Checked: the invariant; no guest reads stale data; no stale copy is the source of a resync; no split brain;
  * no write of an old instance lands after a takeover. When no step is left, the VM runs and both copies count, unless NEEDS_OPERATOR.
  * Faults, FAULTS in all: a cut, which each side notices at its own time; a handshake that only one side ends; a boot; a shutdown;
- * a host outside the view; a disk that fails, and works again or is replaced; a cold move. Reports and promotions may be late.
- * Assumed: MAY_FAIL; MAY_BE_MISSING; a daemon sees the present state of its own DRBD; the members learn of a commit at once;
- * a proof is true; DRBD stores its metadata at once; `mirror repair` comes after both hosts have reported the failure.
+ * a host outside the view; a cold move; a disk that fails at any moment, and works again or is replaced. A dead disk may be noticed
+ * only when DRBD writes its metadata, which then stays as it was. Reports and promotions may be late.
+ * Assumed: a daemon sees the present state of its own DRBD; the members learn of a commit at once;
+ * a proof is true; a handler takes no time; `mirror repair` comes after both hosts have reported the failure.
  * Left out: live migration, creation, growth, the overriding commands, and cycles without progress.
  */
 // holds:
 // holds: -DBOUNDED=0                 any number of faults. They never end, so this run does not check the healing
-// holds: -DPROMPT=1                  a source may fail if its target has all writes, and its daemon is quicker than the link
-// holds: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy. Under MAY_FAIL, other guards suffice
+// fails: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
 // fails: -DBUG=NO_FREEZE             `fencing resource-only`
 // fails: -DBUG=LEASE_PERMITS         the handler agrees while its host has a lease
@@ -21,8 +21,8 @@
 // fails: -DBUG=FREE_RESYNC           a resync needs no permit
 // fails: -DBUG=KEEPS_PERMIT          the named host returns the row before it removes the permit
 // fails: -DBUG=MEETS_FROZEN          without a row, a Consistent copy connects to an UpToDate one
-// fails: -DBUG=MEETS_DISKLESS        without a row, a Consistent copy connects to a secondary without a disk
-// fails: -DBUG=DISKLESS_MEETS        the named host has no disk, and connects to a copy that is not UpToDate
+// fails: -DBUG=MEETS_DISKLESS        a copy that is not UpToDate meets a host without a disk
+// fails: -DBUG=DISKLESS_MEETS        the named host has no disk, and connects
 // fails: -DBUG=MEETS_UNINVITED       an excluded copy connects although the row is being returned
 // fails: -DBUG=MEETS_BEFORE_THAW     an excluded copy connects while the named host is frozen
 // fails: -DBUG=NAMED_MEETS_FROZEN    the named copy connects to any peer
@@ -33,12 +33,13 @@
 // fails: -DBUG=MEETS_OLD_PRIMARY     the new owner connects while the old one is primary
 // fails: -DBUG=NAMED_BLANK           the named host makes a blank copy, and never catches up
 // fails: -DBUG=TRUSTS_SOURCE         a copy that was lost while it fed a resync attaches UpToDate
-//
-// Each part of MAY_FAIL and MAY_BE_MISSING is needed:
-// fails: -DBUG=AHEAD_FAILS           a disk fails whose copy has gone on alone
-// fails: -DBUG=SOURCE_FAILS          the source fails after a cut, and only the target has seen the end of the resync
-// fails: -DBUG=FROZEN_FAILS          the disk of a frozen primary fails
-// fails: -DBUG=EXCLUDED_MISSING      an excluded copy has gone on alone, and is missing after a boot
+// fails: -DBUG=ONLY_DETACHES         `on-io-error detach`
+// fails: -DBUG=PERMIT_DISCONNECTS    only a host with a permit disconnects when its disk fails
+// fails: -DBUG=STAYS_PAIRED          the handler lets a primary write alone, and leaves the mark
+// fails: -DBUG=BLANK_MEETS           a blank copy is made beside one that is not UpToDate
+// fails: -DBUG=PRIMARY_ATTACHES      a primary without a peer attaches a copy that has not gone on alone
+// fails: -DBUG=KEEPS_DEVICE          a repaired disk is attached to a device that remembers a freeze
+// fails: -DBUG=LOSES_TIE             DRBD alone chooses the source among two crashed primaries
 //
 // These states are reached:
 // fails: -DWITNESS=FAILOVER          the VM runs on the second host while the first is away
@@ -103,6 +104,7 @@ typedef Host {
     bit broken;                 /* the disk cannot be attached */
     bit stale;                  /* the copy lacks an acknowledged write */
     bit permit;
+    bit paired = 1;             /* the mark that lets it stay connected when its disk fails */
     bit promoting;
     unsigned guest : 2;
     bit said;                   /* it has reported the following in this view */
@@ -120,7 +122,7 @@ bit spent;
 bit owner;
 unsigned away : 2 = NOBODY;     /* the host outside the view */
 unsigned faults : 4 = FAULTS;
-hidden byte source, my_disk, its_disk, before;
+hidden byte source, my_disk, its_disk, before, old_stored, old_uuids;
 
 #define ME _pid
 #define OTHER (1 - _pid)
@@ -138,12 +140,9 @@ hidden byte source, my_disk, its_disk, before;
 mtype = {
     HOOK_PROMOTES, NO_FREEZE, LEASE_PERMITS, PROOF_PERMITS, PROMOTES_CONSISTENT, TARGET_RETURNS, FREE_RESYNC, KEEPS_PERMIT,
     DISKLESS_RETURNS, MEETS_FROZEN, MEETS_DISKLESS, MEETS_UNINVITED, MEETS_BEFORE_THAW, NAMED_MEETS_FROZEN, STAYS_FROZEN,
-    OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, AHEAD_FAILS, SOURCE_FAILS,
-    FROZEN_FAILS, TRUSTS_SOURCE, DISKLESS_MEETS, EXCLUDED_MISSING
+    OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, TRUSTS_SOURCE, DISKLESS_MEETS,
+    ONLY_DETACHES, PERMIT_DISCONNECTS, STAYS_PAIRED, BLANK_MEETS, PRIMARY_ATTACHES, KEEPS_DEVICE, LOSES_TIE
 };
-#ifndef PROMPT
-#define PROMPT 0
-#endif
 #ifndef BUG
 #define BUG 0
 #endif
@@ -164,15 +163,15 @@ mtype = {
 #define MAY_RETURN (PEER_GOOD(my) && (WHOLE(my) || BUG == DISKLESS_RETURNS) && !NEEDS_ROW)
 #define STAND (HOLDING -> (MAY_RETURN -> 0 : HOLDS) : (EXCLUDED -> 0 : (NEEDS_ROW -> TAKES : (sole == ME -> RETURNS : 0))))
 
-#define HAS_UUID (its.said_attached || its.said_primary)
-#define BOTH_WAIT (((ATTACHED(my) && HAS_UUID) || BUG == MEETS_DISKLESS) && (!its.said_good || BUG == MEETS_FROZEN))
+#define UNCHECKED (!its.said_good && !(ATTACHED(my) && its.said_attached) && BUG != MEETS_DISKLESS)
+#define BOTH_WAIT (!its.said_good || BUG == MEETS_FROZEN)
 #define INVITED ((its.said_stand == HOLDS || BUG == MEETS_UNINVITED) && (!its.said_frozen || BUG == MEETS_BEFORE_THAW))
 #define NO_ABORT ((my.disk == OUTDATED && BUG != OUTDATED_WAITS) || !(OTHER_WRITES || its.said_frozen) || BUG == NAMED_MEETS_FROZEN)
-#define NO_UPGRADE (ATTACHED(my) || (LINKED(my) && its.said_good) || BUG == DISKLESS_MEETS)
+#define NO_UPGRADE (ATTACHED(my) || LINKED(my) || BUG == DISKLESS_MEETS)
 #define STAYS_APART(n) (sole == n && hosts[n].disk == DISKLESS && hosts[n].link == WAITING && BUG != DISKLESS_MEETS)
 #define MAY_CATCH_UP (EXCLUDED -> INVITED : (HOLDING -> NO_ABORT && NO_UPGRADE : sole == NOBODY && BOTH_WAIT))
 #define SHUNS (its.said_primary && owner == ME && sole == ME && BUG != MEETS_OLD_PRIMARY)
-#define MAY_CONNECT (HEARS && !SHUNS && (my.disk == GOOD || MAY_CATCH_UP))
+#define MAY_CONNECT (HEARS && !SHUNS && (my.disk == GOOD || (!UNCHECKED && MAY_CATCH_UP)))
 
 #define PEER_SECONDARY (!my.peer_primary && (HEARS -> !its.said_primary : LINKED(my)))
 #define EXCLUSIVE (PEER_SECONDARY || (PERMITTED && (my.link == ALONE || BUG == STAYS_CONNECTED)))
@@ -218,20 +217,26 @@ inline drop_link(next) {
         my.frozen = my.primary && my.disk == GOOD && BUG != NO_FREEZE;
         WHEN(my.peer_disk != DISKLESS, lose_peer_data(my, its));
         my.peer_disk = UNKNOWN);
+    WHEN(my.link != ALONE && my.primary && my.disk == DISKLESS, my.frozen = 0);     /* conn_try_outdate_peer */
     my.link = next
 }
 
 /* The flags that _drbd_set_state has left in the metadata, as the step ATTACH and drbd_adm_attach read them. */
-#define WAS_ALONE (PEER_FENCED(my) && (!LINKED(my) || BUG == TRUSTS_SOURCE))
+#define FEEDING (PEER_FENCED(my) && LINKED(my) && BUG != TRUSTS_SOURCE)
+#define LEADS (PEER_FENCED(my) || my.uuids != SHARED)
+#define STORED (my.disk < CONSISTENT -> my.disk : (FEEDING -> OUTDATED : (LEADS -> GOOD : CONSISTENT)))
 
 inline leave_disk(next) {
     WHEN(ATTACHED(my),
-        my.stored = (my.disk < CONSISTENT -> my.disk : (WAS_ALONE -> GOOD : CONSISTENT));
+        my.stored = STORED;
         my.crashed = my.crashed || my.primary || (my.peer_primary && my.peer_disk == DISKLESS));
     my.disk = next
 }
 
 inline attach() {
+    WHEN(sole == ME && my.stored == CONSISTENT && my.crashed && BUG != LOSES_TIE,
+        my.stored = OUTDATED;
+        my.uuids = FEEDS);
     my.disk = my.stored;
     my.stored = 0;
     my.estranged = 0;
@@ -241,9 +246,8 @@ inline attach() {
 /* drbd_uuid_compare and drbd_sync_handshake: the copy with the higher rank is the source. */
 #define RANK(h) (32 * WHOLE(h) + 8 * h.uuids + (my.crashed || its.crashed -> 2 * h.primary + h.crashed : 0))
 #define COMPARES (ATTACHED(my) && ATTACHED(its))
-#define REFUSES(h, p) (h.estranged || (COMPARES && (RANK(h) < RANK(p) -> h.primary && h.disk == GOOD : !WHOLE(h))))
-#define PREVENTED (PROMPT && (STAYS_APART(ME) || STAYS_APART(OTHER)))
-#define MAY_MEET (my.link == WAITING && its.link == WAITING && !REFUSES(my, its) && !PREVENTED)
+#define REFUSES(h, p) (h.estranged || (COMPARES && (RANK(h) < RANK(p) -> h.primary && h.disk >= CONSISTENT : !WHOLE(h))))
+#define MAY_MEET (my.link == WAITING && its.link == WAITING && !REFUSES(my, its))
 
 inline compare() {
     my_disk = my.disk;
@@ -257,7 +261,7 @@ inline compare() {
 
 inline receive_state(h, p, n, theirs) {
     if
-    :: h.frozen && h.owes_uuid && theirs == CONSISTENT && source == NOBODY ->
+    :: (h.frozen || h.primary && h.disk == DISKLESS) && h.owes_uuid && theirs == CONSISTENT && source == NOBODY ->
         wire = 0;
         p.stale = p.stale || h.guest == RUNS;       /* tl_clear acknowledges the waiting writes */
         new_uuid(h, p)
@@ -282,6 +286,7 @@ inline meet() {
 
 inline begin_resync() {
     assert(!my.stale);
+    my.paired = 0;
     my.link = SOURCE;
     my.peer_disk = INCONSISTENT;
     WHEN(wire || my.uuids == SHARED, my.uuids = FEEDS);
@@ -294,6 +299,7 @@ inline begin_resync() {
 /* drbd_resync_finished, which each side runs at its own time */
 inline end_resync() {
     hosts[(my.link == TARGET -> ME : OTHER)].stale = 0;
+    WHEN(my.link == SOURCE, my.paired = 1);
     my.link = CONNECTED;
     my.disk = GOOD;
     my.peer_disk = GOOD;
@@ -302,6 +308,7 @@ inline end_resync() {
 }
 
 inline fence_peer() {
+    WHEN(BUG != STAYS_PAIRED, my.paired = 0);
     my.peer_disk = OUTDATED;
     my.frozen = 0;
     new_uuid(my, its)
@@ -343,7 +350,11 @@ inline demote() {
 #define SAID_ROLE (my.said_primary == IS_PRIMARY && my.said_frozen == FROZEN_GOOD)
 #define SAID_DISK (my.said_attached == ATTACHED(my) && my.said_good == (my.disk == GOOD))
 
+/* `trust.is_paired`. A listing sets the mark before the core sees it. */
+#define PAIRED (PEER_GOOD(my) && (my.paired || !my.permit))
+
 inline report() {
+    my.paired = PAIRED;
     my.said = 1;
     my.said_primary = IS_PRIMARY;
     my.said_attached = ATTACHED(my);
@@ -379,6 +390,7 @@ inline take_down() {
 inline boot() {
     take_down();
     my.permit = 0;
+    my.paired = 0;
     my.promoting = 0;
     my.guest = 0;
     restart()
@@ -390,10 +402,14 @@ inline restart() {
     form_view()
 }
 
+/* The handler `local-io-error` runs before DRBD sends anything more. */
+#define PARTS (BUG == PERMIT_DISCONNECTS -> my.permit : !(my.paired && LINKED(my)) && BUG != ONLY_DETACHES)
+
 inline fail_disk() {
     my.estranged = my.primary && (my.uuids == AHEAD || (its.uuids == AHEAD && !wire));
     leave_disk(DISKLESS);
     my.broken = 1;
+    WHEN(PARTS, drop_link(ALONE));
     WHEN(wire,
         its.peer_disk = DISKLESS;
         sanitize(its);
@@ -402,24 +418,25 @@ inline fail_disk() {
     WHEN(LINKED(my), sanitize(my))
 }
 
+/* The disk is dead. DRBD notices that when it stores the result of this action. */
+#define FAILS_AT(action) old_stored = STORED; old_uuids = my.uuids; action; fail_disk(); my.stored = old_stored; my.uuids = old_uuids
+
 /* `mirror repair`. An attach on a connection is a handshake. Without a good peer, a primary refuses an older disk (ed_uuid). */
-#define ITS_REPORT_IS_NEW (REPORTED(its) && its.said_frozen == its.frozen && !(spent && its.said_stand == HOLDS))
+#define ITS_LISTING_IS_NEW (REPORTED(its) && its.said_frozen == its.frozen && !its.paired)
+#define ITS_REPORT_IS_NEW (ITS_LISTING_IS_NEW && !(spent && its.said_stand == HOLDS))
 #define KNOWN_FAILED (my.disk == DISKLESS && REPORTED(my) && (away == OTHER || ITS_REPORT_IS_NEW) && !PEER_GOOD(its))
-#define MAY_REPAIR (KNOWN_FAILED && !my.promoting && (my.primary -> wire && PEER_GOOD(my) && MAY_CONNECT : wire || !LINKED(my)))
+#define SAME_UUID (my.uuids == AHEAD || my.estranged == (its.uuids == AHEAD))
+#define ATTACHES_ALONE (SAME_UUID && (my.uuids != SHARED || BUG == PRIMARY_ATTACHES) && (my.link == ALONE || MAY_CONNECT))
+#define ATTACHES_IN_USE (LINKED(my) -> wire && PEER_GOOD(my) && MAY_CONNECT : ATTACHES_ALONE)
+#define MAY_REPAIR (KNOWN_FAILED && !my.promoting && (my.primary -> ATTACHES_IN_USE : wire || !LINKED(my)))
 
 inline repair() {
     my.broken = 0;
     WHEN(!MAY_CONNECT, drop_link(ALONE));
+    WHEN(!my.primary && !LINKED(my) && BUG != KEEPS_DEVICE, take_down(); my.paired = 0);
     attach();
     WHEN(wire, meet())
 }
-
-/* The assumption of rule 52 */
-#define LEADS ((my.uuids == AHEAD && BUG != AHEAD_FAILS) || (my.uuids == FEEDS && BUG != SOURCE_FAILS))
-#define RESYNCS (wire && my.link == SOURCE)
-#define TARGET_HAS_ALL (PROMPT && my.uuids == FEEDS && !its.stale)
-#define MAY_FAIL ((!LEADS || RESYNCS || TARGET_HAS_ALL) && (!my.owes_uuid || BUG == FROZEN_FAILS))
-#define MAY_BE_MISSING (!(LEADS && EXCLUDED) || BUG == EXCLUDED_MISSING)
 
 /* -- What is checked */
 
@@ -457,6 +474,7 @@ active [2] proctype host() {
 
     /* tending.py */
     STEP("reports", away != ME && !(my.said && SAID_ROLE && SAID_DISK && my.said_stand == STAND), report())
+    STEP("lists", my.paired != PAIRED, my.paired = PAIRED)
     STEP("permits", !my.permit && STAND == HOLDS, my.permit = 1)
     STEP("forbids", my.permit && STAND != HOLDS, my.permit = 0)
     STEP("spends its number", HOLDING && MAY_RETURN && (!my.permit || BUG == KEEPS_PERMIT), spent = 1)
@@ -466,7 +484,7 @@ active [2] proctype host() {
     STEP("disconnects", !my.promoting && (DISCONNECTS || STAYS_APART(ME)), drop_link(ALONE))
     STEP("asks to promote", !my.promoting && PROMOTES, my.promoting = 1)
     STEP("promotes", my.promoting, promote())
-    STEP("demotes", my.primary && !my.guest && (owner != ME || (EXCLUDED && !LINKED(my))), demote())
+    STEP("demotes", my.primary && !my.guest && (owner != ME || ((EXCLUDED || my.disk == DISKLESS) && !LINKED(my))), demote())
 
     /* deciding.py, and the placement */
     STEP("gets the row", my.said_stand == TAKES && (sole == ME || away == OTHER || (its.said && !OTHER_WRITES)), name(ME))
@@ -492,15 +510,19 @@ active [2] proctype host() {
     FAULT("CUT", wire, wire = 0)
     FAULT("MEETS ON ONE SIDE", MAY_MEET, compare(); receive_state(my, its, ME, its_disk))
     FAULT("BOOTS", true, boot())
-    FAULT("BOOTS WITHOUT THE DISK", !my.broken && MAY_BE_MISSING, boot(); my.broken = 1)
+    FAULT("BOOTS WITHOUT THE DISK", !my.broken, boot(); my.broken = 1)
     FAULT("BOOTS, AND THE DISK WORKS", my.broken, boot(); my.broken = 0)
     FAULT("SHUTS DOWN", wire && !my.primary && its.primary && its.disk == GOOD && PEER_GOOD(its) && my.disk == GOOD,
         my.disk = OUTDATED; boot(); its.link = WAITING; its.peer_disk = OUTDATED; new_uuid(its, my))
     FAULT("LEAVES THE VIEW", away == NOBODY, away = ME; form_view())
     FAULT("RESTARTS THE DAEMON", sole == ME && spent, restart())
-    FAULT("LOSES THE DISK", ATTACHED(my) && MAY_FAIL, fail_disk())
+    FAULT("LOSES THE DISK", ATTACHED(my), fail_disk())
+    FAULT("LOSES THE DISK AT A MEETING", ATTACHED(my) && MAY_MEET && !REFUSES(its, my), FAILS_AT(meet()))
+    FAULT("LOSES THE DISK AT A THAW", ATTACHED(my) && my.frozen && AGREES,
+        FAILS_AT(fence_peer()); its.stale = its.stale || my.guest == RUNS)
+    FAULT("LOSES THE DISK AT A RESYNC'S END", my.link >= SOURCE && wire, FAILS_AT(end_resync()))
     FAULT("REPAIRS", MAY_REPAIR, repair())
-    FAULT("GETS A BLANK DISK", my.disk == DISKLESS && (EXCLUDED || BUG == NAMED_BLANK),
+    FAULT("GETS A BLANK DISK", my.disk == DISKLESS && ((EXCLUDED && (its.said_good || BUG == BLANK_MEETS)) || BUG == NAMED_BLANK),
         my.stored = INCONSISTENT; my.uuids = SHARED; my.crashed = 0; my.stale = 1)
     FAULT("HANDS THE VM OVER", owner == ME && REPORTED(my) && its.said_good && sole != ME && !its.guest && COMPLETES,
         my.guest = 0; owner = OTHER)
