@@ -88,7 +88,8 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
         remedy = back
         if seen.other["state"] == "failed":
             remedy = _mend(seen.mirror, seen.other, names)
-        if seen.copy["state"] == "failed" and seen.mirror["sole"] == seen.copy["node"]:
+        is_needed = seen.mirror["sole"] == seen.copy["node"] or seen.other["state"] == "unconfirmed"
+        if seen.copy["state"] == "failed" and is_needed:
             remedy = _mend(seen.mirror, seen.copy, names)
         return f"for a current copy, which {names(seen.copy['node'])} neither has nor reaches", remedy
     if seen.other["node"] in hold_text.held(answers):
@@ -103,8 +104,10 @@ def _thaw(answers: Answers, seen: Seen, names: Names) -> tuple[str, str]:
 def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
     host = names(copy["node"])
     remedy = f"mend the disk of {host}, then run `corolistener mirror repair {mirror['name']}`"
-    if copy["frozen"]:
-        remedy += f"; if the writes stay frozen, migrate the other VMs off {host}, and reset it"
+    if mirror_text.has_failed_source(mirror):
+        remedy += f", but {mirror_text.FAILED_SOURCE}"
+    if frozen := [each["node"] for each in mirror["copies"] if each["frozen"]]:
+        remedy += f"; if the writes stay frozen, migrate the other VMs off {names.listed(frozen)}, and reset it"
     return remedy
 
 

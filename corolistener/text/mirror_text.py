@@ -16,6 +16,7 @@ STATES = {
     "removed": "is gone with its host",
 }
 """The text for each state of a copy (core/status/mirrors)."""
+FAILED_SOURCE = "a disk that has failed during a resync may LACK the writes of that moment: check the guest's data afterwards"
 
 
 def time_left(seconds: int) -> str:
@@ -73,3 +74,8 @@ def sentence(mirror: MirroredDisk, copy: MirrorCopy, names: dict[int, str]) -> s
     """Return a copy's state as a sentence: `n2's copy of web is behind: 43 %, 4 minutes left`."""
     headline = f"{vm_text.called(names, copy['node'])}'s copy of {mirror['name']} {render.word(STATES, copy['state'])}"
     return ": ".join(filter(None, (headline, progress(copy))))
+
+
+def has_failed_source(mirror: MirroredDisk) -> bool:
+    """Return whether the only complete copy has failed."""
+    return {each["disk"] for each in mirror["copies"]} == {"diskless", "inconsistent"}

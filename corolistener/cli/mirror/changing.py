@@ -9,6 +9,7 @@ from corolistener.cli.common.printing import print_lines
 from corolistener.cli.mirror import losses, sizes
 from corolistener.cli.mirror.following import REPEAT, STALL_S, Follower, copy_on
 from corolistener.errors import RequestRefused
+from corolistener.text import mirror_text
 
 UNCHANGED = "nothing was changed"
 
@@ -106,6 +107,8 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
     failed = [each for each in before["copies"] if each["state"] == "failed"]
     if not failed and not _catches_up(follower, before):
         return _nothing_to_repair(follower, before)
+    if mirror_text.has_failed_source(before):
+        print(mirror_text.FAILED_SOURCE, flush=True)
     if args.dry_run:
         hosts = " and ".join(follower.called(each["node"]) for each in failed)
         return f"{args.name} would be repaired on {hosts}" if failed else f"{args.name} is catching up already"

@@ -182,6 +182,8 @@ def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     elif f.copy.disk is Disk.DOWN:
         yield MirrorStep.ATTACH
     elif f.copy.disk is Disk.DISKLESS and tending.attached != (side.serial, side.repairs):
+        if f.copy.primary and f.row.excludes(f.me) and not f.copy.peer_good:
+            return  # its guest needs the other copy first
         if f.copy.link is Link.ALONE or rules.may_connect(f):
             yield MirrorStep.ATTACH
         elif not f.copy.primary:

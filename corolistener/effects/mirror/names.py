@@ -11,6 +11,7 @@ META_SUFFIX = ".meta"
 """No name of a mirror has a dot, so no data volume has the name of another mirror's metadata."""
 RUN = Path("/run/corolistener-mirror")
 """Not the unit's runtime directory: DRBD needs these files after the daemon has stopped."""
+STATE = Path("/var/lib/drbd")
 
 
 def minor(slot: int) -> int:

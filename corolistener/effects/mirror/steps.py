@@ -6,7 +6,7 @@ from functools import partial
 
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
-from corolistener.effects.mirror import helper, metadata, names, network, resource_file, run_files, teardown
+from corolistener.effects.mirror import failed_source, helper, metadata, names, network, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
@@ -49,6 +49,8 @@ class Steps:
     async def permit(self, row: Mirror) -> None:
         if row.name in self._watch.records:
             self._require_name(row)
+        if self._is_ours(row) and self._state(row).disk in ATTACHED:  # a record of 0.6.0 has no repairs
+            self._keep(replace(self._record(row), repairs=row.side(self._site.me).repairs))
         run_files.permit(row)
 
     async def forbid(self, row: Mirror) -> None:
@@ -105,6 +107,8 @@ class Steps:
         if state.disk is Disk.DOWN:
             await self._adm(row, "new-resource")
             await self._adm(row, "new-minor")
+        if await detached(partial(failed_source.awaits_repair, row, self._site.me)):
+            raise failure(failed_source.WHY)
         if not _is_nine():
             await self._prepare_metadata(row)
         try:
@@ -113,9 +117,7 @@ class Steps:
             if TOO_SMALL not in error.why:
                 raise
             await self._with(replace(record, size=0), "attach")  # DRBD sees larger metadata only after an attach
-        if state.primary:
-            await self._watch.listed()
-            await self._release_requests(record)
+        await self._release_requests(record)
 
     async def _prepare_metadata(self, row: Mirror) -> None:
         found = await metadata.read(self._tools, self._site.group, row)
@@ -124,6 +126,7 @@ class Steps:
             state = self._state(row)
             if state.peer_disk is not Disk.UP_TO_DATE and not trust.may_attach_alone(found, state.requests_wait):
                 raise failure(trust.NOT_UNDER_GUEST)
+            run_files.path(row.name, "release").touch()
         wanted = trust.corrected(found, named=row.sole == self._site.me)
         await metadata.change(self._tools, self._site.group, row, found, wanted)
 
@@ -131,12 +134,18 @@ class Steps:
         """End the requests that DRBD has queued for the peer after a failure of the disk. They would block the next handshake.
 
         A read is repeated on the disk, and a write fails. In any other state, `resume-io` would bypass the permit.
+        A file says that this is due, so that the next daemon finishes it.
         """
+        due = run_files.path(record.name, "release")
+        if not due.exists():
+            return
+        await self._watch.listed()
         state = self._watch.resource(record.name)
         writes_alone = state.primary and state.disk is Disk.UP_TO_DATE and state.link is Link.ALONE
-        if writes_alone and not state.awaits_handler and not _is_nine():
+        if writes_alone and not state.awaits_handler:
             await self._tools.run("drbdsetup", "suspend-io", str(names.minor(record.slot)))
             await self._tools.run("drbdsetup", "resume-io", str(names.minor(record.slot)))
+        due.unlink()
 
     async def adopt(self, record: Record) -> None:
         """Give a resource of an earlier daemon the present handlers and options, and finish an interrupted attach."""
@@ -153,6 +162,7 @@ class Steps:
         if why := helper.present_objection():
             raise failure(why)
         await self._require_port(row)
+        await self._release_requests(self._record(row))
         secret = resource_file.secret_of(await detached(self._site.key), row.id)
         first, second = (side.address for side in row.sides)
         if (":" in first) != (":" in second):
@@ -227,6 +237,7 @@ class Steps:
     async def delete(self, row: Mirror) -> None:
         await self.down(row)
         await self._watch.volumes.delete(row)
+        await detached(partial(failed_source.forget, row.name))
         run_files.forbid(row.name)
 
     async def call_handler(self, record: Record) -> None:
@@ -252,7 +263,9 @@ class Steps:
 
     def _new_record(self, row: Mirror, volume_size: int) -> Record:
         place = row.hosts.index(self._site.me)
-        return Record(row.name, row.id, row.slot, place, row.sides[place].serial, volume_size, min(row.size, volume_size))
+        side = row.sides[place]
+        size = min(row.size, volume_size)
+        return Record(row.name, row.id, row.slot, place, side.serial, volume_size, size, repairs=side.repairs)
 
     def _state(self, row: Mirror) -> Resource:
         return self._watch.resource(row.name) if self._is_ours(row) else Resource()

@@ -2,7 +2,6 @@
 
 import contextlib
 from functools import partial
-from pathlib import Path
 
 from corolistener.effects.mirror import names, run_files
 from corolistener.effects.mirror.run_files import Record
@@ -10,13 +9,11 @@ from corolistener.effects.mirror.tools import Tools
 from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 
-KNOWN_SIZES = Path("/var/lib/drbd")
-
 
 async def down(tools: Tools, record: Record) -> None:
     """DRBD refuses while the device is open. Raises EffectError and OSError."""
     await tools.run("drbdsetup", "down", names.resource(record.name))
-    await detached(partial((KNOWN_SIZES / f"drbd-minor-{names.minor(record.slot)}.lkbd").unlink, missing_ok=True))
+    await detached(partial((names.STATE / f"drbd-minor-{names.minor(record.slot)}.lkbd").unlink, missing_ok=True))
     run_files.forget(record.name)
 
 

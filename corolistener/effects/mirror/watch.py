@@ -211,7 +211,9 @@ class Watch:
         if not why and not self._address:
             why = "the ring address is not resolved yet; try again"
         sector = max(self.group.sectors, default=SECTOR)
-        return MirrorHost(self.group.name, self._address, self.group.free, taken, why[:WHY_MOST], sector, self.group.fingerprint)
+        return MirrorHost(
+            self.group.name, self._address, self.group.free, taken, why[:WHY_MOST], sector, self.group.fingerprint
+        )
 
     def _copies(self, permits: set[str]) -> tuple[CopyState, ...]:
         complete = self.group.complete()

@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from lab.machine import poll
 
 HOOK = Path(__file__).parents[3] / "vmmgr_hooks/mirror"
 FROZEN = "exists resource name:r role:Primary suspended:fencing\nexists -\n"
@@ -16,17 +17,19 @@ SILENT = ""
 
 
 class Host:
-    """A directory in the place of /run, /proc and /dev/kmsg. drbdsetup falls silent after three answers, so each wait ends."""
+    """A directory in the place of the host's files. drbdsetup falls silent after three answers, so each wait ends."""
 
     def __init__(self, root):
         self.root = root
         self.permit = root / "r.permit"
         self.paired = root / "r.paired"
         self.reset = root / "sysrq-trigger"
-        (root / "hook").write_text(re.sub("/run/corolistener-mirror/|/proc/|/dev/(?=kmsg)", f"{root}/", HOOK.read_text()))
+        (root / "hook").write_text(
+            re.sub("/run/corolistener-mirror/|/var/lib/drbd/|/proc/|/dev/(?=kmsg)", f"{root}/", HOOK.read_text())
+        )
         self.program("drbdsetup", 'echo >>asked; [ "$(wc -l <asked)" -gt 3 ] || printf %s "$STATE"')
         self.program("timeout", 'shift; [ "$1" = cat ] || exec "$@"')
-        self.program("drbdadm", '[ "$1 $4 $5" = "disconnect --force r" ] && echo "7400: cs:Disconnecting" >drbd')
+        self.program("drbdadm", '[ "$1 $4 $5" = "disconnect --force r" ] && echo "7400: cs:Disconnecting" >new && mv new drbd')
         self.program("ss", ":")
 
     def program(self, name, text):
@@ -80,10 +83,17 @@ def test_a_failed_disk_keeps_only_a_paired_connection(host):
     assert not host.reset.exists()
 
 
+def test_a_failure_during_a_resync_is_noted(host):
+    (host.root / "r.json").write_text("the record")
+    host.program("sync", "touch synced")
+    host.link_after_failure("Connected ro:Primary/Secondary ds:Failed/Inconsistent C")
+    assert poll((host.root / "synced").exists, 20, 0.05)
+    assert (host.root / "r.failed-source").read_text() == "the record"
+
+
 def test_the_host_is_reset_only_if_nothing_ends_the_connection(host):
     host.program("drbdadm", ":")
-    host.program("sleep", ":")
-    host.program("seq", "echo 1")
+    (host.root / "sleep").symlink_to("/bin/true")
     host.program("ss", 'echo "7400: cs:NetworkFailure" >drbd')
     assert host.link_after_failure("Connected") == "NetworkFailure"
     assert not host.reset.exists()

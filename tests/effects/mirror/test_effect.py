@@ -8,7 +8,7 @@ import pytest
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
-from corolistener.effects.mirror import metadata, names, run_files, steps, watch
+from corolistener.effects.mirror import failed_source, metadata, names, run_files, steps, watch
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.mirror.run_files import Record
 from corolistener.effects.mirror.tools import Tools
@@ -34,6 +34,7 @@ def root(tmp_path, monkeypatch):
         (tmp_path / f"{name}.says").touch()
     (tmp_path / "version").write_text("8.4.11\n")
     monkeypatch.setitem(programs.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
+    monkeypatch.setattr(names, "STATE", tmp_path)
     monkeypatch.setattr(names, "RUN", tmp_path)
     monkeypatch.setattr(run_files, "DIRECTORY", str(tmp_path / "links"))
     monkeypatch.setattr(watch, "MODULE", tmp_path)
@@ -96,8 +97,24 @@ def test_the_mark_follows_the_listing(root):
 
 
 def test_a_frozen_primary_is_not_resumed(root):
+    run_files.path("web", "release").touch()
     assert "resume-io" not in run_daemon(root, FROZEN, MirrorStep.CONNECT)
+
+
+def test_only_an_interrupted_attach_is_followed_by_a_resume(root):
+    assert "resume-io" not in run_daemon(root, ALONE, MirrorStep.CONNECT)
+    run_files.path("web", "release").touch()
     assert "resume-io" in run_daemon(root, ALONE, MirrorStep.CONNECT)
+
+
+def test_a_source_that_has_failed_awaits_a_repair(root):
+    repaired = replace(WEB, sides=WEB.sides_with(1, replace(WEB.side(1), repairs=1)))
+    assert not failed_source.awaits_repair(WEB, 1)
+    for note in (run_files.path("web", "json").read_text(), ""):
+        (root / "mirror-web.failed-source").write_text(note)
+        assert failed_source.awaits_repair(WEB, 1)
+        assert not failed_source.awaits_repair(repaired, 1)
+        assert not failed_source.awaits_repair(replace(WEB, id="successor"), 1)
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,165 @@
+"""Disks that die unnoticed, on two real kernels (safety rule 52, points 10 to 12)."""
+
+from dataclasses import replace
+
+import pytest
+
+from corolistener.core.model.mirrors import Disk, Link
+from lab.machine import poll
+from lab.rack.computer import STORAGE
+from lab.rack.rack import on_all
+from lab.rack.test_mirror_steps import acknowledged, cut, kernels, pair, reunite, stored, web, write
+
+__all__ = ["kernels", "pair", "web"]
+
+DATA = "vg0-mirror--web"
+BOTH = f"{DATA} {DATA}.meta"
+SWITCH = "dmsetup --noudevsync resume --nolockfs --noflush $name"
+READ = "dd if=/dev/mirror/web bs=4096 count=1 iflag=direct status=none | tr -d '\\0'"
+
+
+def fail(host, volumes=BOTH):
+    host.sh(f"""
+        for name in {volumes}; do
+            dmsetup table $name >/run/$name.table
+            sed 's/linear.*/error/' /run/$name.table | dmsetup load $name
+            {SWITCH}
+        done
+    """)
+
+
+def mend(host, volumes=BOTH):
+    host.sh(f"for name in {volumes}; do dmsetup load $name </run/$name.table; {SWITCH}; done")
+
+
+def has_parted(copy):
+    return copy.disk is Disk.DISKLESS and copy.link is Link.ALONE
+
+
+def go_on_alone(pair, web):
+    a, _ = pair.hosts
+    cut(pair, web)
+    a.do(web, "permit")
+    write(a, "newer")
+    assert acknowledged(a)
+
+
+@pytest.mark.parametrize("steps", ["permit", "forbid"])
+def test_a_dead_disk_meets_the_stale_copy(pair, web, steps):
+    a, b = pair.hosts
+    go_on_alone(pair, web)
+    a.do(web, steps)
+    fail(a)
+    a.sh(f"(timeout 60 sh -c 'until grep ds:Failed /proc/drbd; do :; done'; {READ} >/run/found) >/dev/null 2>&1 &")
+    a.computer.heal()
+    a.until(web, has_parted)
+    assert not a.sh("cat /run/found")
+    mend(a)
+    assert a.do(web, "permit attach").writable
+    assert poll(lambda: a.sh("cat /run/found"), 60, 0.5) == "newer"
+    reunite(pair, web)
+    assert stored(b) == "newer"
+
+
+def test_the_newer_disk_dies_after_both_hosts_have_booted(pair, web):
+    a, b = pair.hosts
+    fail(b)
+    write(a, "newer")
+    assert acknowledged(a)
+    a.until(web, lambda copy: copy.peer_disk is Disk.DISKLESS)
+    for node in pair.nodes:
+        node.power_off()
+    on_all(pair.hosts, lambda host: host.boot())
+    assert a.do(web, "attach connect").good
+    fail(a)
+    b.do(web, "attach connect")
+    a.until(web, has_parted)
+    assert not b.copy(web).good
+    mend(a)
+    a.do(web, "attach permit")
+    reunite(pair, web)
+    assert stored(b) == "newer"
+
+
+def test_a_peer_that_has_caught_up_serves_in_spite_of_the_permit(pair, web):
+    a, b = pair.hosts
+    go_on_alone(pair, web)
+    reunite(pair, web)
+    assert poll(lambda: a.computer.succeeds("test -e /run/corolistener-mirror/mirror-web.paired"), 30, 0.5)
+    fail(a)
+    write(a, "remote")
+    assert acknowledged(a)
+    assert stored(b) == "remote"
+
+
+def test_a_source_that_fails_under_a_write_needs_a_reset_and_a_repair(pair, web):
+    a, b = pair.hosts
+    go_on_alone(pair, web)
+    a.sh("drbdsetup pause-sync 7400")
+    a.computer.heal()
+    b.until(web, lambda copy: copy.disk is Disk.INCONSISTENT)
+    fail(a, DATA)
+    write(a, "waiting")
+    a.until(web, has_parted)
+    mend(a, DATA)
+    repaired = replace(web, sides=web.sides_with(a.me, replace(web.side(a.me), repairs=1)))
+    assert "reset it" in a.why_not(repaired, "attach")
+    assert not acknowledged(a, 3)
+    a.boot()
+    assert "failed during a resync" in a.why_not(web, "attach")
+    a.do(repaired, "attach permit")
+    reunite(pair, web)
+    assert stored(a) == stored(b) == "newer"
+
+
+def test_a_disk_dies_in_the_freeze_of_two_primaries(pair, web):
+    a, b = pair.hosts
+    b.do(web, "promote")
+    a.computer.cut(STORAGE)
+    without_flush = "dd of=/dev/mirror/web bs=4096 conv=sync,nocreat oflag=direct"
+    a.sh(f"(echo waiting | {without_flush} && touch /run/acknowledged) >/dev/null 2>&1 &")
+    a.until(web, lambda copy: copy.frozen)
+    assert stored(a) == "waiting"
+    fail(a)
+    a.do(web, "permit")
+    assert acknowledged(a)
+    on_all(pair.hosts, lambda host: host.boot())
+    named = replace(web, sole=a.me)
+    assert a.do(named, "attach permit").disk is Disk.OUTDATED
+    b.do(named, "attach")
+    reunite(pair, web)
+    assert stored(a) == stored(b) == "waiting"
+
+
+def test_a_promotion_that_finds_the_disk_dead_resets_no_host(pair, web):
+    """The promotion holds DRBD's lock, and waits for the handler."""
+    _, b = pair.hosts
+    cut(pair, web)
+    b.do(web, "permit")
+    fail(b)
+    b.why_not(web, "promote")
+    b.until(web, has_parted)
+    mend(b)
+
+
+def test_a_disconnect_that_is_held_up_resets_no_host(pair, web):
+    a, b = pair.hosts
+    go_on_alone(pair, web)
+    late = 'while grep cs:Connected /proc/drbd; do sleep 0.1; done; exec /sbin/drbdadm "$@"'
+    a.computer.write("/run/drbdadm", f"#!/bin/sh\n{late}\n")
+    a.sh("""chmod +x /run/drbdadm; sed -i 's|local-io-error "|&PATH=/run:$PATH |' /run/corolistener-mirror/mirror-web.conf""")
+    fail(a)
+    a.computer.heal()
+    a.until(web, has_parted)
+    assert b.copy(web).disk is Disk.OUTDATED
+    mend(a)
+
+
+def test_an_attach_removes_the_permit_of_an_earlier_mirror(pair):
+    a, _ = pair.hosts
+    a.do(pair.row("web", 0), "permit")
+    (web,) = pair.create([pair.row("web", 0)])
+    cut(pair, web)
+    write(a, "alone")
+    assert not acknowledged(a, 3)
+    reunite(pair, web)
