@@ -21,6 +21,7 @@ from corolistener.daemon.requests.operators import Operators
 from corolistener.daemon.requests.roster import RosterRequests
 from corolistener.errors import EffectError
 from corolistener.ids import Instant, NodeId, VmName
+from corolistener.settings.schema import Settings
 from corolistener.sim.runs.script import Teller
 
 from .serving import serving
@@ -43,6 +44,7 @@ class VirtualNode:
     """The parts of a `daemon.Node` that Operators need, for one daemon of the virtual cluster."""
 
     unusable = ""
+    settings = Settings()
 
     def __init__(self, teller: Teller, me: NodeId) -> None:
         self.teller, self.me, self.log, self.started_ms = teller, me, Log(), 0
