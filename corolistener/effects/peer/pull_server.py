@@ -178,7 +178,8 @@ class PullServer:
             token = self._token(sent)
             with _paused(limit):  # the first decryption loads the cipher
                 request, seal = await detached(partial(self._opened, greeting, sent, token))
-            reply = await self._terms(request, token)
+            with _paused(limit):  # LVM may be slow
+                reply = await self._terms(request, token)
             if reply is None:
                 await self._carry_out(request, token, limit)
                 reply = await self._reply(request, sent.token_id, old)

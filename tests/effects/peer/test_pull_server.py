@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from corolistener.effects.peer import pull_server
 from corolistener.effects.peer.join_tokens import TOKEN_S, Tokens
-from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, ask_removal, pull
+from corolistener.effects.peer.pull import Newcomer, Pull, Pulled, TermsFirst, ask_removal, pull
 from corolistener.effects.peer.pull_server import CLIENTS_MOST, PullServer
 from corolistener.errors import ConfigError, EffectError, RequestRefused
 from corolistener.host.threads import detached
@@ -182,6 +182,27 @@ def test_a_slow_first_decryption_does_not_use_up_the_clients_time(asking: Asking
         await asking.node(2, FILE)
         assert (await asking.pull()).result is Pulled.INSTALLED
 
+    asking.run(scene)
+
+
+def test_slow_terms_do_not_use_up_the_clients_time(asking: Asking) -> None:
+    """The terms need several answers of LVM."""
+
+    def slowly(_: wire.Newcomer) -> wire.Terms:
+        time.sleep(pull_server.CLIENT_S)
+        return wire.Terms()
+
+    async def scene(asking: Asking) -> None:
+        server = await asking.node(2, FILE)
+        server.terms = slowly
+        token = server.tokens.new(1)
+        who = Newcomer((), "fresh", "3.1.7")
+        wanted = Pull(asking.conf, (asking.key,), asking.port, address(2), token, timeout_s=20, newcomer=who, asks_terms=True)
+        with pytest.raises(TermsFirst):
+            await detached(lambda: pull(wanted))
+
+    asking.conf.unlink()
+    asking.key.unlink()
     asking.run(scene)
 
 
