@@ -135,7 +135,7 @@ def _ambiguity(best: Server, witnesses: Sequence[Server], lineage: Lineage) -> s
 def _doubt(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: Succession) -> str:
     """Return why a server with more than `best` may exist; '' if `best` is good enough."""
     lineage = _applicable(recorded, best, witnesses[0])
-    missing = [each for each in known.others if each not in witnesses]
+    missing = _missing(witnesses, lineage, known)
     complete = known.holding or any(each.node == lineage.node and _has_last_promotion(each, lineage) for each in witnesses)
     # A confirmed commit is on the primary and on `sync` standbys. So any `sync` servers may be missing.
     holders = [] if complete else [each for each in missing if _may_have_confirmed(each, best.system, lineage)]
@@ -145,6 +145,14 @@ def _doubt(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: 
     if lineage.sync and not safe:
         return f"confirmed rows may exist only on {_names(holders)}; {_loss(best, lineage)}; {OVERRULE}"
     return "" if safe and not complete else _staleness(best, lineage, (*witnesses, *missing))
+
+
+def _missing(witnesses: Sequence[Server], lineage: Lineage, known: Succession) -> list[Server]:
+    """Return the servers that have not answered. The last primary is among them even if its node was removed."""
+    missing = [each for each in known.others if each not in witnesses]
+    if lineage.node not in (0, known.node, *(each.node for each in known.others)):
+        missing.append(Server(node=lineage.node, state=ABSENT))
+    return missing
 
 
 def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:

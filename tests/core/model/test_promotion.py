@@ -84,6 +84,12 @@ def test_a_synchronous_promotion_never_does_without_the_last_copy_of_a_commit(st
     assert (out is Step.PROMOTE) is (state in (databases.ABSENT, databases.NO_DATA))
 
 
+def test_a_removed_primary_still_counts_as_missing() -> None:
+    lineage = Lineage("7", 1, FIRST, sync=1)
+    assert decide(server(2, 300), server(3), lineage=lineage)[0] is Step.WAIT
+    assert decide(server(2, 300), server(3, 200), lineage=lineage)[0] is Step.PROMOTE
+
+
 def test_a_record_that_missed_a_promotion_excuses_no_node() -> None:
     lineage = Lineage("7", 1, FIRST, sync=1, out=(3,))
     assert decide(server(2, 600, SECOND), server(1), server(3), lineage=lineage)[0] is Step.WAIT
