@@ -83,7 +83,8 @@ class ArbiterChecker(Rule):
         claims = [cell and cell.claim for cell in map(world.shared_disk.content.newest, sorted(every.nodes))]
         free = all(claim and not claim.mark for claim in claims)
         if set(ring.nodes) == every.nodes:
-            stuck = not free and self.records.health.can_commit()
+            aside = any(each.pump.core.state.standing.aside for each in self.able[ring][0])  # no member: safety rule 31
+            stuck = not free and not aside and self.records.health.can_commit()
             return "all nodes are members, but the disk would not let every half win" if stuck else None
         entitled = ring.nodes == self.winner or (free and 2 * every.votes(ring.nodes) == every.votes(every.nodes))
         if (
