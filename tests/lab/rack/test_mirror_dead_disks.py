@@ -142,7 +142,8 @@ def test_a_promotion_that_finds_the_disk_dead_resets_no_host(pair, web):
     mend(b)
 
 
-def test_a_disconnect_that_is_held_up_resets_no_host(pair, web):
+def test_the_connection_ends_even_if_the_disconnect_is_held_up(pair, web):
+    """Unlike the kernels of real hosts, User-Mode Linux lacks `ss --kill`. So the handler must reset its host."""
     a, b = pair.hosts
     go_on_alone(pair, web)
     late = 'while grep cs:Connected /proc/drbd; do sleep 0.1; done; exec /sbin/drbdadm "$@"'
@@ -150,9 +151,11 @@ def test_a_disconnect_that_is_held_up_resets_no_host(pair, web):
     a.sh("""chmod +x /run/drbdadm; sed -i 's|local-io-error "|&PATH=/run:$PATH |' /run/corolistener-mirror/mirror-web.conf""")
     fail(a)
     a.computer.heal()
-    a.until(web, has_parted)
+    b.until(web, lambda copy: copy.connected)
+    assert poll(lambda: not b.copy(web).connected, 400, 3)
     assert b.copy(web).disk is Disk.OUTDATED
-    mend(a)
+    assert "resetting this host" in a.computer.console()
+    a.boot()
 
 
 def test_an_attach_removes_the_permit_of_an_earlier_mirror(pair):
