@@ -1,6 +1,7 @@
 """A VM with a TPM loses its memory in a move. It boots only where its state is (core/recovery/restarts)."""
 
 import pytest
+from gate import few
 
 from corolistener.sim.runs import script
 from corolistener.sim.world.belongings import Belongings
@@ -17,6 +18,7 @@ UNWATCHED = f"{TIED_HALF_WAY}; fault daemon-paused n1; advance 1500ms"
 """The VM has arrived, and the target has not tried to resume it."""
 RESUMED = f"{ARRIVED}; daemon-kill n1; works n1 vm-resume; advance 300ms"
 """The VM runs on the target, and the master does not know it."""
+SOURCE_LEFT = "advance 5s; hang n1 vm-resume; order n1 move a n1; advance 3s; fault daemon-stopped-twice n2 10; advance 1s"
 
 
 @pytest.fixture
@@ -112,3 +114,15 @@ settle-for-good
 
 def test_the_source_still_has_the_last_state_if_the_target_is_fenced():
     assert "n1 StartVm(v1, generation=2" in script.told(script.parse(TARGET_IS_FENCED))
+
+
+def test_a_slow_resume_keeps_the_memory_although_the_source_has_left():
+    assert "runs on n1 generation=1" in played(f"{SOURCE_LEFT}; works n1 vm-resume; advance 10s")
+
+
+@pytest.mark.parametrize("events", few(["settle", "fault events-late n1"]))
+def test_a_resume_that_outlasts_the_move_keeps_its_state(events):
+    """The master restarts the VM. The guest still runs for a moment, and writes its TPM."""
+    told = played(f"{SOURCE_LEFT}; advance 5s; show vms; works n1 vm-resume; advance 30s", before=events)
+    assert "placed on n1 generation=2; suspended on n1 generation=1" in told
+    assert "runs on n1 generation=2" in told

@@ -151,6 +151,8 @@ def _left(s: RecoveryScope, row: Placed, lost: set[NodeId], now: Instant) -> Pla
             return None
         if restarts.is_choosy(row) and (again := asked(s, row, lost, now)) is not row:
             return again  # the target then reports whether the VM has run there
+    elif there.pause not in PASSING and not _waited(s, row, now):
+        return None  # the instance is complete, and its resume may be in flight
     return _restarted_on_target(s, row) or _abandoned(s, row)
 
 

@@ -5,6 +5,7 @@ from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Wish
 from corolistener.core.vms import user_moves
+from corolistener.core.vms.belongings import receipts
 from corolistener.core.vms.instance import Instance, Operation, Target
 from corolistener.ids import NodeId
 
@@ -77,7 +78,13 @@ def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
         return Target.DESTROY
     if is_current(instance, placed):
         return Target.RUN
+    if _is_resuming(instance) and receipts.is_overtaken(instance, placed):
+        return Target.KEEP  # only the outcome shows whether the files here are newer than the copy
     return Target.DESTROY
+
+
+def _is_resuming(instance: Instance) -> bool:
+    return instance.ticket is not None and instance.operation is Operation.RESUME
 
 
 def _awaits_label(instance: Instance, placed: Placed) -> bool:
@@ -106,7 +113,6 @@ def moving(instance: Instance, placed: Placed, me: NodeId, other: Report | None)
 def _on_target(instance: Instance, placed: Placed, other: Report | None) -> Target:
     if other is not None and other.state is not VmState.RUNNING and instance.has_run and moves.job_of(placed):
         return Target.KEEP  # the source gives way
-    resuming = instance.ticket is not None and instance.operation is Operation.RESUME
     failed = moves.is_abandoned(placed) if other is None else bool(other.stuck)
-    abandoned = instance.state is VmState.SUSPENDED and not resuming and failed
+    abandoned = instance.state is VmState.SUSPENDED and not _is_resuming(instance) and failed
     return Target.DESTROY if abandoned else Target.KEEP

@@ -3,16 +3,18 @@
 The ledger learns that later, or never if this node is cut off. After a boot, the older copy would replace the files.
 """
 
+from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import StoreReceipt
+from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 
 
 def proceed(s: VmsScope) -> None:
     """Store a receipt for each VM that has arrived. That needs no lease."""
     ledger = s.replica.ledger
-    rows = (ledger.placements[name] for name in sorted(ledger.moving & ledger.copied))
+    rows = (ledger.placements[name] for name in sorted(ledger.at.get(s.me, set()) & ledger.copied))
     arrived = [row for row in rows if _has_arrived(s, row)]
     for row in arrived:
         if row.vm.uuid not in s.belongings.arrived:
@@ -23,6 +25,14 @@ def proceed(s: VmsScope) -> None:
 def _has_arrived(s: VmsScope, row: Placed) -> bool:
     """Return whether the migrated instance runs here. QEMU writes the firmware variables only when it resumes."""
     instance = s.instances.vms.get(row.vm.name)
-    if row.to != s.me or instance is None or not instance.vm.is_same(row.vm.uuid):
+    if instance is None or instance.state is not VmState.RUNNING or not instance.vm.is_same(row.vm.uuid):
         return False
-    return instance.state is VmState.RUNNING and instance.generation == row.generation
+    if row.to:
+        return row.to == s.me and instance.generation == row.generation
+    return is_overtaken(instance, row)
+
+
+def is_overtaken(instance: Instance, row: Placed) -> bool:
+    """Return whether the master has ended the move that brought this instance with a restart on this node."""
+    previous = 0 < instance.generation == row.generation - 1
+    return previous and not instance.rogue and are_elsewhere(row.vm, row.node)
