@@ -17,7 +17,7 @@ from corolistener.core.state import State
 from corolistener.core.vms import activation, image_locks, operations
 from corolistener.core.vms.belongings import custody, fetching
 from corolistener.core.vms.isolation import nfs_locks, stages
-from corolistener.core.vms.transfers import watch
+from corolistener.core.vms.transfers import latches, watch
 from corolistener.core.vms.watchdog import feeding
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket
@@ -45,6 +45,7 @@ OWNERS: dict[Owner, Callable[[State, Ticket, Outcome, Instant], bool]] = {
     Owner.SETTINGS: shared_settings.finished,
     Owner.INSTANCES: operations.finished,
     Owner.TRANSFERS: watch.finished,
+    Owner.LATCHES: latches.finished,
     Owner.BELONGINGS: custody.finished,
     Owner.COPIES: fetching.finished,
     Owner.VOLUMES: activation.finished,

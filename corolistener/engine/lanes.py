@@ -22,6 +22,7 @@ from corolistener.core.protocol.actions import (
     FollowDatabase,
     FreeDisks,
     KillService,
+    LatchVm,
     MarkVm,
     MigrateVm,
     ReleaseLock,
@@ -86,7 +87,7 @@ def preemptible(action: TicketedAction) -> bool:
 
     That is true for actions that acquire a resource, and for actions that would otherwise delay the suspension of a VM.
     """
-    return until_of(action) is not None or isinstance(action, MarkVm | ShutDownVm | EditVm)
+    return until_of(action) is not None or isinstance(action, MarkVm | LatchVm | ShutDownVm | EditVm)
 
 
 def releases(action: TicketedAction) -> bool:

@@ -248,13 +248,14 @@ class StartVm:
 
 @dataclass(frozen=True, slots=True)
 class ResumeVm:
-    """Resume a suspended instance. Lane `vm:NAME`."""
+    """Resume a suspended instance. `unlatch`: even if it has sent all of its memory. Lane `vm:NAME`."""
 
     ticket: Ticket
     name: VmName
     until: Until
     reason: Reason
     uuid: str = ""
+    unlatch: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -288,6 +289,16 @@ class MarkVm:
     suspended: str = ""
     ending: bool = False
     """True to keep in the label that the power button was pressed."""
+
+
+@dataclass(frozen=True, slots=True)
+class LatchVm:
+    """Close or release the latch (safety rule 54). A release fails unless the guest runs and stays. Lane `vm:NAME`."""
+
+    ticket: Ticket
+    name: VmName
+    closed: bool
+    uuid: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -792,6 +803,7 @@ TicketedAction = (
     | SuspendVm
     | StopVm
     | MarkVm
+    | LatchVm
     | MigrateVm
     | SteerMigration
     | ShutDownVm

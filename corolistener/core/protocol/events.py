@@ -136,6 +136,8 @@ PAUSED_BY_REVERT = ("paused", "revert")
 """The fact of a suspend that has found the instance as a user's revert has left it: paused."""
 INCOMING_DESTROYED = ("incoming", "destroyed")
 """The fact of a suspend that has destroyed an arriving instance."""
+LATCHED = ("latched", "yes")
+"""The fact of a resume that has failed because the instance has sent all of its memory."""
 TPM_KEPT = ("tpm", "kept")
 """The fact of a completed migration whose source still has the VM's TPM state."""
 
@@ -370,6 +372,7 @@ class ObservedInstance:
     - `snapshots`: like `immovable`, if the instance has records of snapshots. It applies only while they are not copied.
     - `reverted`: True if a revert to a snapshot has made the instance, and the instance has no label of its own yet.
     - `late`: True if the pause comes from a suspend of this daemon that took effect after its timeout or cancellation.
+    - `latched`: True if the instance may have the latch of a migration.
     """
 
     vm: Vm
@@ -385,6 +388,7 @@ class ObservedInstance:
     reverted: bool = False
     late: bool = False
     job: OutgoingJob | None = None
+    latched: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,7 @@ from corolistener.core.protocol.actions import (
     KeepDefinitions,
     KillNode,
     KillService,
+    LatchVm,
     MarkVm,
     MendConfig,
     MigrateVm,
@@ -120,6 +121,7 @@ def lane_kind(action: TicketedAction) -> LaneKind:
             | SuspendVm()
             | StopVm()
             | MarkVm()
+            | LatchVm()
             | MigrateVm()
             | ShutDownVm()
             | EditVm()
@@ -153,7 +155,7 @@ def lane_of(action: TicketedAction) -> str:
     match action:
         case StartVm():
             return f"vm:{action.vm.name}"
-        case ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
+        case ResumeVm() | SuspendVm() | StopVm() | MarkVm() | LatchVm() | MigrateVm() | ShutDownVm() | EditVm():
             return f"vm:{action.name}"
         case SteerMigration():
             return f"migration:{action.name}"

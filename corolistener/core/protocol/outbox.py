@@ -24,6 +24,7 @@ class Owner(Enum):
     SETTINGS = "settings"
     INSTANCES = "instances"
     TRANSFERS = "transfers"
+    LATCHES = "latches"
     BELONGINGS = "belongings"
     COPIES = "copies"
     VOLUMES = "volumes"

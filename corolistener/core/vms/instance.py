@@ -5,7 +5,7 @@ from enum import Enum
 from typing import assert_never
 
 from corolistener.core.model.config import Timing
-from corolistener.core.model.migration.transfer import Transfer
+from corolistener.core.model.migration.transfer import Latch, Transfer
 from corolistener.core.model.reports import OutgoingJob, Pause, VmState
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
@@ -111,6 +111,7 @@ class Instance:
     - `immovable`: why the hypervisor would refuse to migrate the instance.
     - `migrating`: True if the hypervisor reports a job that migrates the instance away. `transfer` watches our migration.
     - `job`: that job. `consent`: the id of the user's job that this node has consented to.
+    - `latch`: None if the instance has no latch.
     - `has_run`: True if this node has seen the instance run at the end of its migration to here.
     - `killed_at`: when this node began to kill the instance because its storage had failed. Until that has succeeded, the
       process may exist and write, whatever the hypervisor reports.
@@ -155,6 +156,7 @@ class Instance:
     consent: str = ""
     has_run: bool = False
     transfer: Transfer | None = None
+    latch: Latch | None = None
     grace_until: Instant | None = None
     unmanaged: str = ""
     let_go: bool = False
@@ -365,6 +367,7 @@ class Instance:
         """Reset the fields that describe the instance, because it no longer exists."""
         self.migrated |= self.has_job(self.consent) and not (self.stuck or self.doubt)
         self.job = None
+        self.latch = None
         self.has_run = False
         self.state, self.generation, self.rogue, self.doubt, self.arriving = None, 0, False, False, False
         self.pause, self.labelled, self.ours, self.woken, self.elsewhere = Pause.OTHER, False, False, False, 0

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.memo import Memo
+from corolistener.core.model.migration.transfer import Latch
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Key, Vm
@@ -239,6 +240,8 @@ class Instances:
         """The former daemon process, or the source of a migration, may have pressed the power button of a new instance."""
         if observed.ending:
             instance.shutdown = Shutdown(pressed_at=now)
+        if observed.latched and observed.generation:
+            instance.latch = Latch()
         if not instance.risky and not observed.generation:
             self.forced.pop(observed.vm.name, None)  # a user's start keeps the row's generation
 

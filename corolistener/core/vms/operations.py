@@ -1,6 +1,7 @@
 """Turns an operation on an instance into an action, and records its outcome."""
 
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.migration.transfer import Latch
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.actions import (
     MarkVm,
@@ -43,7 +44,8 @@ def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operatio
             s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
         case Operation.RESUME:
             s.instances.unresumed.discard(name)
-            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid))
+            unlatch = instance.latch is not None and instance.latch.vouched
+            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, unlatch))
         case Operation.SUSPEND:
             instance.unheard = rogues.unheard(s, instance, row)
             s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))
@@ -59,6 +61,7 @@ def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operatio
         case Operation.MIGRATE:
             assert row is not None
             instance.tried, instance.stuck = (generation, row.to), ""
+            instance.latch = Latch()
             s.out.do(begin.migration(s, ticket, instance, row, until))
 
 

@@ -6,7 +6,7 @@ user must then pause the VM again. That is better than a VM that stays suspended
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.reports import Pause, VmState
-from corolistener.core.protocol.events import INCOMING_DESTROYED, PAUSED_BY_REVERT, ObservedInstance, Outcome
+from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, PAUSED_BY_REVERT, ObservedInstance, Outcome
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.ids import Instant
 
@@ -71,9 +71,11 @@ def _reported(instance: Instance, observed: ObservedInstance, had: Pause, steady
 
 
 def concluded(instance: Instance, outcome: Outcome) -> None:
-    """Record the cause that a suspend has found. The next report would come too late to prevent a resume."""
+    """Record the cause that a suspend or resume has found. The next report would come too late to prevent a resume."""
     if INCOMING_DESTROYED in outcome.facts:
         instance.gone()  # libvirt's event would look like a stop by the user
+    if LATCHED in outcome.facts and instance.latch is not None:
+        instance.latch.caught = True
     if PAUSED_BY_REVERT in outcome.facts and instance.pause is Pause.CALL and not instance.woken:
         instance.pause = Pause.USER
 

@@ -47,6 +47,7 @@ from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
 from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Target
 from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.transfers import latches
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
 
@@ -259,6 +260,7 @@ def _reconcile_these(s: VmsScope, names: set[VmName], given: Conditions, now: In
             _reconcile_one(s, name, instance, given, now)
         elif free and (operation := rogues.amends(s, instance, name in ledger.placements, now)) is not None:
             operations.carry_out(s, name, instance, operation, None, now)
+        latches.release_if_idle(s, instance, now)
         instances.reports.pop(name, None)
         if not _rests(s, instance):
             instances.restless.add(name)
@@ -362,6 +364,7 @@ def _examine(s: VmsScope, instance: Instance, row: Placed | None, other: Report 
         failures.troubled(s, instance, row)
         orders.follow(s, instance, row)
         arrivals.follow(s, instance, row, now)
+        latches.follow(s, instance, row)
         if outages.must_kill(s, instance, row, now):
             instance.killed_at = now
     elif instance.operation is Operation.SUSPEND:
@@ -388,7 +391,7 @@ def _due(s: VmsScope) -> list[Instant]:
 
 
 def _times(s: VmsScope, instance: Instance) -> list[Instant]:
-    at = pauses.due(instance) + shutdowns.due(s, instance)
+    at = pauses.due(instance) + shutdowns.due(s, instance) + latches.due(s, instance)
     if instance.ticket is None and (instance.failures or instance.crashes or instance.marks):
         at.append(instance.retry_at)
     if instance.ended_at is not None:

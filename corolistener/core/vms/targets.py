@@ -74,7 +74,7 @@ def _staying(instance: Instance, placed: Placed, due: bool) -> Target:
         return Target.KEEP
     if instance.state is None:
         return Target.RUN if due and not instance.exhausted else Target.KEEP
-    if instance.exhausted:
+    if instance.exhausted or (instance.latch is not None and instance.latch.caught):
         return Target.DESTROY
     if is_current(instance, placed):
         return Target.RUN

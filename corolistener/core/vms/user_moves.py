@@ -10,6 +10,7 @@ from corolistener.core.protocol.events import InstanceChanged, ObservedInstance
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.scope import VmsScope
+from corolistener.core.vms.transfers import latches
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
 
@@ -24,10 +25,15 @@ def consent(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Let the user's job go on. This takes the place of a migration of our own."""
     if not instance.has_job(moves.job_of(row)) or instance.doubt:
         return
+    latch = latches.closed_for(s, instance, moves.job_of(row))
+    if latch is None:
+        return
     instance.tried = (row.generation, row.to)
     s.instances.turn += 1
     if why := standing.why_uncopied(s, row):
         instance.stuck = f"libvirt may delete its state, which has no current copy: {why}"
+    elif latch.error:
+        instance.stuck = latch.error
     else:
         instance.consent = moves.job_of(row)
 

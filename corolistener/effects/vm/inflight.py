@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.protocol.actions import (
     EditVm,
+    LatchVm,
     MarkVm,
     MigrateVm,
     ResumeVm,
@@ -23,7 +24,7 @@ from corolistener.core.protocol.actions import (
 )
 from corolistener.core.protocol.events import ObservedInstance, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
-from corolistener.effects.vm import operations, sending
+from corolistener.effects.vm import jobs, operations, sending
 from corolistener.effects.vm.connections import Lines, plainly
 from corolistener.effects.vm.drivers import leftovers
 from corolistener.effects.vm.drivers.qemu import Qemu
@@ -36,7 +37,7 @@ from corolistener.errors import EffectError
 from corolistener.host.threads import detached, started
 from corolistener.ids import NodeId, VmName
 
-VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | MigrateVm | ShutDownVm | EditVm | SteerMigration
+VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | LatchVm | MigrateVm | ShutDownVm | EditVm | SteerMigration
 SLOW_MOST = 8
 """Maximum number of concurrent slow calls. libvirtd has 20 workers for all clients. If starts and migrations hang, this limit
 leaves workers for urgent calls."""
@@ -128,7 +129,11 @@ class CallsInFlight:
                 return await self._stop(action, call, ends)
             case MarkVm():
                 return await self._fly(action, call, lambda: operations.mark(call, action))
+            case LatchVm():
+                self._refuse_overtaking(action, call)
+                return await self._fly(action, call, lambda: sending.latch(call, action))
             case MigrateVm():
+                self._refuse_overtaking(action, call)
                 return await self._migrate(action, call, settings)
             case SteerMigration():
                 return await self._steer(action, call)
@@ -185,6 +190,12 @@ class CallsInFlight:
     def _others(self, name: VmName, call: Call, *kinds: type[VmAction]) -> list[Flight]:
         return [each for each in self._air.get(name, ()) if each.call is not call and isinstance(each.action, kinds)]
 
+    def _refuse_overtaking(self, action: LatchVm | MigrateVm, call: Call) -> None:
+        """Raise EffectError if a call that hangs could still release this latch, or migrate without it."""
+        releases = isinstance(action, LatchVm) and not action.closed
+        if self._others(action.name, call, LatchVm, MigrateVm if releases else ResumeVm):
+            raise EffectError(type(action).__name__, "libvirt has not answered an earlier call; try again")
+
     async def _suspend(self, action: SuspendVm, call: Call) -> Outcome:
         name = action.name
         for each in self._air.get(name, ()):
@@ -208,8 +219,9 @@ class CallsInFlight:
         at_once = force and self._loses_mirror(action)
 
         def stop() -> Outcome:
-            if at_once:
+            if at_once or (force and jobs.is_left_behind(name)):
                 # After SIGTERM, QEMU reads its disks once more. On a frozen mirror, only a reset would end that read.
+                # It also stores the bitmaps of a qcow2, which the target of its migration may have changed.
                 leftovers.kill_at_once(action.uuid)
             # libvirt would lock the domain for 40 s while it waits for a process that hangs, and every list of domains with it.
             if action.reason is Reason.STORAGE and not self._driver.kill(action.uuid, force):

@@ -209,7 +209,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     if active:
         obstacle = immovable(domain, live, job, rules)
         observed = replace(observed, immovable=obstacle, snapshots=_snapshots(domain, rules.driver))
-        observed = replace(observed, job=_judged(outgoing, domain, live, rules))
+        observed = replace(observed, job=_judged(outgoing, domain, live, rules), latched=jobs.may_be_latched(name))
     return Inspection(
         name=name,
         uuid=written.uuid,

@@ -54,6 +54,17 @@ def hands_tpm_over(name: str) -> bool:
     return "can_migrate_shared_storage='yes'" in _status(name)
 
 
+def may_be_latched(name: str) -> bool:
+    """Return whether the instance has ever got a command like that for the latch. Asking QEMU would taint every VM."""
+    return "<taint flag='custom-monitor'/>" in _status(name)
+
+
+def is_left_behind(name: str) -> bool:
+    """Return whether a latched migration has stopped the guest. A newer libvirt changes the reason after a failed resume."""
+    head = HEAD.search(_status(name))
+    return head is not None and head["reason"] in ("migration", "api error") and may_be_latched(name)
+
+
 def birth_of(name: str) -> str:
     """Return a value that only this instance has, or ''. libvirt's ids repeat on other nodes, and after its restart."""
     try:

@@ -25,11 +25,11 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import INCOMING_DESTROYED, PAUSED_BY_REVERT, Outcome, Result
+from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, PAUSED_BY_REVERT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
-from corolistener.effects.vm.drivers import preparing
+from corolistener.effects.vm.drivers import latch, preparing
 from corolistener.effects.vm.drivers.qemu import Qemu
 from corolistener.effects.vm.inspection import DEFINITION, NOT_SHARED, find, working
 from corolistener.effects.vm.meanings import Meaning, meaning_of
@@ -258,9 +258,21 @@ def resume(call: Call, action: ResumeVm) -> Outcome:
             # Fail at once: while the job runs, domain.resume() would wait 30 s for libvirt's lock.
             raise EffectError("ResumeVm", "libvirt is busy with it")
         call.step("ResumeVm")
+        return _unpause(call, action, domain)
+
+
+def _unpause(call: Call, action: ResumeVm, domain: Domain) -> Outcome:
+    if action.unlatch:
+        call.driver.set_latch(domain, closed=False)
+        call.step("ResumeVm")
+    try:
         while not call.driver.unpause(domain):
             call.step("ResumeVm")
-        _unlabel(domain, "node")
+    except libvirt.libvirtError as error:
+        if latch.CAUGHT not in words(error):
+            raise
+        return Outcome(Result.FAILED, "it may have run on the target of its migration", facts=(LATCHED,))
+    _unlabel(domain, "node")
     return DONE
 
 

@@ -8,7 +8,9 @@ import libvirt
 
 from corolistener.core.model import needs
 from corolistener.core.model.migration.transfer import Counters
+from corolistener.core.model.reports import VmState
 from corolistener.core.protocol.actions import (
+    LatchVm,
     MigrateVm,
     SteerMigration,
 )
@@ -17,6 +19,7 @@ from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.connections import Domain, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.inspection import DEFINITION
+from corolistener.effects.vm.meanings import Job, meaning_of
 from corolistener.effects.vm.operations import KEEP, KEEP_TPM, Call, said, write_label
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.starting import (
@@ -26,6 +29,7 @@ from corolistener.effects.vm.starting import (
     with_free_ports,
 )
 from corolistener.errors import EffectError
+from corolistener.ids import VmName
 
 MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
 MIGRATE = libvirt.VIR_MIGRATE_LIVE | libvirt.VIR_MIGRATE_PEER2PEER
@@ -61,6 +65,8 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
             flags |= libvirt.VIR_MIGRATE_UNDEFINE_SOURCE
         tuned, more = call.driver.tuning(action, to)
         preparing.prepare_target(to.uri, live, unlabelled)
+        call.step("MigrateVm")
+        call.driver.set_latch(domain, closed=True)
 
         def send(xml: str) -> None:
             call.step("MigrateVm")  # check for cancellation again, because the calls above can block
@@ -76,6 +82,25 @@ def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
     if adapted:
         facts.append(("adapted", "; ".join(adapted)))
     return Outcome(Result.DONE, facts=tuple(facts))
+
+
+def latch(call: Call, action: LatchVm) -> Outcome:
+    """Close or release the latch. The core's view may be stale, so a release first asks libvirt."""
+    with call.on(action.name, action.uuid) as (_, domain):
+        if domain is None or not call.driver.active(domain):
+            raise EffectError("LatchVm", "the VM has no instance on this node")
+        if not action.closed and not _stays(call, domain):
+            raise EffectError("LatchVm", "its migration may be complete")
+        call.step("LatchVm")
+        call.driver.set_latch(domain, action.closed)
+    return Outcome(Result.DONE)
+
+
+def _stays(call: Call, domain: Domain) -> bool:
+    """Return whether the guest runs after its migration's end. So the job must be read before the state."""
+    if call.driver.job(VmName(domain.name())) == Job.MIGRATION.value:
+        return False
+    return meaning_of(*call.driver.state(domain)).state is VmState.RUNNING
 
 
 def _undefine_keeping_tpm(domain: Domain) -> list[tuple[str, str]]:

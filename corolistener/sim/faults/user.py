@@ -51,7 +51,7 @@ def _migration_network(world: World, node: NodeId, words: Sequence[str]) -> None
 
 
 def _both_run(world: World, node: NodeId, words: Sequence[str]) -> Undo | None:
-    """Migrate a VM away from this node. The hypervisor then resumes the source instance, although the VM runs on the target."""
+    """Migrate a VM away from this node. The hypervisor misses the end, and tries to resume the source's instance."""
     VM_FAULTS["operator-moves"].strike(world, node, (ITS, "n0", "live"))
     return VM_FAULTS["vm-hangs"].strike(world, node, ("vm-migrate-both",))
 

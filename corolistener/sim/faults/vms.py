@@ -297,7 +297,7 @@ def _hang_words(dice: Random, nodes: Sequence[NodeId]) -> tuple[str, ...]:
     if dice.random() < 0.05:
         return ("vm-mark-lost",)
     operation = dice.choice(("start", "resume", "suspend", "stop", "mark", "migrate", "shutdown"))
-    return (f"vm-{operation}{dice.choice(('', '-fails'))}",) if dice.random() < 0.9 else ("vm-migrate-halves",)
+    return (f"vm-{operation}{dice.choice(('', '-fails'))}",) if dice.random() < 0.9 else ("vm-migrate-both",)
 
 
 named, vm_words = _named, _vm_words

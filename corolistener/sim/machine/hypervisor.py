@@ -13,6 +13,7 @@ from corolistener.core.model.reports import Pause
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import (
     EditVm,
+    LatchVm,
     MarkVm,
     MigrateVm,
     ResumeVm,
@@ -21,7 +22,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import HypervisorLost, InstanceChanged, Outcome, Result
+from corolistener.core.protocol.events import LATCHED, HypervisorLost, InstanceChanged, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import Chance, Heap
@@ -36,7 +37,9 @@ from corolistener.sim.machine.vm_refusals import start_refusal
 Reach = Callable[[NodeId, bool], "Hypervisor | None"]
 """A function that returns another node's hypervisor, or None if that hypervisor is down or unreachable. If the last argument is
 True, the function returns the hypervisor even then."""
+CAUGHT = "it may have run on the target of its migration"
 LOCKED = 'Failed to get "write" lock: is another process using the image?'
+REFUSALS = {LOCKED: Outcome(Result.LATER, LOCKED), CAUGHT: Outcome(Result.FAILED, CAUGHT, facts=(LATCHED,))}
 
 
 class Hypervisor(GuestHost):
@@ -108,6 +111,9 @@ class Hypervisor(GuestHost):
         if not self.answers:
             self.heap.after(1, lambda: answer(Outcome(Result.FAILED, "the hypervisor does not answer")))
             return
+        if isinstance(action, LatchVm):
+            self.latch(action, answer)
+            return
         if isinstance(action, ShutDownVm) and action.name in self.instances:
             self.instances[action.name].ending = True  # set now, because the daemon may die before the job runs
         jobs = self.jobs.setdefault(name_of(action), deque())
@@ -138,6 +144,8 @@ class Hypervisor(GuestHost):
         if self.frozen or kind_of(job.action) in self.faults:
             job.begun = False
             return
+        if not job.users and self.set_latch(name, closed=True):
+            job.aborted = True
         job.arrives = not job.aborted and self._arrive(job.action)
         if job.arrives and self.guests is not None:
             guest = self.guests.get(name, Guest())
@@ -225,8 +233,8 @@ class Hypervisor(GuestHost):
         """Apply the action to the VM, and report the change. `instance` is the existing instance, if any."""
         match action:
             case StartVm() | ResumeVm():
-                if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(instance):
-                    return Outcome(Result.LATER if why == LOCKED else Result.FAILED, why)
+                if why := self._start(action, instance) if isinstance(action, StartVm) else self._resume(action, instance):
+                    return REFUSALS.get(why, Outcome(Result.FAILED, why))
             case SuspendVm():
                 self._suspend(name, instance)
             case StopVm() if self.is_writing(name):
@@ -273,12 +281,16 @@ class Hypervisor(GuestHost):
             self.define(vm.name, vm.uuid)
         return ""
 
-    def _resume(self, instance: Instance | None) -> str:
+    def _resume(self, action: ResumeVm, instance: Instance | None) -> str:
         """Resume an instance. Returns the reason for a failure, or '' on success."""
         if instance is None or instance.arriving:
             return "no such domain" if instance is None else "its memory is still arriving"
         if not instance.running and instance.pause in (Pause.BUSY, Pause.PANICKED):
             return "cannot acquire state change lock" if instance.pause is Pause.BUSY else "its system has crashed"
+        if action.unlatch and not instance.running:
+            instance.latched = False
+        if instance.caught:
+            return CAUGHT
         instance.noted = False
         instance.asleep = False
         self._run(instance, rogue=False)
@@ -319,21 +331,22 @@ class Hypervisor(GuestHost):
 
     def _migrated(self, action: MigrateVm, instance: Instance | None) -> Outcome:
         """Complete a migration. With the fault `vm-migrate-halves`, a suspended instance remains on the source node.
-        With `vm-migrate-both`, the VM runs on both nodes, and the cluster must suspend one instance in time."""
+        With `vm-migrate-both`, the hypervisor also tries to resume that instance."""
         name, other = action.name, self.reach(action.to, False)
         arrived = other.instances.get(name) if other is not None else None
         if other is None or arrived is None or not arrived.arriving or instance is None or not instance.running:
             self._leave_over(action)
             return Outcome(Result.FAILED, "unable to connect to server" if other is None else "operation failed: job failed")
         self._halt(instance)
+        instance.sent = True
         self.belongings.send(action.uuid, other.belongings)
         arrived.arriving, arrived.since = False, self.heap.now
         other.take_guest(instance, arrived)
         if not action.paused:
             other._run(arrived, rogue=False)
         other.changed(name)
-        if "vm-migrate-both" in self.faults:
-            self._run(instance, rogue=True)
+        if "vm-migrate-both" in self.faults and not instance.caught:
+            self._run(instance, rogue="vm-latch-absent" in self.faults)
         if self.faults & {"vm-migrate-halves", "vm-migrate-both"}:
             self.changed(name)
             return Outcome(Result.FAILED, "connection reset by peer")
@@ -383,6 +396,7 @@ class Hypervisor(GuestHost):
     def _run(self, instance: Instance, rogue: bool, by_hand: bool = False) -> None:
         self.switched(instance)
         instance.running = instance.ran = True
+        instance.sent = False
         instance.booted_at = instance.booted_at or self.heap.now
         if self.full or self.cut(instance.vm) == "fails":
             self.heap.after(self.chance.vary(*times.STUMBLES_MS), lambda: self.stumble(instance, resumed=True))
@@ -393,7 +407,7 @@ class Hypervisor(GuestHost):
     def start_by_hand(self, vm: Vm, rogue: bool) -> None:
         """Simulate a manual start of a VM on this node. A suspended instance is resumed."""
         instance = self.instances.setdefault(vm.name, Instance(vm, let_go=vm.name in self.released))
-        if not instance.arriving:
+        if not instance.arriving and not instance.caught:
             self.define(vm.name, vm.uuid)
             self._run(instance, rogue, by_hand=True)
             self.changed(vm.name)

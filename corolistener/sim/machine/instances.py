@@ -39,6 +39,7 @@ class Instance:
     - `asleep`: True while the guest has suspended itself to memory. It counts as running, because it may wake by itself.
     - `booted_at`: when the guest first ran, here or before a migration.
     - `ends_at`: when the guest will have shut down. `finished` is True once it has.
+    - `latched`: True while it has the latch. `sent`: True if it has not run since it has sent its last page.
     """
 
     vm: Vm
@@ -59,6 +60,13 @@ class Instance:
     booted_at: int = 0
     ends_at: int | None = None
     finished: bool = False
+    latched: bool = False
+    sent: bool = False
+
+    @property
+    def caught(self) -> bool:
+        """Return True if the latch keeps the guest from running."""
+        return self.latched and self.sent
 
     def mark(self, generation: int, suspended: str, now: int) -> None:
         """Write the label."""
@@ -96,7 +104,9 @@ class Instance:
             pause = Pause.ASLEEP
         labelled = self.labelled and pause in (Pause.OTHER, Pause.CALL)
         pause = Pause.USER if labelled else Pause.NODE if self.noted and pause is Pause.CALL else pause
-        return ObservedInstance(vm, state, self.generation, why, self.let_go, pause, self.ending, reverted=self.reverted)
+        return ObservedInstance(
+            vm, state, self.generation, why, self.let_go, pause, self.ending, reverted=self.reverted, latched=self.latched
+        )
 
 
 def with_tpm(vm: Vm) -> Vm:

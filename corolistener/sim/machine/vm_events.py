@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from corolistener.core.model.reports import OutgoingJob, Report
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.actions import MigrateVm, StartVm, SteerMigration
+from corolistener.core.protocol.actions import LatchVm, MigrateVm, StartVm, SteerMigration
 from corolistener.core.protocol.events import DefinitionSeen, Event, InstanceChanged, Listed, ObservedInstance, Outcome, Result
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
@@ -150,6 +150,23 @@ class EventSource:
 
         if not self.frozen and "vm-steer" not in self.faults:
             self.heap.after(self.chance.vary(*times.STEER_MS), steer)
+
+    def latch(self, action: LatchVm, answer: Answer) -> None:
+        """Close or release the latch. libvirt allows that beside a migration's job."""
+        why = self.set_latch(action.name, action.closed)
+        outcome = Outcome(Result.FAILED, why) if why else Outcome(Result.DONE)
+        self.heap.after(times.LATCH_MS, lambda: answer(outcome))
+
+    def set_latch(self, name: VmName, closed: bool) -> str:
+        """Return the reason for a failure, or ''. The fault `vm-latch-absent` plays Xen, or release 0.6.0."""
+        instance = self.instances.get(name)
+        if instance is None or (closed and "vm-latch-fails" in self.faults):
+            return "QEMU refuses the latch"
+        migrates = any(isinstance(job.action, MigrateVm) for job in self.jobs.get(name, ()))
+        if not closed and (migrates or not instance.running):
+            return "its migration may be complete"
+        instance.latched = closed and "vm-latch-absent" not in self.faults
+        return ""
 
     def define(self, name: VmName, uuid: str) -> None:
         """Define a VM, or undefine it if `uuid` is empty."""

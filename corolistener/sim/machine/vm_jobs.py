@@ -4,11 +4,21 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from corolistener.core.model.migration.transfer import Counters
-from corolistener.core.protocol.actions import EditVm, MarkVm, MigrateVm, ResumeVm, ShutDownVm, StartVm, StopVm, SuspendVm
+from corolistener.core.protocol.actions import (
+    EditVm,
+    LatchVm,
+    MarkVm,
+    MigrateVm,
+    ResumeVm,
+    ShutDownVm,
+    StartVm,
+    StopVm,
+    SuspendVm,
+)
 from corolistener.core.protocol.events import Outcome
 from corolistener.ids import VmName
 
-VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | MigrateVm | ShutDownVm | EditVm
+VmAction = StartVm | ResumeVm | SuspendVm | StopVm | MarkVm | LatchVm | MigrateVm | ShutDownVm | EditVm
 Answer = Callable[[Outcome], None]
 
 LATENCY_MS: dict[type[VmAction], tuple[int, int, int]] = {
@@ -109,6 +119,7 @@ LATE_SHARE, CAUSE_MS = 0.3, (20, 1, 2000)
 """Sometimes a stopped VM disappears from the hypervisor's list before an event reports why it stopped. LATE_SHARE is the
 probability of this case, and CAUSE_MS is the delay of the event."""
 CONNECT_MS = (10, 1, 300)
+LATCH_MS = 3
 STEER_MS = (5, 1, 600)
 STUMBLES_MS = (10, 1, 50)
 STARTS_MS = 40

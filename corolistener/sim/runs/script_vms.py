@@ -15,6 +15,7 @@ from corolistener.core.protocol.actions import (
     Isolate,
     KeepDefinitions,
     KillNode,
+    LatchVm,
     MarkVm,
     MigrateVm,
     PingHost,
@@ -96,6 +97,7 @@ def shown_vm(action: TicketedAction) -> str | None:
             return f"EditVm({action.name})"
         case (
             MarkVm()
+            | LatchVm()
             | KeepDefinitions()
             | ReadDefinition()
             | SweepDefinitions()

@@ -23,6 +23,7 @@ from corolistener.core.protocol.actions import (
     Fence,
     FreeDisks,
     Isolate,
+    LatchVm,
     MarkVm,
     MigrateVm,
     PingHost,
@@ -243,7 +244,7 @@ class VmWorld:
             world.changed()
 
         match action:
-            case StartVm() | ResumeVm() | SuspendVm() | StopVm() | MarkVm() | MigrateVm() | ShutDownVm() | EditVm():
+            case StartVm() | ResumeVm() | SuspendVm() | StopVm() | MarkVm() | LatchVm() | MigrateVm() | ShutDownVm() | EditVm():
                 node.hypervisor.ask(action, answer)
             case SteerMigration():
                 node.hypervisor.steer(action, answer)

@@ -130,7 +130,7 @@ def _migration(aim: Aim) -> Iterator[Entry]:
         yield Entry(0, "migration-network", "n1")
     if dice.random() < 0.4:
         yield aim.hang(
-            BEGIN_MS + dice.choice((0, 0, 1000)), source, dice.choice(("vm-migrate", "vm-migrate", "vm-migrate-halves"))
+            BEGIN_MS + dice.choice((0, 0, 1000)), source, dice.choice(("vm-migrate", "vm-migrate", "vm-migrate-both"))
         )
     if dice.random() < 0.3:
         yield aim.hang(BEGIN_MS, dice.choice((source, target)), dice.choice(("vm-resume", "vm-suspend", "vm-stop", "vm-mark")))

@@ -118,3 +118,21 @@ class Transfer:
     lag: str = ""
     note: str = ""
     diverged: bool = False
+
+
+@dataclass(slots=True)
+class Latch:
+    """An instance may have the latch (safety rule 54).
+
+    - `job`: the user's job for which this process closes it, or ''.
+    - `ticket`: the `LatchVm` in flight. `error`: why it has failed.
+    - `vouched`: True if the target has reported after the failure that the VM has never run there.
+    - `caught`: True if the latch has prevented a resume.
+    """
+
+    job: str = ""
+    ticket: Ticket | None = None
+    error: str = ""
+    vouched: bool = False
+    caught: bool = False
+    retry_at: Instant = Instant(0)

@@ -9,7 +9,7 @@ import libvirt
 from corolistener.core.protocol.actions import MigrateVm
 from corolistener.effects.vm import jobs, settings
 from corolistener.effects.vm.connections import Connection, Domain, code
-from corolistener.effects.vm.drivers import leftovers
+from corolistener.effects.vm.drivers import latch, leftovers
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.stop_causes import Ends
 from corolistener.host.hypervisor.baseline import Folders
@@ -116,6 +116,15 @@ class Qemu:
     def hold(self, domain: Domain) -> None:
         """Prepare the suspend of a VM that is migrating away."""
         self.abort(domain)
+
+    def set_latch(self, domain: Domain, closed: bool) -> None:
+        """Close or release the latch (safety rule 54). Only QEMU has one."""
+        if self.kind is not settings.QEMU:
+            return
+        if closed:
+            latch.close(domain)
+        else:
+            latch.release(domain)
 
     def migration(self, domain: Domain, to: Target, written: str) -> tuple[dict[str, str], int]:
         """Prepare a migration after which the target has the definition `written`. Return its own parameters and flags."""

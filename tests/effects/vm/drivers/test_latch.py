@@ -1,0 +1,58 @@
+"""The latch on real QEMU (safety rule 54). A dump is a migration to a file, after which libvirt resumes the guest."""
+
+import asyncio
+import contextlib
+from dataclasses import replace
+
+import libvirt
+
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.actions import LatchVm, ResumeVm
+from corolistener.core.protocol.events import LATCHED, Result
+from corolistener.core.protocol.reasons import Reason
+from effects.vm.stages import RUNNING, UNTIL, Qemu, migration, opened, running
+
+
+def runs_after_a_dump(stage: Qemu, vm: Vm) -> bool:
+    with contextlib.suppress(libvirt.libvirtError):
+        stage.domain(vm).coreDump("/tmp/dump")
+    return bool(stage.domain(vm).state()[0] == libvirt.VIR_DOMAIN_RUNNING)
+
+
+async def set_latch(stage: Qemu, vm: Vm, closed: bool) -> Result:
+    return (await stage.do(LatchVm(stage.ticket(), vm.name, closed))).result
+
+
+def test_a_guest_whose_memory_was_sent_runs_only_after_a_release(qemu: Qemu) -> None:
+    async def story() -> None:
+        async with opened(qemu):
+            vm = await running(qemu, "caught")
+            for _ in range(2):
+                assert await set_latch(qemu, vm, closed=True) is Result.DONE
+            await qemu.suspend(vm)
+            assert (await qemu.resume(vm)).result is Result.DONE, "an ordinary pause does not trip it"
+            assert not runs_after_a_dump(qemu, vm)
+            assert await set_latch(qemu, vm, closed=False) is Result.FAILED
+            assert LATCHED in (await qemu.resume(vm)).facts
+            await qemu.do(ResumeVm(qemu.ticket(), vm.name, UNTIL, Reason.PLACED, unlatch=True))
+            await qemu.see(vm, RUNNING, 1)
+            assert await set_latch(qemu, vm, closed=False) is Result.DONE
+
+    asyncio.run(story())
+
+
+def test_a_failed_migration_leaves_the_latch_until_its_release(qemu: Qemu) -> None:
+    async def fail(vm: Vm) -> None:
+        to_itself = replace(migration(qemu, vm, qemu), paused=True)
+        assert (await qemu.do(to_itself)).result is Result.FAILED
+
+    async def story() -> None:
+        async with opened(qemu):
+            vm = await running(qemu, "failed")
+            await fail(vm)
+            assert await set_latch(qemu, vm, closed=False) is Result.DONE
+            assert runs_after_a_dump(qemu, vm)
+            await fail(vm)
+            assert not runs_after_a_dump(qemu, vm)
+
+    asyncio.run(story())
