@@ -14,10 +14,10 @@ from corolistener.core.protocol.events import Finished, Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
 from corolistener.core.state import State
-from corolistener.core.vms import activation, image_locks, operations
+from corolistener.core.vms import activation, image_locks, latches, operations
 from corolistener.core.vms.belongings import custody, fetching
 from corolistener.core.vms.isolation import nfs_locks, stages
-from corolistener.core.vms.transfers import latches, watch
+from corolistener.core.vms.transfers import watch
 from corolistener.core.vms.watchdog import feeding
 from corolistener.core.xapi import room as xapi
 from corolistener.ids import Instant, Ticket

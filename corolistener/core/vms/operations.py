@@ -22,6 +22,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import (
     abandonment,
     image_locks,
+    latches,
     orders,
     pauses,
     rogues,
@@ -44,8 +45,7 @@ def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operatio
             s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
         case Operation.RESUME:
             s.instances.unresumed.discard(name)
-            unlatch = instance.latch is not None and instance.latch.vouched
-            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, unlatch))
+            s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, latches.yields_to_resume(instance)))
         case Operation.SUSPEND:
             instance.unheard = rogues.unheard(s, instance, row)
             s.out.do(SuspendVm(ticket, name, _why_suspended(s, instance, row), instance.vm.uuid))

@@ -30,6 +30,7 @@ from corolistener.core.vms import (
     failures,
     image_locks,
     inventory,
+    latches,
     mirrored,
     operations,
     orders,
@@ -47,7 +48,6 @@ from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.departure import EMPTYING_MS, stopping
 from corolistener.core.vms.instance import CAUSE_MS, Instance, Operation, Target
 from corolistener.core.vms.scope import VmsScope
-from corolistener.core.vms.transfers import latches
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
 

@@ -7,10 +7,10 @@ from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import OutgoingJob, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import InstanceChanged, ObservedInstance
+from corolistener.core.vms import latches
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.scope import VmsScope
-from corolistener.core.vms.transfers import latches
 from corolistener.core.vms.watchdog import device
 from corolistener.ids import Instant, VmName
 

@@ -73,7 +73,8 @@ BACK, BACK_ANEW = replace(ROW, to=NodeId(0)), replace(ROW, to=NodeId(0), generat
         (has(), has(), {TARGET}, BACK_ANEW, BACK_ANEW),
         (has(), has(), {SOURCE}, None, BACK),
         (has(), has(instance(RUNNING)), {SOURCE}, THERE, THERE),
-        (has(), has(instance(SUSPENDED)), {SOURCE}, THERE_ANEW, THERE_ANEW),
+        (has(), has(instance(SUSPENDED)), {SOURCE}, None, THERE_ANEW),
+        (has(), has(replace(instance(SUSPENDED), pause="busy")), {SOURCE}, THERE_ANEW, THERE_ANEW),
     ],
 )
 def test_a_live_move(source: Inventory, target: Inventory, lost: set[NodeId], soon: Placed | None, late: Placed | None) -> None:

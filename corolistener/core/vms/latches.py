@@ -49,6 +49,10 @@ def follow(s: VmsScope, instance: Instance, row: Placed) -> None:
     instance.latch.vouched = answered and row.vm.name in s.group.peers[row.to].inventory.unresumed
 
 
+def yields_to_resume(instance: Instance) -> bool:
+    return instance.latch is not None and instance.latch.vouched
+
+
 def _ask(s: VmsScope, instance: Instance, closed: bool) -> Ticket:
     ticket = s.out.ticket(Owner.LATCHES)
     s.out.do(LatchVm(ticket, instance.vm.name, closed, instance.vm.uuid))
