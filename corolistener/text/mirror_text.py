@@ -77,5 +77,6 @@ def sentence(mirror: MirroredDisk, copy: MirrorCopy, names: dict[int, str]) -> s
 
 
 def has_failed_source(mirror: MirroredDisk) -> bool:
-    """Return whether the only complete copy has failed."""
-    return {each["disk"] for each in mirror["copies"]} == {"diskless", "inconsistent"}
+    """Return whether a copy has failed, and the other is or may be incomplete."""
+    disks = {each["disk"] for each in mirror["copies"]}
+    return "diskless" in disks and disks <= {"diskless", "inconsistent", "unknown", "down"}

@@ -198,7 +198,7 @@ def _succeeded(s: MirrorsScope, row: Mirror, gone: Side) -> Mirror | None:
         return replace(row, home=survivor)
     offers = knowledge.offers(s)
     for node, host in offers.items():
-        if survivor not in offers or host.shares_group(offers[survivor]):
+        if survivor not in offers or offers[survivor].why or host.shares_group(offers[survivor]):
             continue
         if node != survivor and not host.why and host.free >= row.size and host.sector == row.sector:
             serial = max(side.serial for side in row.sides) + 1  # this member may have had either side before

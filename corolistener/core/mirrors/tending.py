@@ -244,7 +244,9 @@ def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorSte
             continue
         if step is MirrorStep.PERMIT:
             tending.forbidden = False
-        tending.asked[step.lane] = ChangeMirror(s.out.ticket(Owner.MIRRORS), step, row)
+        side = row.side(s.me)
+        repairs = step is MirrorStep.ATTACH and tending.attached not in (None, (side.serial, side.repairs))
+        tending.asked[step.lane] = ChangeMirror(s.out.ticket(Owner.MIRRORS), step, row, repairs)
         yield tending.asked[step.lane]
 
 

@@ -65,11 +65,15 @@ class MirrorStep(Enum):
 
 @dataclass(frozen=True, slots=True)
 class ChangeMirror:
-    """Do one step. Before DONE, the effect posts a listing that it has begun after the step, unless nothing has changed."""
+    """Do one step. Before DONE, the effect posts a listing that it has begun after the step, unless nothing has changed.
+
+    `repairs`: True for an ATTACH that an operator has ordered. It accepts a disk that has failed while it fed a resync.
+    """
 
     ticket: Ticket
     step: MirrorStep
     mirror: Mirror
+    repairs: bool = False
 
 
 class Stand(Enum):

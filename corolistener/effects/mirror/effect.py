@@ -67,6 +67,8 @@ class MirrorEffect:
                     await self._watch.listed()
                 if action.step is MirrorStep.CONNECT:
                     await self._adopt(action.mirror.name)
+                if action.repairs:
+                    await self._steps.forget_failure(action.mirror)
                 await step(action.mirror)
             except EffectError as error:
                 outcome = Outcome(Result.FAILED, error.why)

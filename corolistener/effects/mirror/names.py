@@ -54,3 +54,8 @@ def meta_path(group: str, name: str) -> str:
 
 def permit(name: str) -> Path:
     return RUN / f"{resource(name)}.permit"
+
+
+def failed_source(name: str) -> Path:
+    """Return the handler's note that the disk has failed while it fed a resync. It outlasts a boot."""
+    return STATE / f"{resource(name)}.failed-source"

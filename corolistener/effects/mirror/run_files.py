@@ -25,7 +25,6 @@ class Record:
     - `serial`, `volume_size`: those of the attached volume, for a daemon that gets no answer from LVM.
     - `size`: the size that the device has, or will get.
     - `place`: this host's among the sides. `route`: that of the last connection.
-    - `repairs`: those of this host's side, for the handler's note in `failed_source`.
     """
 
     name: str
@@ -36,7 +35,6 @@ class Record:
     volume_size: int
     size: int
     route: str = NOWHERE
-    repairs: int = 0
 
 
 def prepare() -> None:
@@ -60,7 +58,7 @@ def records() -> dict[str, Record]:
     found = {}
     for each in names.RUN.glob("*.json"):
         values = json.loads(each.read_text())
-        found[values["name"]] = Record(**{field.name: values[field.name] for field in fields(Record) if field.name in values})
+        found[values["name"]] = Record(**{field.name: values[field.name] for field in fields(Record)})
     return found
 
 

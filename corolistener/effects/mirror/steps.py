@@ -6,7 +6,7 @@ from functools import partial
 
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
-from corolistener.effects.mirror import failed_source, helper, metadata, names, network, resource_file, run_files, teardown
+from corolistener.effects.mirror import helper, metadata, names, network, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
@@ -15,6 +15,7 @@ from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
+FAILED_SOURCE = "it has failed during a resync, and may lack the writes of that moment; `corolistener mirror repair` accepts it"
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
@@ -49,8 +50,6 @@ class Steps:
     async def permit(self, row: Mirror) -> None:
         if row.name in self._watch.records:
             self._require_name(row)
-        if self._is_ours(row) and self._state(row).disk in ATTACHED:  # a record of 0.6.0 has no repairs
-            self._keep(replace(self._record(row), repairs=row.side(self._site.me).repairs))
         run_files.permit(row)
 
     async def forbid(self, row: Mirror) -> None:
@@ -78,6 +77,7 @@ class Steps:
         await watch.volumes.make(row, zeros_from=state.size if state.primary else 0)
         record = self._new_record(row, row.size)
         await self._with(record, "create-md", "--force")
+        await self.forget_failure(row)
         await watch.volumes.seal(row, serial)
 
     async def extend(self, row: Mirror) -> None:
@@ -107,8 +107,8 @@ class Steps:
         if state.disk is Disk.DOWN:
             await self._adm(row, "new-resource")
             await self._adm(row, "new-minor")
-        if await detached(partial(failed_source.awaits_repair, row, self._site.me)):
-            raise failure(failed_source.WHY)
+        if await detached(names.failed_source(row.name).exists):
+            raise failure(FAILED_SOURCE)
         if not _is_nine():
             await self._prepare_metadata(row)
         try:
@@ -118,6 +118,9 @@ class Steps:
                 raise
             await self._with(replace(record, size=0), "attach")  # DRBD sees larger metadata only after an attach
         await self._release_requests(record)
+
+    async def forget_failure(self, row: Mirror) -> None:
+        await detached(partial(names.failed_source(row.name).unlink, missing_ok=True))
 
     async def _prepare_metadata(self, row: Mirror) -> None:
         found = await metadata.read(self._tools, self._site.group, row)
@@ -237,7 +240,7 @@ class Steps:
     async def delete(self, row: Mirror) -> None:
         await self.down(row)
         await self._watch.volumes.delete(row)
-        await detached(partial(failed_source.forget, row.name))
+        await self.forget_failure(row)
         run_files.forbid(row.name)
 
     async def call_handler(self, record: Record) -> None:
@@ -263,9 +266,7 @@ class Steps:
 
     def _new_record(self, row: Mirror, volume_size: int) -> Record:
         place = row.hosts.index(self._site.me)
-        side = row.sides[place]
-        size = min(row.size, volume_size)
-        return Record(row.name, row.id, row.slot, place, side.serial, volume_size, size, repairs=side.repairs)
+        return Record(row.name, row.id, row.slot, place, row.sides[place].serial, volume_size, min(row.size, volume_size))
 
     def _state(self, row: Mirror) -> Resource:
         return self._watch.resource(row.name) if self._is_ours(row) else Resource()

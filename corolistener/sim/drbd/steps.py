@@ -91,10 +91,10 @@ class Call:
         self._use_disk()
         peer = self._peer()
         alone = device.primary and device.peer_disk is not Disk.UP_TO_DATE
-        if alone and not trust.may_attach_alone(device.volume.metadata, bool(device.pending)):
+        if alone and not trust.may_attach_alone(device.backing.metadata, bool(device.pending)):
             raise Refused(trust.NOT_UNDER_GUEST)
-        self._correct(device.volume)
-        if alone and device.exposed != device.volume.current:
+        self._correct(device.backing)
+        if alone and device.exposed != device.backing.current:
             raise Refused("Can only attach to the data we lost last")
         device.attach()
         if peer is not None and not self.resource.meet(device, peer):

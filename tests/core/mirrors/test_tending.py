@@ -68,6 +68,19 @@ def test_a_named_host_without_a_disk_stops_waiting_for_its_peer():
     assert named.state.mirrors.tending[named.copy.id].is_doing(MirrorStep.DISCONNECT)
 
 
+def test_only_an_operators_attach_accepts_a_failed_source():
+    pair = Pair()
+    pair.lists(disk=Disk.DISKLESS, link=Link.ALONE, primary=False)
+    assert pair.steps() == [MirrorStep.ATTACH]
+    memory = pair.state.mirrors.tending[pair.copy.id]
+    assert not memory.asked.pop("mirror").repairs
+    memory.attached = (1, 0)
+    row = pair.state.mirrors.rows["web"]
+    pair.state.mirrors.rows["web"] = replace(row, sides=row.sides_with(1, replace(row.side(1), repairs=1)))
+    tending.proceed(pair.state, tending.Uses(set(), set(), host_stops=False), pair.state.lease.ends - 1)
+    assert memory.asked["mirror"].repairs
+
+
 def test_no_vm_starts_beside_a_consistent_peer(pair):
     placed = pair.state.replica.ledger.placements["a"]
     pair.lists(peer_disk=Disk.INCONSISTENT)

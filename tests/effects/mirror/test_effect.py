@@ -8,7 +8,7 @@ import pytest
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
-from corolistener.effects.mirror import failed_source, metadata, names, run_files, steps, watch
+from corolistener.effects.mirror import metadata, names, run_files, steps, udev, watch
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.mirror.run_files import Record
 from corolistener.effects.mirror.tools import Tools
@@ -21,36 +21,53 @@ ALONE = """exists resource name:mirror-web role:Primary suspended:no
 exists device name:mirror-web minor:7400 disk:UpToDate size:1048576
 exists -
 """
+DOWN = "exists -\n"
+DISKLESS = ALONE.replace("UpToDate", "Diskless upper-pending:1")
 FROZEN = ALONE.replace("suspended:no", "suspended:fencing")
 WHOLE = f"exists peer-device name:mirror-web replication:Established peer-disk:UpToDate\n{ALONE}"
+LVM = """#!/bin/sh
+case $* in
+    vgs*) echo 'disk|uuid|1|4294967296|4194304|0' ;;
+    lvs*) for name in web web.meta; do echo "mirror-$name|1073741824||corolistener.mirror=new,corolistener.serial=1"; done ;;
+esac
+"""
 
 
 @pytest.fixture(autouse=True)
 def root(tmp_path, monkeypatch):
     """Each program notes its call in `calls`, and prints the file that has its name and `.says`."""
-    for name in ("drbdsetup", "drbdadm", "drbdmeta", "lvm"):
+    for name in ("drbdsetup", "drbdadm", "drbdmeta"):
         (tmp_path / name).write_text(f'#!/bin/sh\necho {name} "$@" >>{tmp_path}/calls\ncat $0.says\n')
         (tmp_path / name).chmod(0o755)
         (tmp_path / f"{name}.says").touch()
+    (tmp_path / "lvm").write_text(LVM)
+    (tmp_path / "lvm").chmod(0o755)
+    (tmp_path / "drbdmeta.says").write_text("A1:B0:C0:D0:1:1:1:1:0:1:0")
     (tmp_path / "version").write_text("8.4.11\n")
     monkeypatch.setitem(programs.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
     monkeypatch.setattr(names, "STATE", tmp_path)
     monkeypatch.setattr(names, "RUN", tmp_path)
     monkeypatch.setattr(run_files, "DIRECTORY", str(tmp_path / "links"))
+    monkeypatch.setattr(udev, "RULES", tmp_path)
+    monkeypatch.setattr(udev, "CONTROL", tmp_path / "no-udev")
     monkeypatch.setattr(watch, "MODULE", tmp_path)
     monkeypatch.setattr(steps, "MODULE", tmp_path)
     run_files.keep(RECORD)
     return tmp_path
 
 
-def run_daemon(root, state, step):
+def run_daemon(root, state, step, repairs=False):
     """Start the effect beside a running mirror, and do a step. Return the calls of programs."""
 
     async def run():
-        effect = MirrorEffect(SITE, lambda seen: None, pytest.fail)
+        listings = asyncio.Queue()
+        effect = MirrorEffect(SITE, listings.put_nowait, pytest.fail)
         effect.open()
         try:
-            await effect.perform(ChangeMirror(0, step, WEB))
+            async with asyncio.timeout(60):
+                while not (await listings.get()).host.free:
+                    pass
+            await effect.perform(ChangeMirror(0, step, WEB, repairs))
         finally:
             await effect.close()
 
@@ -108,13 +125,15 @@ def test_only_an_interrupted_attach_is_followed_by_a_resume(root):
 
 
 def test_a_source_that_has_failed_awaits_a_repair(root):
-    repaired = replace(WEB, sides=WEB.sides_with(1, replace(WEB.side(1), repairs=1)))
-    assert not failed_source.awaits_repair(WEB, 1)
-    for note in (run_files.path("web", "json").read_text(), ""):
-        (root / "mirror-web.failed-source").write_text(note)
-        assert failed_source.awaits_repair(WEB, 1)
-        assert not failed_source.awaits_repair(repaired, 1)
-        assert not failed_source.awaits_repair(replace(WEB, id="successor"), 1)
+    names.failed_source("web").touch()
+    assert "drbdadm attach" not in run_daemon(root, DOWN, MirrorStep.ATTACH)
+    calls = run_daemon(root, DOWN, MirrorStep.ATTACH, repairs=True)
+    assert calls.index("set-gi") < calls.index("drbdadm attach")
+
+
+def test_a_source_is_not_attached_under_a_waiting_write(root):
+    assert "drbdadm attach" not in run_daemon(root, DISKLESS, MirrorStep.ATTACH)
+    assert "drbdadm attach" in run_daemon(root, DISKLESS.replace("pending:1", "pending:0"), MirrorStep.ATTACH)
 
 
 @pytest.mark.parametrize(

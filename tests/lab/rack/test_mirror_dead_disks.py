@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from corolistener.core.model.mirrors import Disk, Link
+from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
 from lab.machine import poll
 from lab.rack.computer import STORAGE
 from lab.rack.rack import on_all
@@ -102,12 +103,13 @@ def test_a_source_that_fails_under_a_write_needs_a_reset_and_a_repair(pair, web)
     write(a, "waiting")
     a.until(web, has_parted)
     mend(a, DATA)
-    repaired = replace(web, sides=web.sides_with(a.me, replace(web.side(a.me), repairs=1)))
-    assert "reset it" in a.why_not(repaired, "attach")
-    assert not acknowledged(a, 3)
-    a.boot()
     assert "failed during a resync" in a.why_not(web, "attach")
-    a.do(repaired, "attach permit")
+    (refusal,), _, _ = a.ask([ChangeMirror(0, MirrorStep.ATTACH, web, repairs=True)])
+    assert "reset it" in refusal.why
+    assert not acknowledged(a, 3)
+    a.sh("sync /var/lib/drbd")
+    a.boot()
+    a.do(web, "attach permit")
     reunite(pair, web)
     assert stored(a) == stored(b) == "newer"
 
