@@ -138,6 +138,8 @@ INCOMING_DESTROYED = ("incoming", "destroyed")
 """The fact of a suspend that has destroyed an arriving instance."""
 LATCHED = ("latched", "yes")
 """The fact of a resume that has failed because the instance has sent all of its memory."""
+LOCKED_OUT = ("locked", "out")
+"""The fact of a resume that has failed on the lock of an image. So the guest has not run."""
 TPM_KEPT = ("tpm", "kept")
 """The fact of a completed migration whose source still has the VM's TPM state."""
 

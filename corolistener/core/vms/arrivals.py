@@ -10,6 +10,7 @@ from corolistener.core.model.levels import PAUSED_SINCE
 from corolistener.core.model.migration import moves
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.events import LOCKED_OUT, Outcome
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, VmName
@@ -64,10 +65,26 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     return instance.expected or (member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated)
 
 
+def resumes(s: VmsScope, name: VmName) -> None:
+    """Note that the VM may run here from now on."""
+    s.instances.resuming.discard(name)
+    if name in s.instances.unresumed:
+        s.instances.unresumed.remove(name)
+        s.instances.resuming.add(name)
+
+
+def concluded(s: VmsScope, name: VmName, outcome: Outcome) -> None:
+    """Take back a resume that an image lock has prevented. A latched source may hold that lock, and can then go on."""
+    if LOCKED_OUT in outcome.facts and name in s.instances.resuming:
+        s.instances.unresumed.add(name)
+        s.instances.turn += 1
+
+
 def begun(s: VmsScope, moving: Set[VmName]) -> None:
     """Take note of the moves to this node that a change of the ledger has begun. `moving`: the VMs that moved before it."""
     ledger = s.replica.ledger
     s.instances.unresumed &= ledger.moving
+    s.instances.resuming &= ledger.moving
     for name in ledger.moving - moving:
         if moves.job_of(ledger.placements[name]):
             continue  # it may run here unseen

@@ -68,6 +68,8 @@ class Instances:
     """The IP addresses of the instances; empty without the VM witness."""
     unresumed: set[VmName] = field(default_factory=set)
     """The VMs whose move to this node this process has watched from its beginning, and that have not run here since."""
+    resuming: set[VmName] = field(default_factory=set)
+    """The VMs that would be `unresumed` without their latest resume."""
     told: Inventory | None = None
     told_at: Instant = Instant(0)
     numbered: int = 0
@@ -233,6 +235,7 @@ class Instances:
             instance.ended = False
             instance.has_run |= observed.vm.name in coming
             self.unresumed.discard(observed.vm.name)
+            self.resuming.discard(observed.vm.name)
         if instance.reported != before:  # most reports of the hypervisor change nothing
             self.turn += 1
 
@@ -300,6 +303,7 @@ class Instances:
         """Mark the state of all instances as uncertain, because the hypervisor does not respond."""
         self.known = False
         self.unresumed.clear()
+        self.resuming.clear()
         self.stopped_in.clear()
         self.turn += 1
         for instance in self.vms.values():

@@ -21,6 +21,7 @@ from corolistener.core.protocol.outbox import Owner
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import (
     abandonment,
+    arrivals,
     image_locks,
     latches,
     orders,
@@ -44,7 +45,7 @@ def carry_out(s: VmsScope, name: VmName, instance: Instance, operation: Operatio
         case Operation.START:
             s.out.do(StartVm(ticket, instance.vm if row is None else row.vm, generation, until, Reason.PLACED))
         case Operation.RESUME:
-            s.instances.unresumed.discard(name)
+            arrivals.resumes(s, name)
             s.out.do(ResumeVm(ticket, name, until, Reason.PLACED, instance.vm.uuid, latches.yields_to_resume(instance)))
         case Operation.SUSPEND:
             instance.unheard = rogues.unheard(s, instance, row)
@@ -100,6 +101,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
         return False
     instance.end(outcome, now, s.config.timing)
     pauses.concluded(instance, outcome)
+    arrivals.concluded(s, instance.vm.name, outcome)
     image_locks.excuse(s, instance, outcome, now)
     s.instances.nudge()  # an instance with an operation in flight is not at rest
     name, code = instance.vm.name, DONE.get(instance.operation)

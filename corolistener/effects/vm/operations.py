@@ -25,7 +25,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, PAUSED_BY_REVERT, Outcome, Result
+from corolistener.core.protocol.events import INCOMING_DESTROYED, LATCHED, LOCKED_OUT, PAUSED_BY_REVERT, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import domain_xml, jobs
 from corolistener.effects.vm.connections import Connection, Domain, Fault, Lines, code, words
@@ -269,6 +269,8 @@ def _unpause(call: Call, action: ResumeVm, domain: Domain) -> Outcome:
         while not call.driver.unpause(domain):
             call.step("ResumeVm")
     except libvirt.libvirtError as error:
+        if is_locked(code(error), words(error)):
+            return Outcome(Result.FAILED, words(error), facts=(LOCKED_OUT,))
         if latch.CAUGHT not in words(error):
             raise
         return Outcome(Result.FAILED, "it may have run on the target of its migration", facts=(LATCHED,))
