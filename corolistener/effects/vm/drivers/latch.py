@@ -9,7 +9,9 @@ import json
 import libvirt_qemu
 
 from corolistener.effects.vm.connections import Domain
+from corolistener.effects.vm.storages import LOCAL_LOCKS
 from corolistener.errors import EffectError
+from corolistener.host.storage_probe import followed, mount_of
 
 NAME = "corolistener-latch"
 NODE = {
@@ -27,6 +29,7 @@ CAUGHT = "mmap failed"
 
 def close(domain: Domain) -> None:
     """Add the latch, unless the instance has it. Raises EffectError."""
+    _refuse_lazy_images(domain)
     why = _refusal(domain, "blockdev-add", NODE)
     if why and not _is_closed(domain):
         raise EffectError("latch", f"QEMU refuses the latch that a live migration needs: {why}")
@@ -37,6 +40,33 @@ def release(domain: Domain) -> None:
     why = _refusal(domain, "blockdev-del", {"node-name": NAME})
     if why and _is_closed(domain):
         raise EffectError("latch", f"QEMU does not release the latch of a live migration: {why}")
+
+
+def _refuse_lazy_images(domain: Domain) -> None:
+    """QEMU reopens the disks before the latch catches. It would repair such an image while the target writes to it."""
+    for node in json.loads(_answer(domain, "query-named-block-nodes", {})).get("return", ()):
+        details = node["image"].get("format-specific", {}).get("data", {})
+        if node["ro"] or not details.get("lazy-refcounts"):
+            continue
+        path = _path_of(node["file"])
+        if not _has_common_locks(path):
+            mend = "stop the VM, and run `qemu-img amend -o lazy_refcounts=off` on it"
+            raise EffectError("latch", f"{path} has lazy refcounts and no lock, so a migration could damage it: {mend}")
+
+
+def _path_of(name: str) -> str:
+    """QEMU names a node by its options if a path would not open the same chain."""
+    if not name.startswith("json:"):
+        return name
+    options = json.loads(name.removeprefix("json:"))
+    while "file" in options:
+        options = options["file"]
+    return str(options.get("filename", "its network disk"))
+
+
+def _has_common_locks(path: str) -> bool:
+    is_file = path.startswith("/") and not followed(path).startswith("/dev/")
+    return is_file and LOCAL_LOCKS.isdisjoint(mount_of(path).options)
 
 
 def _is_closed(domain: Domain) -> bool:

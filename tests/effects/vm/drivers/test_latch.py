@@ -56,3 +56,20 @@ def test_a_failed_migration_leaves_the_latch_until_its_release(qemu: Qemu) -> No
             assert not runs_after_a_dump(qemu, vm)
 
     asyncio.run(story())
+
+
+def test_a_lazy_qcow2_needs_a_common_lock(qemu: Qemu) -> None:
+    async def latches_with(name: str, directory: str, lazy: str) -> Result:
+        path = f"{directory}/{name}.qcow2"
+        qemu.libvirtd.node.run(["qemu-img", "create", "-f", "qcow2", "-o", f"lazy_refcounts={lazy}", path, "1M"])
+        qemu.libvirtd.node.run(["chmod", "666", path])
+        qemu.options = ("-blockdev", f"node-name=more,driver=qcow2,file.driver=file,file.filename={path}")
+        return await set_latch(qemu, await running(qemu, name), closed=True)
+
+    async def story() -> None:
+        async with opened(qemu):
+            assert await latches_with("file", "/tmp", "on") is Result.DONE
+            assert await latches_with("plain", "/dev/shm", "off") is Result.DONE
+            assert await latches_with("lazy", "/dev/shm", "on") is Result.FAILED
+
+    asyncio.run(story())
