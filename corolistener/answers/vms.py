@@ -151,6 +151,7 @@ class Vm(Wishes, Mirrored):
     state: Annotated[str, "running, suspended, starting, none (no instance), in-doubt, or lost or held (as its node is)."]
     pause: Annotated[str, "Why the VM is suspended. Empty if it is not, or the reason is unknown.", "text.vm_text.PAUSES"]
     asleep: Annotated[bool, "Whether the guest has suspended itself to RAM. Its `state` is running."]
+    left: Annotated[bool, "Whether the VM has migrated out of the cluster. `on` is false then."]
     wish: Annotated[str, "An operator's command that is not fulfilled yet: run, stop, restart, or an empty string."]
     ending: Annotated[bool, "Whether the cluster has asked the guest to shut down, and still expects that."]
     frozen: Annotated[str, "Why the cluster makes no decisions about the VM, or an empty string."]
@@ -212,7 +213,7 @@ class VmList(TypedDict):
 class Notable(TypedDict):
     """VMs that are not simply running or off, and that are alike in that."""
 
-    kind: Annotated[str, "A key of `owed`, or starting, suspended, in-doubt, local (its storage is not shared) or troubled."]
+    kind: Annotated[str, "A key of `owed`, or starting, suspended, in-doubt, left, local (on unshared storage) or troubled."]
     count: Annotated[int, "Number of these VMs."]
     vms: Annotated[list[Vm], "The first three. VMs that have failed come first."]
 

@@ -60,6 +60,7 @@ from corolistener.core.protocol.events import (
     Linked,
     LinksSurveyed,
     Listed,
+    MigratedAway,
     Probed,
     QuorumChanged,
     RecoveryAsked,
@@ -85,7 +86,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.recovery import disarming
 from corolistener.core.state import State
-from corolistener.core.vms import abandonment, departure, outages, reconciler
+from corolistener.core.vms import abandonment, departure, emigration, outages, reconciler
 from corolistener.core.vms.belongings import custody
 from corolistener.core.vms.isolation import stages
 from corolistener.core.vms.watchdog import dangers, device, feeding, waiving
@@ -227,6 +228,8 @@ class Core(Questions):
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed() | HoldSeen():
                 self._recalled(event)
+            case MigratedAway():
+                emigration.migrated(s, event)
             case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
                 reconciler.seen(s, event, now)
             case Defined() | BelongingsChanged() | MirrorsSeen():

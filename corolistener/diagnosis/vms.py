@@ -24,6 +24,7 @@ CODES = {
     "held": "node-held",
     "in-doubt": "vms-in-doubt",
     "troubled": "vms-troubled",
+    "left": "vms-left",
     "unkept": "vms-unprotected",
     "bound": "vms-unprotected",
     "local": "vms-unprotected",
@@ -129,6 +130,12 @@ def _vms_in_doubt(answers: Answers, names: Names) -> Iterator[Fault]:
 def _vms_troubled(answers: Answers, names: Names) -> Iterator[Fault]:
     for group in _groups(answers, "vms-troubled"):
         yield _about(group, names, "in trouble")
+
+
+@rule("vms-left", WARNING)
+def _vms_left(answers: Answers, names: Names) -> Iterator[Fault]:
+    for group in _groups(answers, "vms-left"):
+        yield _about(group, names, "gone")
 
 
 @rule("vms-unprotected", WARNING)

@@ -1009,6 +1009,12 @@ CATALOGUE: dict[str, Entry] = {
     "vm-forgotten": Entry(
         INFO, "The cluster no longer manages a VM. The log entry shows where it runs.", fields=("vm", "node", "why")
     ),
+    "vm-left": Entry(
+        WARNING,
+        "A user has migrated a VM to a host outside the cluster. The cluster does not start it again.",
+        "Migrate it back, or undefine it on the members and run `corolistener vm forget NAME`.",
+        fields=("vm",),
+    ),
     "vm-frozen": Entry(
         WARNING,
         "It is not clear which instance of a VM is the valid one. The cluster changes no instance until an operator decides.",

@@ -122,6 +122,7 @@ NOT_STARTED = {
     "mirror": "no member has a current copy of its mirror",
     "given-up": "its node cannot keep it running",
     "disks": "its definition has other disks than it last ran with",
+    "may-have-left": "it may run on a host outside the cluster",
     "frozen": "frozen, so the cluster does not act on it",
     "panic": "VMs are not started or moved during a panic",
     "disarmed": "VMs are not started or moved while the cluster is disarmed",

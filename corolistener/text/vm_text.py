@@ -69,7 +69,9 @@ def state(vm: Vm) -> str:
 
 
 def shown_state(vm: Vm) -> str:
-    """Return the state for a reader. For counts and metrics, a sleeping guest runs."""
+    """Return the state for a reader. For counts and metrics, a sleeping guest runs, and a VM that has left is off."""
+    if vm.get("left") and vm["state"] == "none":
+        return "left"
     return "asleep" if vm["asleep"] else state(vm)
 
 

@@ -144,6 +144,7 @@ EXAMPLES = {
     "vms-suspended": vms("suspended", pause="io-error"),
     "vms-in-doubt": vms("in-doubt"),
     "vms-troubled": vms("troubled", others=[{"node": 2, "uuid": "1234"}]),
+    "vms-left": vms("left", state="none", on=False, left=True),
     "vms-unprotected": vms("bound", bound="bridge vmbr1"),
     "vms-misplaced": {"vms.misplaced": 2},
     "failover-blocked": {"failover.losses": [{"lose": [3], "gaps": [{"why": "no-proof", "nodes": [3]}]}]},

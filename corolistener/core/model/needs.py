@@ -227,6 +227,11 @@ def extended(vm: Vm, more: Collection[str]) -> Vm:
     return _needing(vm, _listed(vm).union(more)) if more else vm
 
 
+def without(vm: Vm, needs: Iterable[str]) -> Vm:
+    """Return the VM without these needs."""
+    return _needing(vm, _listed(vm).difference(needs))
+
+
 def _needing(vm: Vm, needs: Iterable[str]) -> Vm:
     return replace(vm, later=tuple(sorted((dict(vm.later) | {KEY: json.dumps(sorted(needs))}).items())))
 

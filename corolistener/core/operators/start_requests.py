@@ -8,6 +8,7 @@ from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
 from corolistener.core.model import needs
+from corolistener.core.model.migration import outside
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.wish import Goal
@@ -36,6 +37,16 @@ def decided(s: OperatorsScope, before: Placed, request: StartRequest, admission:
     if row.node != before.node:
         return homes.ordered(s, wishes.cleared(row))
     return wishes.made(s, row, Goal.RUN) if _needs_wish(s, before) else wishes.cleared(row)
+
+
+def returning(s: OperatorsScope, before: Placed, to: NodeId, admission: Admission) -> Placed:
+    """Return the row that lets a VM migrate back into the cluster. It keeps its mark until it runs on `to`. Raises Refusal."""
+    if not outside.has_left(before):
+        raise Refusal("refused", f"{before.vm.name} has not left the cluster")
+    row = _started(s, replace(before, vm=needs.migrating(before.vm)), to)
+    admission.start(before, row)
+    s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=to, was=before.node, why="it migrates back into the cluster")
+    return homes.ordered(s, replace(row, vm=outside.marked(before.vm, outside.Mark.LEFT), on=False))
 
 
 def _needs_wish(s: OperatorsScope, row: Placed) -> bool:

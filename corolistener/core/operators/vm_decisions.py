@@ -4,7 +4,7 @@ from typing import assert_never
 
 from corolistener.core.ledger import member_reports
 from corolistener.core.membership import presence
-from corolistener.core.model.migration import moves
+from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.core.operators import move_requests, start_requests, stop_requests, vm_guards
 from corolistener.core.operators.overcommit import Admission
@@ -34,6 +34,8 @@ def decided(s: OperatorsScope, request: VmRequest, by: str, admission: Admission
     match request:
         case StartRequest():
             row = start_requests.decided(s, row, request, admission)
+        case MoveRequest(to=to, job=outside.RETURN):
+            row = start_requests.returning(s, row, to, admission)
         case MoveRequest(to=to, job=job) if job:
             row, *others = move_requests.followed(s, row, to, job, admission)
         case MoveRequest(to=to, live=live):

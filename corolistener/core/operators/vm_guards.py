@@ -10,9 +10,12 @@ from corolistener.core.fencing.node_states import NodeState, state_of
 from corolistener.core.hold.shown import may_be_on
 from corolistener.core.ledger import member_reports, wishes
 from corolistener.core.membership import presence
+from corolistener.core.model.migration import outside
 from corolistener.core.model.rows import Placed
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.placement import holds
+from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import (
     CancelRequest,
     ForgetRequest,
@@ -35,7 +38,23 @@ def refusal(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | Non
     if row.to:
         way = f"from {presence.called(s, row.node)} to {presence.called(s, row.to)}"
         return Refusal("moves", f"{name} is on its way {way}: repeat the command when it has arrived")
-    return _by_node(s, request, row)
+    return _by_mark(s, request, row) or _by_node(s, request, row)
+
+
+def _by_mark(s: OperatorsScope, request: VmRequest, row: Placed) -> Refusal | None:
+    """Refuse what would boot a VM that may run outside the cluster (safety rule 55)."""
+    name = row.vm.name
+    mark = outside.mark_of(row.vm)
+    if mark is None or not isinstance(request, StartRequest | RestartRequest | MoveRequest):
+        return None
+    if row.node in s.group.present and member_reports.report_of(s, name, row.node) is not None:
+        show = commands.about_vm("show", name)
+        return Refusal("moves", f"{name} is in a migration with a host outside the cluster; see `{show}`")
+    if isinstance(request, StartRequest) and request.force:
+        return None
+    if isinstance(request, MoveRequest) and request.job == outside.RETURN and not row.on:
+        return None
+    return Refusal("left", f"{name} is not started: {holds.about_leaving(row.vm, mark if row.on else outside.Mark.LEFT)}")
 
 
 def _works_while_frozen(s: OperatorsScope, request: VmRequest, row: Placed) -> bool:

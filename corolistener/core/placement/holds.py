@@ -3,7 +3,9 @@
 from dataclasses import replace
 
 from corolistener.core.model import needs, origin
+from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import copy_of, with_copy
+from corolistener.core.model.migration.outside import Mark
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol import commands
 
@@ -14,6 +16,8 @@ def advice(vm: Vm, node: str) -> str:
     `node` is the name of the VM's node.
     """
     force = f"`{commands.about_vm('start --force', vm.name)}`"
+    if (mark := outside.mark_of(vm)) is not None:
+        return about_leaving(vm, mark)
     if last := needs.own(vm, needs.LAST_DISKS):
         mend = f"correct the disks with `{commands.virsh('edit', vm.name)}` on {node}, or {force} starts it as defined"
         return f"its definition does not have {', '.join(last)}: {mend}"
@@ -23,6 +27,16 @@ def advice(vm: Vm, node: str) -> str:
     if data := needs.own(vm):
         return f"only {node} has {', '.join(data)}: bring {node} back, or {_way_out(vm, force)}"
     return ""
+
+
+def about_leaving(vm: Vm, mark: Mark) -> str:
+    """Return the advice for a VM that has no instance here, and may have one outside the cluster."""
+    force = f"if it runs nowhere, `{commands.about_vm('start --force', vm.name)}` boots it"
+    if mark is Mark.LEFT:
+        forget = f"undefine it on the members and run `{commands.about_vm('forget', vm.name)}`"
+        return f"it has left the cluster by a migration: migrate it back, or {forget}; {force}"
+    stop = f"if it runs there, `{commands.about_vm('stop', vm.name)}` records that"
+    return f"it may have left the cluster, so look at the target of its migration: {stop}; {force}"
 
 
 def _way_out(vm: Vm, force: str) -> str:

@@ -371,6 +371,7 @@ class ObservedInstance:
     - `ending`: True if the label shows that this daemon, or an earlier daemon process, asked the guest to shut down.
     - `immovable`: why the hypervisor would refuse to migrate the instance, or ''.
     - `migrating`: True if the hypervisor has a job that migrates the instance away. `job` describes it.
+    - `transfers`: True if the target has accepted that migration.
     - `snapshots`: like `immovable`, if the instance has records of snapshots. It applies only while they are not copied.
     - `reverted`: True if a revert to a snapshot has made the instance, and the instance has no label of its own yet.
     - `late`: True if the pause comes from a suspend of this daemon that took effect after its timeout or cancellation.
@@ -391,6 +392,7 @@ class ObservedInstance:
     late: bool = False
     job: OutgoingJob | None = None
     latched: bool = False
+    transfers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,6 +427,15 @@ class InstanceChanged:
     name: VmName
     instance: ObservedInstance | None
     by_user: bool | None = False
+
+
+@dataclass(frozen=True, slots=True)
+class MigratedAway:
+    """The VM's last instance here, with this label, has ended with a complete migration. Precedes the cause of that end."""
+
+    name: VmName
+    uuid: str
+    generation: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -647,6 +658,7 @@ Event = (
     | BelongingsChanged
     | AddressesSeen
     | StartAsked
+    | MigratedAway
     | DefinitionsListed
     | HypervisorLost
     | WatchdogArmed

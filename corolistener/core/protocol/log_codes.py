@@ -138,6 +138,7 @@ class NoteCode(Enum):
     VM_NO_ROOM = "vm-owed"
     VM_WAITS = "vms-wait"
     VM_FORGOTTEN = "vm-forgotten"
+    VM_LEFT = "vm-left"
     VM_FROZEN = "vm-frozen"
     VM_ROGUE = "vm-rogue"
     VM_FAILED = "vm-failed"

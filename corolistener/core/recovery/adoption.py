@@ -16,6 +16,7 @@ from corolistener.core.membership.formation import Peer
 from corolistener.core.model import needs, origin, preferences
 from corolistener.core.model.config import NodeEntry, called
 from corolistener.core.model.levels import VOLUNTARY_SINCE
+from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
@@ -205,7 +206,8 @@ def _adopt(draft: Draft, node: NodeId, report: Report, row: Placed | None) -> No
         nodes.append(node)
         twice = f"runs on {presence.listed(s, nodes)}" if len(nodes) > 1 else ""
         s.out.note(NoteCode.VM_FROZEN if twice else NoteCode.VM_PLACED, vm=name, node=nodes[0], why=twice)
-        draft.place(replace(row, frozen=twice) if row is not None else adopted.marked(s, Placed(report.vm, node, 1)))
+        new = Placed(report.vm, node, report.generation or 1)  # its node would destroy an instance with another label
+        draft.place(replace(row, frozen=twice) if row is not None else adopted.marked(s, new))
 
 
 def _name_conflict(draft: Draft, node: NodeId, report: Report, other: Placed) -> None:
@@ -335,6 +337,8 @@ def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
             draft.place(asked)
         return
     here = replace(wishes.cleared(row), node=node, to=NodeId(0), live=True, asked=False)
+    if outside.mark_of(row.vm):
+        here = replace(here, vm=outside.marked(row.vm, None))  # it has migrated to a member without the hook
     draft.place(replace(here, frozen="", tried=(), generation=row.generation + 1))
     why = "its user started it there"
     s.out.note(NoteCode.VM_PLACED, vm=row.vm.name, node=node, was=row.node, why=why)

@@ -8,7 +8,7 @@ from corolistener.ids import Instant
 EVERY_MS = 60_000
 NAMES_MOST = 10
 """Maximum number of names in a log line. If 10 000 VMs wait for the same reason, the log gets one line."""
-TOLD = ("disks", "frozen", "given-up", "manager", "mirror", "no-room", "storage", "unkept", "unplaced")
+TOLD = ("disks", "frozen", "given-up", "manager", "may-have-left", "mirror", "no-room", "storage", "unkept", "unplaced")
 """This module logs the VMs that cannot run for one of these reasons. Two other reasons are logged elsewhere. A missing proof
 that a lost node is off is logged per node (core/fencing/proofs). A panic is logged for the whole cluster."""
 

@@ -9,6 +9,7 @@ from corolistener.core.ledger import wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence
 from corolistener.core.model import arming
+from corolistener.core.model.migration import outside
 from corolistener.core.model.mirrors import shares_of
 from corolistener.core.model.needs import LAST_DISKS, lacking, needs_of, own
 from corolistener.core.model.reports import Pause, Report, Trouble, VmState
@@ -104,6 +105,8 @@ def kind_of(s: StatusScope, row: Placed, state: str, members: MemberReports) -> 
 
 def _kind(s: StatusScope, row: Placed, state: str, members: MemberReports) -> str:
     """Return the `Notable.kind` of a VM that is not down, or ''."""
+    if outside.has_left(row) and state == "none":
+        return "left"
     if row.on and state in ("starting", IN_DOUBT):
         return state
     if row.on and state == VmState.SUSPENDED.value and not _is_paused_on_purpose(s, row, members):
@@ -261,6 +264,8 @@ def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) ->
         return "panic" if arming.is_panic(ledger.panic) else "disarmed", ()
     if row.frozen:
         return "frozen", ()
+    if outside.mark_of(row.vm):
+        return "may-have-left", ()
     if state == "none":
         return _not_started(s, row, members), ()
     if any(ledger.proven(node) is None for node in row.holders):

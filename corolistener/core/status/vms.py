@@ -14,12 +14,14 @@ from corolistener.core.ledger import state_disk, wishes
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import dependence, knowledge
 from corolistener.core.model import addresses
+from corolistener.core.model.migration import outside
 from corolistener.core.model.needs import LAST_DISKS, SAVED, own
 from corolistener.core.model.reports import Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.placement import holds, networks
 from corolistener.core.placement.breaches import Breach
 from corolistener.core.placement.obstacles import listed
+from corolistener.core.protocol import commands
 from corolistener.core.status import mirrors, rules, storages
 from corolistener.core.status.candidates import candidates_of
 from corolistener.core.status.carriers import carriers_of
@@ -121,6 +123,7 @@ def _described(s: StatusScope, row: Placed, members: MemberReports, broken: Iter
         "state": state,
         "pause": pause if state == VmState.SUSPENDED.value else "",
         "asleep": pause == Pause.ASLEEP.value,
+        "left": outside.has_left(row),
         "wish": _wish(s, row),
         "ending": any(each.ending for each in held),
         "on": row.on,
@@ -192,7 +195,21 @@ def _troubles(s: StatusScope, row: Placed, state: str, members: MemberReports) -
     ]
 
 
+def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
+    if state not in (VmState.RUNNING.value, VmState.SUSPENDED.value):
+        return holds.about_leaving(row.vm, mark if row.on else outside.Mark.LEFT)
+    if mark is outside.Mark.LEFT:
+        return "it is migrating back into the cluster"
+    if state == VmState.RUNNING.value:
+        return "it is migrating out of the cluster"
+    destroy = commands.virsh("destroy", row.vm.name)
+    resume = commands.virsh("resume", row.vm.name)
+    return f"it may have left the cluster: on its node, run `{destroy}` if the migration's target has run it, else `{resume}`"
+
+
 def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
+    if (mark := outside.mark_of(row.vm)) is not None:
+        return _outside(row, mark, state)
     if state == IN_DOUBT and not row.to and not presence.here(s, row.node) and has_stopped(s, row):
         stopped = f"it has stopped or paused on {presence.called(s, row.node)}, which has no working daemon"
         return "; ".join(filter(None, (stopped, _advice(s, row, why))))

@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 
 from corolistener.core.model.config import Timing
 from corolistener.core.model.memo import Memo
+from corolistener.core.model.migration.outside import Emigration
 from corolistener.core.model.migration.transfer import Latch
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
@@ -56,6 +57,8 @@ class Instances:
     """The VMs that are placed on this node but were undefined by a user."""
     replaced: dict[VmName, str] = field(default_factory=dict)
     """The UUIDs of VMs that a user stopped and replaced by a VM of the same name. Kept until the ledger records the stop."""
+    emigrations: dict[VmName, Emigration] = field(default_factory=dict)
+    """The last migration of each VM that the cluster has not followed (core/vms/emigration)."""
     reverted_before: set[VmName] = field(default_factory=set)
     """The unlabelled instances whose revert is older than this process. Only their VM's origin shows if they are current."""
     stopped_in: dict[VmName, tuple[str, int]] = field(default_factory=dict)

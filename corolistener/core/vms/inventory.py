@@ -6,7 +6,6 @@ every Hello has a whole inventory (safety rule 40).
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
-from functools import partial
 
 from corolistener.core.ledger.definitions import DefinitionStore
 from corolistener.core.membership.facts import ViewFormed
@@ -16,7 +15,7 @@ from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.reports import MISSED, NO_INVENTORY, Inventory, InventoryChange, Pause, Report, Trouble, VmState
 from corolistener.core.model.rows import Ledger, Placed, Version, same_term
 from corolistener.core.protocol.actions import Multicast
-from corolistener.core.vms import unlisted, written
+from corolistener.core.vms import emigration, unlisted, written
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance
 from corolistener.core.vms.instances import Instances
@@ -133,9 +132,12 @@ def view_formed(s: VmsScope, fact: ViewFormed, now: Instant) -> None:
 
 def current(s: VmsScope, unchanged: Mapping[VmName, Report] = NO_INVENTORY.by_name) -> Inventory:
     """Return this node's inventory, with the state of its copies."""
-    completed = partial(standing.described, s)
+
+    def completed(report: Report) -> Report:
+        return emigration.described(s, standing.described(s, report))
+
     said = inventory(s.instances, s.replica.ledger, s.me, s.definitions, unlisted.named(s), unchanged, completed)
-    return replace(said, belongings=s.belongings.report)
+    return replace(emigration.completed(s, said), belongings=s.belongings.report)
 
 
 def inventory(

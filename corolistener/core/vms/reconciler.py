@@ -27,6 +27,7 @@ from corolistener.core.vms import (
     abandonment,
     activation,
     arrivals,
+    emigration,
     failures,
     image_locks,
     inventory,
@@ -97,14 +98,19 @@ def seen(
                 standing.seen(s, each)
                 rogues.note_revert(s, each)
             s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
+            for each in observed:
+                emigration.seen(s, each)
         case InstanceChanged(name, observed, by_user):
             if observed is None:
+                emigration.gone(s, name, by_user)
                 s.instances.gone(name, by_user, now, s.config.timing)
             else:
                 standing.seen(s, observed)
                 rogues.note_revert(s, observed)
                 s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
+                emigration.seen(s, observed)
         case HypervisorLost():
+            emigration.hypervisor_lost(s)
             s.instances.lost()
         case DefinitionSeen():
             rogues.seen(s, event)
@@ -235,6 +241,7 @@ def _reconcile_some(s: VmsScope, sweeps: bool, may_run: bool, upto: int, ready: 
     rogues.judge(s, may_run and s.replica.open, instances.restless)
     orders.settle_stops(s)
     shutdowns.forget_old(s)
+    emigration.forget_old(s)
     mine = ledger.at.get(s.me, set()) if may_run and upto >= 0 else set()
     if sweeps or not instances.restless <= mine:
         _track(s, mine)
@@ -289,8 +296,9 @@ def _track(s: VmsScope, mine: set[VmName]) -> None:
 
 
 def _reconcile_one(s: VmsScope, name: VmName, instance: Instance, given: Conditions, now: Instant) -> None:
-    failures.noted(s, instance, now)
     row = s.replica.ledger.row_of(instance.vm)
+    emigration.follow(s, instance, row)
+    failures.noted(s, instance, now)
     target = failures.postponed(s, instance, row, _by_placement(s, name, instance, row, given, now), now)
     if s.departure.halts(instance):
         target = Target.END
@@ -347,6 +355,7 @@ def _by_placement(s: VmsScope, name: VmName, instance: Instance, row: Placed | N
         return Target.DESTROY
     wish = orders.wish_for(s, row)
     target = targets.target_of(instance, row, s.me, given.may_run, unadmitted, sure, name in given.startable, other, wish)
+    target = emigration.refined(s, instance, row, target)
     return Target.RUN if target is Target.KEEP and sure and arrivals.may_resume(s, instance, row, now) else target
 
 

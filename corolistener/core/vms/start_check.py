@@ -4,10 +4,11 @@ from collections.abc import Iterable
 
 from corolistener.core.ledger import member_reports, replication
 from corolistener.core.membership import admission, presence
-from corolistener.core.model.migration import moves
+from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.rows import Placed
+from corolistener.core.placement import holds
 from corolistener.core.protocol import commands
-from corolistener.core.vms import activation, mirrored, user_moves
+from corolistener.core.vms import activation, emigration, mirrored, user_moves
 from corolistener.core.vms.belongings import standing
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
@@ -45,9 +46,17 @@ def reason_not_to_start(
             # the start was requested.
             return ""
         disks = activation.obstacle(s, row) or mirrored.obstacle(s, row)
-        if why := _displaced(s, row, instance, followed) or disks or standing.obstacle(s, row):
+        if why := _gone(s, row, followed) or _displaced(s, row, instance, followed) or disks or standing.obstacle(s, row):
             return why
     return _conflict(s, row, sharing)
+
+
+def _gone(s: VmsScope, row: Placed, followed: bool) -> str:
+    """Return why a VM that may run outside the cluster must not start, or ''. It may come back by a migration."""
+    mark = emigration.mark_for(s, row)
+    if mark is None or (followed and outside.has_left(row)):
+        return ""
+    return holds.about_leaving(row.vm, mark)
 
 
 def _conflict(s: VmsScope, row: Placed | None, sharing: Iterable[VmName]) -> str:
@@ -96,6 +105,8 @@ def _on_its_way(s: VmsScope, row: Placed, followed: bool) -> str:
 
 def _writes(s: VmsScope, row: Placed) -> str:
     """Return the reason why other VMs must not write to this VM's disks, or '' if this VM is shut down everywhere."""
+    if outside.has_left(row):
+        return f"a disk of it belongs to {row.vm.name}; {holds.about_leaving(row.vm, outside.Mark.LEFT)}"
     peers = [s.group.peers[node].inventory for node in s.group.present]
     there = any(said.instance_of(row.vm) is not None for said in peers)
     return f"a disk of it belongs to {row.vm.name}, which the cluster manages" if row.on or there else ""

@@ -58,7 +58,7 @@ def edited(
             report = Report(origin.stamped(replace(row.vm, later=found.vm.later), me, row.vm.definition), None)
         else:
             continue
-        if report is not None and (report.let_go or _differs(report.vm, row.vm)):
+        if report is not None and (report.let_go or differs(report.vm, row.vm)):
             yield report
 
 
@@ -88,7 +88,7 @@ def _newer(
     return replace(report, vm=needs.extended(report.vm, [*unsettled, *[needs.SAVED] * asleep]))
 
 
-def _differs(vm: Vm, known: Vm) -> bool:
+def differs(vm: Vm, known: Vm) -> bool:
     """Compare a VM without an instance to its row. The row also has the CPU of the last instance, which does not count."""
     same = replace(vm, later=known.later) == known and needs.needs_of(vm) == needs.needs_of(known)
     return not same or origin.of(vm) != origin.of(known)

@@ -511,8 +511,8 @@ class Node:
             status["address"]["prefix"] = prefix
         return status
 
-    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
-        return self.core.reason_not_to_start(name, now(), uuid, sharing)
+    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...], followed: bool = False) -> str:
+        return self.core.reason_not_to_start(name, now(), uuid, sharing, followed)
 
     def save_journal(self, why: str, secrets: bool = False) -> str:
         """Write the core's journal to the state directory (see `journal_file.save`)."""

@@ -299,7 +299,9 @@ class VmEffects:
         except EffectError as error:
             self._bar(error)
         if self.hypervisor is not None and self.belongings is not None and self._autostart is not None:
+            await self.hypervisor.migrated.load(self.settings.paths.state)
             await self.hypervisor.open()
+            self.hypervisor.tasks.spawn(self.hypervisor.migrated.keep(self.settings.paths.state))
             self.hypervisor.tasks.spawn(self._autostart.run(has_booted))
             self.hypervisor.tasks.spawn(self.belongings.watch())
             self.hypervisor.tasks.spawn(self.hypervisor.recorded.keep(self.settings.paths.run))

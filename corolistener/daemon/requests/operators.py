@@ -23,6 +23,7 @@ from corolistener.answers.status import LastReset, Status, Table
 from corolistener.answers.vms import Accepted, Balance, Failover, Forecast, Layout, MayStart, Vms
 from corolistener.core.model.config import ConfigId, called
 from corolistener.core.model.edits import Change, RemoveNode, RevertTo
+from corolistener.core.model.migration import outside
 from corolistener.core.model.xapi import ExitCode, XapiCall
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import (
@@ -78,6 +79,8 @@ from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.layout import layout_frame
 
 Progress = Callable[[Frame], None]
+PREPARE_MS = 10_000
+"""How long after the operation `migrate` of libvirt's hook the operation `prepare` may follow."""
 MAY_S = 1.0
 """Seconds that a `may-start` request waits for permission before it is refused. The wait is needed because the ledger change
 that allows the start may still be in flight."""
@@ -111,6 +114,7 @@ class Operators:
         self.edit: Callable[[VmName, Policy], Awaitable[None]] | None = None
         self.guarded: Guarded | None = None
         self.last_reset: Callable[[], LastReset | None] = lambda: None
+        self._returning: dict[str, int] = {}
         self._numbers = itertools.count(1)
         self._waiting: dict[int, tuple[asyncio.Future[Answer], Progress]] = {}
         node.answered = self._answered
@@ -178,10 +182,27 @@ class Operators:
             sharing = self.guarded.sharing(disks)
         incoming = self.node.core.incoming(name, uuid, requests.generation_in(request.args))
         operation = request.args.get("operation") if request.session.peer.uid == 0 else None
+        if operation == "migrate" and incoming.row is not None and outside.mark_of(incoming.row.vm):
+            return await self._return(request, incoming.row.vm.name, uuid, sharing)
+        if operation == "prepare" and now() < self._returning.pop(uuid, 0):
+            return await self._start_here(request, name, uuid, sharing, returns=True)
         if operation == "migrate" or (operation == "prepare" and incoming.is_followed()):
             why = await self._arrival(request, incoming, uuid, sharing)
             return {"may": not why, "why": why}
         return await self._start_here(request, name, uuid, sharing)
+
+    async def _return(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
+        """Answer for a VM that migrates back into the cluster. The hook's next question looks like that of a start."""
+        move = MoveRequest(name, self.node.config.me, job=outside.RETURN)
+        try:
+            await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
+        except RequestRefused as refused:
+            return {"may": False, "why": refused.why}
+        request.progress({"code": "waiting"})
+        answer = await self._start_here(request, name, uuid, sharing, returns=True)
+        if answer["may"]:
+            self._returning[uuid] = now() + PREPARE_MS
+        return answer
 
     async def _arrival(self, request: Request, incoming: Incoming, uuid: str, sharing: tuple[VmName, ...]) -> str:
         """Return why a migration must not go on, or ''. Progress reports keep the hook waiting."""
@@ -196,7 +217,9 @@ class Operators:
         ordered = partial(self._start_here, request, incoming.name, uuid, sharing)
         return await Arrival(self.node, incoming, reason, ordered).answer(request.args["operation"], ask, alive)
 
-    async def _start_here(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
+    async def _start_here(
+        self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...], returns: bool = False
+    ) -> MayStart:
         if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):
             return {"may": False, "why": why}
         if request.session.peer.uid == 0 and self.node.core.claimed(name, uuid):
@@ -205,7 +228,7 @@ class Operators:
                 await self._ask(lambda number: RequestMade(number, claim, by), lambda _: None)
             except RequestRefused as refused:
                 return {"may": False, "why": refused.why}
-        reason = partial(self.node.reason_not_to_start, name, uuid, sharing)
+        reason = partial(self.node.reason_not_to_start, name, uuid, sharing, returns)
         activates = self.node.config.vms.activation and request.session.peer.uid == 0
         if activates:
             self.node.take([StartAsked(name, uuid)])
@@ -213,7 +236,7 @@ class Operators:
             await self._await_promotion(name, request.progress)
         row = self.node.core.placements()[1].get(name)
         replaces = row is not None and row.node == self.node.config.me and not row.vm.is_same(uuid)
-        limit_s = ACTIVATION_S if activates or replaces else MAY_S
+        limit_s = ACTIVATION_S if activates or replaces or returns else MAY_S
         why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
         return {"may": not why, "why": why}
 

@@ -12,6 +12,7 @@ import contextlib
 import ctypes
 import os
 
+from corolistener.host.hypervisor import domain_log
 from corolistener.ids import VmName
 
 DIRECTORIES = (
@@ -23,6 +24,7 @@ LEAST_S = 0.05
 """The shortest interval between checks, so that a burst of writes causes few checks."""
 WRITTEN = 0x8 | 0x80 | 0x100 | 0x200
 """IN_CLOSE_WRITE, IN_MOVED_TO, IN_CREATE and IN_DELETE."""
+MODIFIED = 0x2
 LIBC = ctypes.CDLL(None)
 SUFFIXES = (".xml", ".save")
 
@@ -68,6 +70,7 @@ class DefinitionFiles:
         VMs every minute.
         """
         found: dict[tuple[str, VmName], Stamp] = {}
+        LIBC.inotify_add_watch(self._inotify, os.fsencode(domain_log.LOGS), MODIFIED)  # a migration begins with a line there
         for directory in self._directories:
             LIBC.inotify_add_watch(self._inotify, os.fsencode(directory), WRITTEN)  # the directory may be new, or missing
             try:

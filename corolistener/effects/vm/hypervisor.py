@@ -39,6 +39,7 @@ from corolistener.effects.vm.late_writes import LateWrites
 from corolistener.effects.vm.node_capacity import Room
 from corolistener.effects.vm.recorded import Recorded
 from corolistener.effects.vm.reports import reverts
+from corolistener.effects.vm.reports.migrated import Migrated
 from corolistener.effects.vm.reports.sights import Announced, has_other_status, same_instance, suspended_in, written_paths
 from corolistener.effects.vm.settings import VmSettings
 from corolistener.effects.vm.storage_watch import StorageWatch
@@ -115,6 +116,7 @@ class Hypervisor:
         self._upkeep = Upkeep(me, told, self.tasks.spawn, definition)
         self.managed: Mapping[str, Placed] = {}
         self.recorded = Recorded(me, self._driver.folders, lambda: (self._sights if self._listed else None, self.managed))
+        self.migrated = Migrated(observe, lambda uuid: uuid in self.managed)
         self._orphans: set[str] = set()
         self._turns: Counter[VmName] = Counter()
         self._stale: set[VmName] = set()
@@ -250,6 +252,7 @@ class Hypervisor:
             return
         name = VmName(news.name)
         self._upkeep.hear(news)
+        self.migrated.hear(news)
         match news.kind:
             case "closed":
                 silent = news.detail == libvirt.VIR_CONNECT_CLOSE_REASON_KEEPALIVE
@@ -323,6 +326,7 @@ class Hypervisor:
                 sights.pop(name, None) if inspected is None else sights.update({name: inspected})
         await self._upkeep.define_again(lines, self._rules, self._sights, sights)
         lost = await self._end_lost(processes, sights)
+        self.migrated.listed(sights, await self.migrated.logged(sights))
         sights = {name: self._followed(inspected) for name, inspected in sights.items()}
         for name, inspected in sights.items():
             self._upkeep.notice(lines, inspected, self._sights.get(name))
@@ -440,6 +444,7 @@ class Hypervisor:
         was = self._sights.get(name)
         if inspected is not None:
             inspected = self._followed(inspected)
+        self.migrated.read(name, inspected)
         by_user = self._cause(name, inspected, same_instance(inspected, was))
         if name not in self._stale or inspected is None:
             self._ends.undefined.discard(name)

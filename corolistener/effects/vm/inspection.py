@@ -186,6 +186,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     now, secure = texts_of(domain)
     job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
     outgoing = jobs.outgoing(name) if job == Job.MIGRATION.value else None
+    transfers = outgoing is not None and jobs.transfers(name)
     active, state, reason, number = rules.driver.standing(domain)
     meaning = meaning_of(state, reason)
     text, defined = b"", bool(domain.isPersistent())
@@ -209,7 +210,8 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     if active:
         obstacle = immovable(domain, live, job, rules)
         observed = replace(observed, immovable=obstacle, snapshots=_snapshots(domain, rules.driver))
-        observed = replace(observed, job=_judged(outgoing, domain, live, rules), latched=jobs.may_be_latched(name))
+        observed = replace(observed, latched=jobs.may_be_latched(name))
+        observed = replace(observed, job=_judged(outgoing, domain, live, rules), transfers=transfers)
     return Inspection(
         name=name,
         uuid=written.uuid,

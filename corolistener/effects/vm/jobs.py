@@ -13,6 +13,7 @@ from corolistener.core.model.reports import OutgoingJob
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.meanings import LOCKING, Job, job_named
+from corolistener.host.hypervisor import domain_log
 from corolistener.ids import VmName
 
 STATUS = "/run/libvirt/qemu"
@@ -128,6 +129,11 @@ def outgoing(name: str) -> OutgoingJob | None:
             why = f"the cluster cannot follow a migration with {option}; omit it, or use {instead}"
             return OutgoingJob(found["started"], why, paused=bits == PAUSED)
     return OutgoingJob(found["started"])
+
+
+def transfers(name: str) -> bool:
+    """Return whether the VM is migrating away, and its target has accepted it."""
+    return domain_log.transfers(name, _status(name).encode())
 
 
 def obstacle(name: str, job: str) -> str:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import NamedTuple
 
 from corolistener.core.model.hold.drift import UNKNOWN_DRIFT, Drift, tag_of
+from corolistener.host.hypervisor import domain_log
 
 BASELINE = "hold/baseline"
 """In the run directory, beside the permit."""
@@ -95,6 +96,7 @@ class Xml(NamedTuple):
     checksum: int = ABSENT
     disks: int = ABSENT
     running: bool = False
+    migrating: bool = False
 
 
 def _xml(path: str) -> Xml:
@@ -104,7 +106,7 @@ def _xml(path: str) -> Xml:
     except FileNotFoundError:
         return Xml()
     disks = sorted(PLACE.findall(source) for source in _sources(text))
-    return Xml(binascii.crc32(text), _checksum(disks), RUNNING in text)
+    return Xml(binascii.crc32(text), _checksum(disks), RUNNING in text, bool(domain_log.JOB.search(text)))
 
 
 def _sources(text: bytes) -> Iterator[bytes]:
@@ -190,7 +192,7 @@ class Comparison:
                 if entry.passing:
                     continue
             stamp = stamp_of(folders, name, self._xml)
-            if _differs(entry, stamp):
+            if _differs(entry, stamp) or self._leaves(folders, name, entry):
                 changed.add(tag)
             defined = self._xml(f"{folders.definitions}/{name}.xml").disks
             known = name in vms or defined != ABSENT  # not a transient VM outside the ledger
@@ -198,6 +200,12 @@ class Comparison:
                 astray.add(tag)
         stopped |= changed.difference(map(tag_of, instances))
         return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
+
+    def _leaves(self, folders: Folders, name: str, entry: Entry) -> bool:
+        """Return whether the recorded instance migrates, or has migrated, without a move (safety rule 55)."""
+        if entry.passing or not entry.on or entry.stamp.disks == ABSENT:
+            return False
+        return self._xml(f"{folders.instances}/{name}.xml").migrating or domain_log.has_migrated(name)
 
     def _xml(self, path: str) -> Xml:
         version = checksum_of([path])

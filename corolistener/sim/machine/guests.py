@@ -12,6 +12,9 @@ from corolistener.sim.machine.executions import End, Ending, Executions
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.machine.vm_storage import StorageClient
 
+OUTSIDE = NodeId(0)
+"""A host that is no member."""
+
 
 @dataclass(frozen=True, slots=True)
 class Button:
@@ -97,6 +100,15 @@ class GuestHost(StorageClient):
             self._halt(instance)
             self._record_end(instance, Ending.BY_HAND if by_user else Ending.CRASH)
             self._ended(name, by_user, late_ms)
+
+    def hand_out(self, name: VmName, confirmed: bool) -> None:
+        """Let a host outside the cluster run a guest. Unless that is `confirmed`, a suspended instance stays here."""
+        instance = self.instances[name]
+        self._halt(instance)
+        self.executions.begin(image_of(instance.vm), OUTSIDE, self.heap.now, False, True)
+        if confirmed:
+            del self.instances[name]
+            self._log_migration(instance)
 
     def linger(self, name: VmName, end: Callable[[], None]) -> None:
         """Show an instance as busy until its writes have landed."""

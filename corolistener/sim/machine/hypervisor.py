@@ -351,6 +351,7 @@ class Hypervisor(GuestHost):
             self.changed(name)
             return Outcome(Result.FAILED, "connection reset by peer")
         del self.instances[name]
+        self._log_migration(instance)
         other.define(name, instance.vm.uuid)
         if "vm-migrate-stays-defined" not in self.faults:
             self.define(name, "")

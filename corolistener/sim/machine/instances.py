@@ -55,6 +55,7 @@ class Instance:
     ending: bool = False
     adopted_at: int = 0
     ran: bool = False
+    emigrates: bool = False
     reverted: bool = False
     asleep: bool = False
     booted_at: int = 0

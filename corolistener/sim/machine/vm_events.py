@@ -7,7 +7,16 @@ from dataclasses import replace
 from corolistener.core.model.reports import OutgoingJob, Report
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import LatchVm, MigrateVm, StartVm, SteerMigration
-from corolistener.core.protocol.events import DefinitionSeen, Event, InstanceChanged, Listed, ObservedInstance, Outcome, Result
+from corolistener.core.protocol.events import (
+    DefinitionSeen,
+    Event,
+    InstanceChanged,
+    Listed,
+    MigratedAway,
+    ObservedInstance,
+    Outcome,
+    Result,
+)
 from corolistener.ids import VmName
 from corolistener.sim.heap import Chance, Heap
 from corolistener.sim.machine import vm_jobs as times
@@ -40,6 +49,8 @@ class EventSource:
         self.news_due = 0
         self.lag_ms = 0  # events can take this much longer than NEWS_MS
         self.able_at = 0  # time of the last connect or recovery from a fault
+        self.migrated: dict[VmName, MigratedAway] = {}
+        """The VMs whose last instance has migrated away. Like libvirt's log, this outlasts a boot."""
         self.turns: dict[VmName, int] = {}
         self.unheard: dict[VmName, bool] = {}
         """The VMs that stopped while a newly connected daemon was waiting for its first list of instances. The events about
@@ -60,6 +71,8 @@ class EventSource:
                         listener(defined(instance.vm))
                 told = tuple(self.observed(instance) for _, instance in sorted(self.instances.items()))
                 written = tuple(report for name in sorted(self.released) if (report := self._written(name)))
+                for name in sorted(self.migrated.keys() - self.instances.keys()):
+                    listener(self.migrated[name])
                 listener(Listed(told, tuple(sorted(self.defined.items())), written=written))
                 for name, by_user in sorted(self.unheard.items()):
                     if name not in self.instances:
@@ -88,6 +101,7 @@ class EventSource:
                 self._ended(name, by_user)
             return
         self.cause_due.pop(name, None)
+        self.migrated.pop(name, None)
         told = self.observed(instance)
         if told.vm.definition:
             text = defined(instance.vm)
@@ -104,16 +118,26 @@ class EventSource:
             self._tell_definition(name)
         turn = self.turns.get(name, 0)
 
+        listener = self.listener
+
+        def ended() -> Event:
+            if name in self.migrated:
+                listener(self.migrated[name])
+            return InstanceChanged(name, None, by_user)
+
         def cause() -> Event | None:
             current = self.turns.get(name, 0) == turn and name not in self.instances
-            return InstanceChanged(name, None, by_user) if current else None
+            return ended() if current else None
 
         if late_ms is not None or self.chance.happens(times.LATE_SHARE):
             self._tell(lambda: InstanceChanged(name, None, None) if self.turns.get(name, 0) == turn else None)
             self.cause_due[name] = self.heap.now + (late_ms or self.chance.vary(*times.CAUSE_MS))
             self.heap.at(self.cause_due[name], lambda: self._tell(cause))
         else:
-            self._tell(lambda: InstanceChanged(name, None, by_user) if self.turns.get(name, 0) == turn else None)
+            self._tell(lambda: ended() if self.turns.get(name, 0) == turn else None)
+
+    def _log_migration(self, instance: Instance) -> None:
+        self.migrated[instance.vm.name] = MigratedAway(instance.vm.name, instance.vm.uuid, instance.generation)
 
     def _stopped(self, name: VmName) -> None:
         """Report that the daemon destroyed an instance. If a new start of the VM is already in progress, the event may wrongly
@@ -130,7 +154,11 @@ class EventSource:
         """Return the instance as the daemon sees it. The instance appears unmanaged if this node's settings exclude the VM."""
         seen = instance.observed(instance.vm.name in self.hidden)
         job = self.migration(instance.vm.name)
-        return seen if job is None else replace(seen, migrating=True, job=OutgoingJob(job.users) if job.users else None)
+        if instance.emigrates:
+            return replace(seen, migrating=True, job=OutgoingJob("outside"), transfers=True)
+        if job is None:
+            return seen
+        return replace(seen, migrating=True, job=OutgoingJob(job.users) if job.users else None, transfers=job.arrives)
 
     def migration(self, name: VmName) -> Job | None:
         """Return the job that migrates the VM away, if the hypervisor reports such jobs."""

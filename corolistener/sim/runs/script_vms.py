@@ -3,6 +3,7 @@
 from collections.abc import Callable
 
 from corolistener.core.model.migration.belongings import copy_of
+from corolistener.core.model.migration.outside import mark_of
 from corolistener.core.protocol.actions import (
     CancelFence,
     CancelWaitForAll,
@@ -64,7 +65,7 @@ from corolistener.sim.machine.agents import Manner
 from corolistener.sim.machine.guests import Button
 from corolistener.sim.machine.instances import Instance
 from corolistener.sim.runs import cluster
-from corolistener.sim.world import by_hand, serving, vocabulary
+from corolistener.sim.world import by_hand, outside, serving, vocabulary
 from corolistener.sim.world.options import STORAGE, read_options, read_policy, read_vm, span_ms
 from corolistener.sim.world.vms import VmWorld
 from corolistener.sim.world.world import World
@@ -252,6 +253,11 @@ class VmVerbs:
         else:
             self.vm_world.start(VmName(vm), node)
 
+    def do_outside(self, vm: str, name: str, step: str) -> None:
+        """Migrate a VM between a node and a host outside the cluster: `outside a n2 begins|fails|hands-over|ends|returns`."""
+        vocabulary.check([step], outside.STEPS)
+        outside.migrate(self.vm_world, VmName(vm), _node(name), step)
+
     def do_copies(self) -> None:
         """Show for each VM whether the ledger's copy equals the files on its node, and which nodes have that copy."""
         disks = {node: at.hypervisor.belongings for node, at in sorted(self.vm_world.nodes.items())}
@@ -391,6 +397,8 @@ class VmVerbs:
             if row is not None:
                 where += f" moves to n{row.to}" * bool(row.to)
                 where += " shut down" * (not row.on) + f" frozen: {row.frozen}" * bool(row.frozen)
+                if mark := mark_of(row.vm):
+                    where += f", {mark.name.lower().replace('_', ' ')}"
             instances = [
                 f"{_doing(instance)} on n{node} generation={instance.generation}"
                 for node, at in sorted(self.vm_world.nodes.items())

@@ -24,11 +24,18 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
             if (row.to and row.live) or origin.is_elsewhere(row.vm, hypervisor.node):
                 continue
         redefined = instance is not None and (not row.on or instance.vm.definition != row.vm.definition)
-        if redefined or _has_newer_state(hypervisor, row):
+        if redefined or _leaves(hypervisor, row) or _has_newer_state(hypervisor, row):
             changed.add(tag)
         if instance is None:
             stopped |= changed & {tag}
     return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
+
+
+def _leaves(hypervisor: Hypervisor, row: Placed) -> bool:
+    if (instance := hypervisor.instances.get(row.vm.name)) is not None:
+        return instance.emigrates
+    last = hypervisor.migrated.get(row.vm.name)
+    return row.on and last is not None and last.generation == row.generation
 
 
 def _created(hypervisor: Hypervisor, ledger: Ledger) -> set[int]:

@@ -86,3 +86,10 @@ def test_a_transient_vm_leaves_the_drift_when_it_ends(tmp_path: Path) -> None:
     before = comparison.drift(NO_DRIFT)
     (tmp_path / "run/appliance.xml").unlink()
     assert comparison.drift(before) == NO_DRIFT
+
+
+@pytest.mark.parametrize("passing", [False, True])
+def test_a_migration_without_a_move_is_a_change(tmp_path: Path, passing: bool) -> None:
+    comparison = host(tmp_path, passing)
+    (tmp_path / "run/db.xml").write_text(STATUS.replace("<domain>", "<job type='none' async='migration out'/><domain>"))
+    assert comparison.drift(NO_DRIFT) == (NO_DRIFT if passing else Drift(changed=DB))

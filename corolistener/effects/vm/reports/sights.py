@@ -94,4 +94,6 @@ def has_other_status(sights: Mapping[VmName, Inspection], driver: Qemu, name: Vm
     job = jobs.outgoing(name)
     if job is not None and (was.observed.job is None or was.observed.job.id != job.id):
         return True
+    if job is not None and not was.observed.transfers and jobs.transfers(name):
+        return True
     return was.stamp.disks != stamp_now(driver, name).disks

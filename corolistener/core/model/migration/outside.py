@@ -1,0 +1,60 @@
+"""The mark in the row of a VM that has migrated out of the cluster, or may have (safety rule 55).
+
+A mark is stored as a need that begins with LAST_DISKS. So an earlier release records it too, and starts the VM only by force.
+"""
+
+from enum import Enum
+from typing import NamedTuple
+
+from corolistener.core.model import needs
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
+
+RETURN = "return"
+"""The job in the request for a migration back. Its source is no member, so libvirt's job is unknown."""
+
+
+class Mark(Enum):
+    """The values are stored in the ledger."""
+
+    MAY_HAVE_LEFT = f"{needs.LAST_DISKS} (it may have migrated out of the cluster)"
+    LEFT = f"{needs.LAST_DISKS} (it has migrated out of the cluster)"
+
+
+MARKS = {each.value: each for each in Mark}
+
+
+class Stage(Enum):
+    """What the source knows about a migration that the cluster does not follow."""
+
+    SENDING = "sending"
+    """The guest still runs here, so the target cannot run it."""
+    UNKNOWN = "unknown"
+    FAILED = "failed"
+    DONE = "done"
+
+
+class Emigration(NamedTuple):
+    """Such a migration, of the instance with this generation."""
+
+    uuid: str
+    generation: int
+    stage: Stage
+
+
+def mark_of(vm: Vm) -> Mark | None:
+    for need in needs.own(vm, needs.LAST_DISKS):
+        if need in MARKS:
+            return MARKS[need]
+    return None
+
+
+def marked(vm: Vm, mark: Mark | None) -> Vm:
+    """Return the VM with only this mark."""
+    plain = needs.without(vm, MARKS)
+    return plain if mark is None else needs.extended(plain, [mark.value])
+
+
+def has_left(row: Placed) -> bool:
+    """Return whether the cluster has let the VM go. For a VM that only may have left, an operator's stop decides that."""
+    return not row.on and mark_of(row.vm) is not None

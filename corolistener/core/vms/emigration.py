@@ -1,0 +1,187 @@
+"""Keeps a VM from starting after a user has migrated it out of the cluster (safety rule 55).
+
+libvirt calls no hook on the source, so such a migration cannot be refused. This node puts a mark into its reports of the VM,
+and the master records it like any other need.
+"""
+
+from dataclasses import replace
+
+from corolistener.core.ledger import wishes
+from corolistener.core.model import needs, origin
+from corolistener.core.model.migration import outside
+from corolistener.core.model.migration.outside import Emigration, Mark, Stage
+from corolistener.core.model.reports import Inventory, Pause, Report, VmState
+from corolistener.core.model.rows import Placed
+from corolistener.core.protocol.events import MigratedAway, ObservedInstance
+from corolistener.core.protocol.log_codes import NoteCode
+from corolistener.core.vms import written
+from corolistener.core.vms.instance import Instance, Target
+from corolistener.core.vms.scope import VmsScope
+from corolistener.ids import VmName
+
+# -- the reports of the hypervisor
+
+
+def seen(s: VmsScope, observed: ObservedInstance) -> None:
+    """Take note of an instance that `Instances` has just recorded."""
+    name = observed.vm.name
+    row = s.replica.ledger.row_of(observed.vm)
+    if _stays(observed):
+        _advance(s, name, Stage.FAILED)
+    elif row is not None and observed.transfers and _is_unfollowed(s, s.instances.vms[name], row):
+        _record(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Stage.SENDING))
+    if observed.state is not VmState.RUNNING and _is_sending(s, name):
+        _advance(s, name, Stage.UNKNOWN)
+
+
+def gone(s: VmsScope, name: VmName, by_user: bool | None) -> None:
+    """Take note of an instance's end. If a migration were its cause, `MigratedAway` would have come first."""
+    if by_user is not None and _is_sending(s, name):
+        _advance(s, name, Stage.FAILED)
+
+
+def hypervisor_lost(s: VmsScope) -> None:
+    for name in s.instances.emigrations:
+        if _is_sending(s, name):
+            _advance(s, name, Stage.UNKNOWN)
+
+
+def migrated(s: VmsScope, event: MigratedAway) -> None:
+    """Take note of a complete migration, unless it belongs to a move between members."""
+    row = s.replica.ledger.placements.get(event.name)
+    if row is None or (row.to and row.live and outside.mark_of(row.vm) is None):
+        return
+    _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Stage.DONE))
+
+
+def _stays(instance: Instance | ObservedInstance) -> bool:
+    """Return whether an instance has not been handed over. libvirt leaves it paused if the target's answer is missing."""
+    if instance.state is None or instance.migrating:
+        return False
+    return instance.state is VmState.RUNNING or instance.pause not in (Pause.BUSY, Pause.OTHER)
+
+
+def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
+    """The job of a move between members may outlast that move. It keeps its `transfer`."""
+    return row.node == s.me and not (row.to and row.live) and instance.transfer is None
+
+
+def _is_sending(s: VmsScope, name: VmName) -> bool:
+    known = s.instances.emigrations.get(name)
+    return known is not None and known.stage is Stage.SENDING
+
+
+def _advance(s: VmsScope, name: VmName, stage: Stage) -> None:
+    if known := s.instances.emigrations.get(name):
+        _record(s, name, known._replace(stage=stage))
+
+
+def _record(s: VmsScope, name: VmName, emigration: Emigration) -> None:
+    if s.instances.emigrations.get(name) != emigration:
+        s.instances.emigrations[name] = emigration
+        s.instances.turn += 1
+
+
+# -- conclusions
+
+
+def mark_for(s: VmsScope, row: Placed) -> Mark | None:
+    """Return the mark that the row should have. This node obeys it before the ledger has it."""
+    recorded = outside.mark_of(row.vm)
+    stage = _stage(s, row)
+    if row.node != s.me or (recorded is None and stage is None):
+        return recorded
+    instance = s.instances.vms.get(row.vm.name)
+    if instance is None or not instance.vm.is_same(row.vm.uuid):
+        instance = Instance(row.vm)
+    if recorded is Mark.LEFT:
+        back = instance.state is VmState.RUNNING and instance.generation == row.generation
+        return None if back else Mark.LEFT
+    if stage is Stage.DONE:
+        return Mark.LEFT
+    if stage is Stage.FAILED or (stage is None and _stays(instance)):
+        return None
+    return Mark.MAY_HAVE_LEFT
+
+
+def _stage(s: VmsScope, row: Placed) -> Stage | None:
+    """Return the stage of the VM's last migration from here; None if the VM has been started since."""
+    known = s.instances.emigrations.get(row.vm.name)
+    if known is None or not row.vm.is_same(known.uuid):
+        return None
+    current = row.on and known.generation == row.generation and not origin.is_elsewhere(row.vm, s.me)
+    return known.stage if current or outside.mark_of(row.vm) else None
+
+
+def forget_old(s: VmsScope) -> None:
+    """Forget the migrations of the VMs that are no longer placed here."""
+    for name in s.instances.emigrations.keys() - s.replica.ledger.at.get(s.me, set()):
+        del s.instances.emigrations[name]
+
+
+def follow(s: VmsScope, instance: Instance, row: Placed | None) -> None:
+    """Keep the end of a VM that has left from counting as a crash. Once its row has the mark, report it as shut down."""
+    if row is None or row.node != s.me or instance.state is not None or mark_for(s, row) is not Mark.LEFT:
+        return
+    if instance.failing or instance.ended_at is not None:
+        instance.ended_at = None
+        instance.asked_again()
+        instance.crash_unreported = False
+        instance.assumed = False
+        s.instances.turn += 1
+    if outside.mark_of(row.vm) is Mark.LEFT and row.relocatable and not instance.ended and wishes.of(s, row) is None:
+        instance.ended = True
+        s.instances.turn += 1
+        s.out.note(NoteCode.VM_LEFT, vm=row.vm.name)
+
+
+def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target) -> Target:
+    """Return the desired state. A marked VM is never resumed. If it runs here again, its old label is replaced."""
+    if row is None or row.node != s.me or row.to or row.frozen or (mark := mark_for(s, row)) is None:
+        return target
+    if target is Target.RUN or (target is Target.DESTROY and mark is Mark.LEFT):
+        return Target.RUN if instance.state is VmState.RUNNING else Target.KEEP
+    if target is Target.END and instance.state is VmState.SUSPENDED and not instance.busy:
+        return Target.DESTROY  # a shutdown would resume it
+    return target
+
+
+# -- this node's reports
+
+
+def described(s: VmsScope, report: Report) -> Report:
+    """Return the report with the VM's mark."""
+    row = s.replica.ledger.row_of(report.vm)
+    if row is None or row.node != s.me:
+        return report
+    mark = mark_for(s, row)
+    if mark is None and outside.mark_of(row.vm) is None:
+        return report
+    return replace(report, vm=outside.marked(report.vm, mark))
+
+
+def completed(s: VmsScope, said: Inventory) -> Inventory:
+    """Return the inventory with the marks of the VMs that have no instance.
+
+    `--undefinesource` must not make the master forget a VM: only its row keeps other definitions away from its disks.
+    """
+    rows = s.replica.ledger.placements
+    changes = {}
+    for name in sorted(s.instances.emigrations.keys() & rows.keys()):
+        row = rows[name]
+        mark = mark_for(s, row)
+        if mark is not outside.mark_of(row.vm) and said.instance_of(row.vm) is None:
+            vm = needs.attended(row.vm) if mark is Mark.LEFT else row.vm
+            changes[name] = Report(outside.marked(vm, mark), None)
+    edited = (described(s, each) for each in said.edited if each.vm.name not in changes)
+    return replace(
+        said,
+        edited=(*(each for each in edited if _is_news(s, each)), *changes.values()),
+        undefined=tuple(name for name in said.undefined if mark_for(s, rows[name]) is None),
+    )
+
+
+def _is_news(s: VmsScope, report: Report) -> bool:
+    """A standing report would put the mark back after `vm start --force`."""
+    row = s.replica.ledger.row_of(report.vm)
+    return row is None or report.let_go or written.differs(report.vm, row.vm)

@@ -1,0 +1,95 @@
+"""Reports the instances that have ended with a migration, even if no daemon has seen that (safety rule 55).
+
+libvirt's log has the reason of the end, but not the instance's generation. Without it, an old migration would block a later
+start on this node. So a file in the state directory keeps the generations.
+"""
+
+import asyncio
+import contextlib
+import json
+from collections.abc import Callable, Mapping
+from functools import partial
+from pathlib import Path
+
+import libvirt
+
+from corolistener.core.protocol.events import Event, MigratedAway
+from corolistener.effects.vm.connections import Told
+from corolistener.effects.vm.inspection import Inspection
+from corolistener.host.files import Owner, put
+from corolistener.host.hypervisor import domain_log
+from corolistener.host.threads import detached
+from corolistener.ids import VmName
+
+FILE = "generations.json"
+REST_S = 0.5
+STOP = ("lifecycle", libvirt.VIR_DOMAIN_EVENT_STOPPED, libvirt.VIR_DOMAIN_EVENT_STOPPED_MIGRATED)
+
+
+class Migrated:
+    """`managed` returns whether the ledger has a UUID. Call `read` and `listed` before the core learns of an end."""
+
+    def __init__(self, observe: Callable[[Event], None], managed: Callable[[str], bool]) -> None:
+        self._observe = observe
+        self._managed = managed
+        self._last: dict[VmName, tuple[str, int]] = {}
+        """The UUID and the generation of the last instance of each name."""
+        self._heard: set[VmName] = set()
+        self._due = asyncio.Event()
+
+    def hear(self, news: Told) -> None:
+        """Take note of an event of libvirt."""
+        if (news.kind, news.event, news.detail) == STOP:
+            self._heard.add(VmName(news.name))
+        elif news.kind == "lifecycle" and news.event == libvirt.VIR_DOMAIN_EVENT_STARTED:
+            self._heard.discard(VmName(news.name))
+
+    def read(self, name: VmName, inspected: Inspection | None) -> None:
+        """Take note of the state of a VM."""
+        if inspected is not None and inspected.observed is not None:
+            last = inspected.uuid, inspected.observed.generation
+            if self._last.get(name) != last:
+                self._last[name] = last
+                self._due.set()
+        elif name in self._last:
+            uuid, generation = self._last[name]
+            if not self._managed(uuid):
+                del self._last[name]
+            elif name in self._heard:
+                self._observe(MigratedAway(name, uuid, generation))
+            self._heard.discard(name)
+
+    async def logged(self, sights: Mapping[VmName, Inspection]) -> list[VmName]:
+        """Return the VMs without an instance whose log ends with a migration."""
+        ended = [name for name in self._last if name not in sights or sights[name].observed is None]
+        if not ended:
+            return []
+        return await detached(lambda: list(filter(domain_log.has_migrated, ended)))
+
+    def listed(self, sights: Mapping[VmName, Inspection], logged: list[VmName]) -> None:
+        """Take note of the state of all VMs, and of the result of `logged`."""
+        self._last = {name: self._last[name] for name in logged if name in self._last}
+        self._heard.difference_update(logged)
+        for name, (uuid, generation) in self._last.items():
+            if generation:
+                self._observe(MigratedAway(name, uuid, generation))
+        for name, inspected in sights.items():
+            if inspected.observed is not None:
+                self.read(name, inspected)
+
+    async def load(self, state: str) -> None:
+        """Continue from the file of the former daemon."""
+        with contextlib.suppress(OSError, ValueError, TypeError):
+            stored = dict(json.loads(await detached(Path(state, FILE).read_bytes)))
+            self._last = {VmName(name): (str(uuid), int(generation)) for name, (uuid, generation) in stored.items()}
+
+    async def keep(self, state: str) -> None:
+        """Write the file after each change, until cancelled."""
+        while await self._due.wait():
+            self._due.clear()
+            text = json.dumps(self._last).encode()
+            try:
+                await detached(partial(put, Path(state, FILE), text, Owner(0o600), Path(state, f".{FILE}.new")))
+            except OSError:
+                self._due.set()
+            await asyncio.sleep(REST_S)

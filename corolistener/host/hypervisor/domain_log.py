@@ -1,0 +1,54 @@
+"""Reads what libvirt's log of a QEMU domain says about migrations (safety rule 55).
+
+libvirt loses the reason of a stop when it restarts, and with the VM's definition. The log keeps it, in lines that are never
+translated (qemuProcessStop, qemuMigrationSrcStart). All functions block. The keeper imports this module: keep it light.
+"""
+
+import os
+import re
+import time
+
+LOGS = "/var/log/libvirt/qemu"
+TAIL = 1 << 16
+LINE = re.compile(rb"^([-0-9]+ [.:0-9]+)\+0000: (starting up|initiating migration|shutting down, reason=\w+)", re.MULTILINE)
+JOB = re.compile(rb"<job [^<>]*async='migration out'[^<>]*>")
+STARTED = re.compile(rb" asyncStarted='([0-9]+)'")
+
+
+def _last(name: str, logs: str) -> tuple[bytes, bytes]:
+    """Return the time and the words of the last line about a start, a migration or a stop. Both are empty if there is none."""
+    for suffix in ("log", "log.0"):  # virtlogd may just have begun a new file
+        try:
+            with open(f"{logs}/{name}.{suffix}", "rb") as file:
+                file.seek(max(0, os.fstat(file.fileno()).st_size - TAIL))
+                text = file.read(TAIL)
+        except OSError:
+            break
+        if found := LINE.findall(text):
+            at, words = found[-1]
+            return at, words
+        if len(text) == TAIL:
+            break
+    return b"", b""
+
+
+def has_migrated(name: str, logs: str = LOGS) -> bool:
+    """Return whether the last instance of this name has ended with a complete migration."""
+    return _last(name, logs)[1] == b"shutting down, reason=migrated"
+
+
+def transfers(name: str, status: bytes, logs: str = LOGS) -> bool:
+    """Return whether the instance with this status file has a migration that its target has accepted.
+
+    With `--p2p`, libvirt does not write the status file when the transfer begins.
+    """
+    job = JOB.search(status)
+    if job is None:
+        return False
+    if b" phase='perform" in job[0] or b" phase='confirm" in job[0]:
+        return True
+    at, words = _last(name, logs)
+    started = STARTED.search(job[0])
+    seconds, ms = divmod(int(started[1]) if started else 0, 1000)
+    since = time.strftime(f"%Y-%m-%d %H:%M:%S.{ms:03}", time.gmtime(seconds))
+    return words == b"initiating migration" and at.decode() >= since

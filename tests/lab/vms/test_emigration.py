@@ -1,0 +1,113 @@
+"""Migrations to a host that has libvirt and the share, but is no member. The images have no locks."""
+
+import contextlib
+import subprocess
+
+import pytest
+
+from lab.fencing import test_drift as drift
+from lab.fencing.test_hold import FENCING, holds, lose_daemons
+from lab.install.test_everyday import shell
+from lab.vm_stories import vms
+from lab.vms.test_belongings import shown
+from lab.vms.test_user_migrations import COCKPIT, MEMORY, SLOW, TIMERS, VIRT_MANAGER, hurry, site, start, words
+from lab.waiting import wait_for
+
+pytestmark = [pytest.mark.usefixtures("machine_can"), pytest.mark.long]
+
+
+def outsider(made):
+    made.cluster.hook = False
+    node = made.cluster.add_node(4)
+    node.hypervisor.start()
+    return node
+
+
+def migrate(source, to, options="", name="web"):
+    source.hypervisor.virsh(*words(to, options, name), timeout=120)
+
+
+def has_left(made, name="web"):
+    wait_for(lambda: shown(made.node(1), name)["left"], f"{name} has left", 60, 0.5)
+    assert not any(name in made.node(number).hypervisor.processes() for number in (1, 2, 3))
+    assert made.witness.starts(name) == 1
+
+
+def is_protected(made, node):
+    def runs():
+        vm = shown(made.node(1), "web")
+        return (vm["node"], vm["state"], vm["on"], vm["advice"]) == (node.nodeid, "running", True, "")
+
+    wait_for(runs, f"web is protected on {node.name}", 60, 0.5)
+
+
+@contextlib.contextmanager
+def half_way(made, to, options=""):
+    n2 = made.node(2)
+    shell(n2)(f"{SLOW}; {MEMORY}; sysctl -q net.ipv4.tcp_wmem='4096 8192 8192'")
+    client = n2.popen(["virsh", *words(to, options)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    try:
+        wait_for(lambda: "migrating out" in shown(made.node(1), "web")["advice"], "the ledger has the mark", 60, 0.5)
+        yield
+    finally:
+        client.kill()
+        client.wait(30)
+
+
+def test_a_vm_leaves_and_returns():
+    with site() as made:
+        n1, n2, n3 = made.on
+        other = outsider(made)
+        migrate(n2, other)
+        has_left(made)
+        assert "has left the cluster" in n2.hypervisor.ask("start", "web").stderr
+        for command in ("vm start web", "vm restart web", "vm relocate web", "vm list", "vm show web", "status"):
+            done = n1.cli(*command.split(), check=False)
+            assert "has left the cluster" in " ".join((done.stdout + done.stderr).split())
+        for node, options in ((n2, VIRT_MANAGER), (n3, COCKPIT)):
+            migrate(other, node, options)
+            is_protected(made, node)
+            migrate(node, other, options)
+            has_left(made)
+        other.hypervisor.virsh("destroy", "web")
+        n1.cli("vm", "start", "web", "--force")
+        is_protected(made, n3)
+
+
+def test_vms_leave_a_held_host_which_then_reboots():
+    with vms(dogs=True, timers=TIMERS, fencing=FENCING | {"watchdog_timeout_ms": 20_000}, disk_faults=False) as made:
+        n1, n2, _ = made.on
+        start(made, "web")
+        start(made, "brief", transient=True)
+        start(made, "crashes")
+        wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
+        other = outsider(made)
+        lose_daemons(n2)
+        migrate(n2, other)
+        migrate(n2, other, "--p2p", "brief")
+        n2.hypervisor.virsh("destroy", "crashes")
+        drift.await_tie(n1, "web")
+        drift.await_tie(n1, "brief")
+        n2.power_off()
+        wait_for(lambda: made.witness.starts("crashes") == 2, "the other VM boots again", 90)
+        n2.power_on(start=True)
+        has_left(made)
+        has_left(made, "brief")
+        n1.cli("vm", "forget", "brief")
+
+
+def test_the_migration_fails():
+    with site() as made:
+        n1, n2, n3 = made.on
+        other = outsider(made)
+        with half_way(made, other, "--p2p"):
+            shell(n2)("kill -KILL $(cat /run/libvirt/qemu/web.pid)")
+            hurry(n2)
+            wait_for(lambda: made.witness.starts("web") == 2, "web boots again", 60)
+        is_protected(made, n2)
+        wait_for(lambda: not other.hypervisor.processes(), "the target has given up")
+        with half_way(made, other):
+            n2.power_off()
+        wait_for(lambda: shown(n1, "web")["why"] == "may-have-left", "web waits", 60, 0.5)
+        n1.cli("vm", "start", "web", "--force", timeout=120)
+        wait_for(lambda: "web" in n1.hypervisor.processes() | n3.hypervisor.processes(), "web has failed over")
