@@ -218,6 +218,7 @@ def _of_ledger(s: State, sender: NodeId, message: Term | Append | Confirm | Alar
             if replication.append_delivered(s, sender, message):
                 arrivals.begun(s, moving)
                 resignation.appended(s, message.rows)
+                s.planning.forget(message.rows.forgotten)
                 relocation.settle_alarm(s, message.rows, before)
                 s.pace.count_news(adopted.rows_of_adoptions(message.rows), now)
         case Confirm():

@@ -89,6 +89,15 @@ class Planning:
         if attempts > 1:
             self.spare_attempts[name] = attempts - 1
 
+    def forget(self, names: Iterable[VmName]) -> None:
+        """Keep the delays and failures of removed VMs from the next VMs with their names."""
+        for name in names:
+            self.retry_now(name)
+            self.unfit.pop(name, None)
+            self.failed_to.pop(name, None)
+            self.pacing.back_off.pop(name, None)
+            self.pacing.rests.pop(name, None)
+
     def back_off(self, name: VmName, until: Instant) -> None:
         """Delay the next move of a VM after a failed move, unless the VM has a spare attempt."""
         if spare := self.spare_attempts.get(name):

@@ -380,6 +380,7 @@ class Instance:
     def becomes(self, vm: Vm) -> None:
         """Reuse this record for a different VM with the same name. Clear the previous VM's shutdown state and failures."""
         self.vm, self.ended, self.ended_at, self.assumed = vm, False, None, False
+        self.definition = ""
         self.killed_at = None
         self.asked_again()
 

@@ -153,6 +153,14 @@ class Instances:
         self._requested(row)
         self.stops[row.vm.name] = row.generation, Wish(Goal.STOP, force, labelled=False)
 
+    def forget_others(self, managed: Container[VmName]) -> None:
+        """Forget the failures and the undefinition of VMs that are not managed. A successor may have the same UUID."""
+        self.undefined = {name for name in self.undefined if name in managed}
+        for name, instance in self.vms.items():
+            if name not in managed and (instance.exhausted or instance.crashes or (instance.failing and not instance.there)):
+                instance.asked_again()
+                self.turn += 1
+
     def wake(self, row: Placed) -> None:
         """Resume a VM that its user suspended, or wake its guest, at an operator's request."""
         instance = self._requested(row)

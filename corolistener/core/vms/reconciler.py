@@ -285,6 +285,7 @@ def _rests(s: VmsScope, instance: Instance) -> bool:
 def _track(s: VmsScope, mine: set[VmName]) -> None:
     """Add a record for each VM that is placed here, and remove the records that are no longer needed."""
     instances, rows = s.instances, s.replica.ledger.placements
+    instances.forget_others(rows)
     for name in mine - set(instances.vms):
         instances.vms[name] = Instance(rows[name].vm, definition=rows[name].vm.definition)
         instances.restless.add(name)
