@@ -24,7 +24,6 @@ from corolistener.core.protocol.actions import Action, DropAddress, KillService,
 from corolistener.core.protocol.events import (
     AddressAppeared,
     AddressConflict,
-    AddressesSeen,
     AddressGone,
     AlarmAsked,
     BadMessage,
@@ -38,7 +37,6 @@ from corolistener.core.protocol.events import (
     DatabaseSeen,
     DataReplaced,
     Defined,
-    DefinitionSeen,
     DefinitionsListed,
     Delivered,
     DeviceCame,
@@ -50,8 +48,7 @@ from corolistener.core.protocol.events import (
     GroupChanged,
     HoldingsFound,
     HoldSeen,
-    HypervisorLost,
-    InstanceChanged,
+    HypervisorEvent,
     KeeperActed,
     KeeperSeen,
     LeaveAsked,
@@ -59,8 +56,6 @@ from corolistener.core.protocol.events import (
     LedgerRecalled,
     Linked,
     LinksSurveyed,
-    Listed,
-    MigratedAway,
     Probed,
     QuorumChanged,
     RecoveryAsked,
@@ -71,7 +66,6 @@ from corolistener.core.protocol.events import (
     SendingLost,
     SettingsAsked,
     Speaking,
-    StartAsked,
     StoragesChanged,
     TimePassed,
     UplinksChanged,
@@ -86,7 +80,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.questions import Questions
 from corolistener.core.recovery import disarming
 from corolistener.core.state import State
-from corolistener.core.vms import abandonment, departure, emigration, outages, reconciler
+from corolistener.core.vms import abandonment, departure, outages, reconciler
 from corolistener.core.vms.belongings import custody
 from corolistener.core.vms.isolation import stages
 from corolistener.core.vms.watchdog import dangers, device, feeding, waiving
@@ -228,9 +222,7 @@ class Core(Questions):
                 xapi.heard(s, event, now)
             case LedgerRecalled() | DefinitionsListed() | HoldSeen():
                 self._recalled(event)
-            case MigratedAway():
-                emigration.migrated(s, event)
-            case Listed() | InstanceChanged() | HypervisorLost() | DefinitionSeen() | AddressesSeen() | StartAsked():
+            case _ if isinstance(event, HypervisorEvent):
                 reconciler.seen(s, event, now)
             case Defined() | BelongingsChanged() | MirrorsSeen():
                 self._of_vm_files(event, now)

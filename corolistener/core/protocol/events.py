@@ -615,6 +615,8 @@ class CorosyncReloaded:
     """corosync has read its file again, or has tried to. All nodes of the ring do this together, each with its own file."""
 
 
+HypervisorEvent = Listed | InstanceChanged | MigratedAway | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked
+
 Event = (
     RingChanged
     | GroupChanged

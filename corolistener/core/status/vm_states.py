@@ -268,7 +268,12 @@ def why_down(s: StatusScope, row: Placed, state: str, members: MemberReports) ->
         return "may-have-left", ()
     if state == "none":
         return _not_started(s, row, members), ()
-    if any(ledger.proven(node) is None for node in row.holders):
+    return _not_relocated(s, row, members)
+
+
+def _not_relocated(s: StatusScope, row: Placed, members: MemberReports) -> tuple[str, tuple[Refusal, ...]]:
+    """Like `why_down`, for the VM of a lost node."""
+    if any(s.replica.ledger.proven(node) is None for node in row.holders):
         return "no-proof", ()
     if dependence.unserved(s, row.vm):
         return "mirror", ()

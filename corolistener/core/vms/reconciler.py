@@ -18,9 +18,11 @@ from corolistener.core.model.rows import NO_NODE, Placed
 from corolistener.core.protocol.events import (
     AddressesSeen,
     DefinitionSeen,
+    HypervisorEvent,
     HypervisorLost,
     InstanceChanged,
     Listed,
+    MigratedAway,
     StartAsked,
 )
 from corolistener.core.vms import (
@@ -84,7 +86,7 @@ def _coming(s: VmsScope) -> set[VmName]:
 
 def seen(
     s: VmsScope,
-    event: Listed | InstanceChanged | HypervisorLost | DefinitionSeen | AddressesSeen | StartAsked,
+    event: HypervisorEvent,
     now: Instant,
 ) -> None:
     """Process a report of the hypervisor."""
@@ -109,6 +111,8 @@ def seen(
                 rogues.note_revert(s, observed)
                 s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
                 emigration.seen(s, observed)
+        case MigratedAway():
+            emigration.migrated(s, event)
         case HypervisorLost():
             emigration.hypervisor_lost(s)
             s.instances.lost()
@@ -118,7 +122,7 @@ def seen(
             s.instances.addressed(addresses)
         case StartAsked():
             activation.start_asked(s, event, now)
-    if isinstance(event, InstanceChanged | DefinitionSeen):
+    if isinstance(event, InstanceChanged | DefinitionSeen | MigratedAway):
         rogues.judge(s, False, (event.name,))
         s.instances.confine(before, event.name)
     else:

@@ -35,7 +35,6 @@ from corolistener.core.protocol.events import (
     RecoveryAsked,
     RequestMade,
     SettingsAsked,
-    StartAsked,
     XapiAsked,
 )
 from corolistener.core.protocol.requests import (
@@ -67,6 +66,7 @@ from corolistener.daemon.process.waiting import until
 from corolistener.daemon.requests.changes import answer_to_change, retiring_agents
 from corolistener.daemon.requests.incoming import Arrival
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
+from corolistener.daemon.requests.starts import Starts
 from corolistener.effects.peer.links import signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.xapi.xhad_conf import XapiError
@@ -79,15 +79,6 @@ from corolistener.wire.control.frames import CLIENT
 from corolistener.wire.control.layout import layout_frame
 
 Progress = Callable[[Frame], None]
-PREPARE_MS = 10_000
-"""How long after the operation `migrate` of libvirt's hook the operation `prepare` may follow."""
-MAY_S = 1.0
-"""Seconds that a `may-start` request waits for permission before it is refused. The wait is needed because the ledger change
-that allows the start may still be in flight."""
-ACTIVATION_S = 4.0
-"""Replaces MAY_S if volumes must be activated first, or a deleted VM must free its name. A client waits 5 s."""
-PROMOTION_ROUNDS = 8
-"""How often it first waits ACTIVATION_S for the promotion of a mirror. A progress report follows each round."""
 FOUND_MOST = 200
 MOVES, MOVES_MOST = 100, 1000
 """The default and the highest limit of migrations for one `balance`."""
@@ -114,7 +105,7 @@ class Operators:
         self.edit: Callable[[VmName, Policy], Awaitable[None]] | None = None
         self.guarded: Guarded | None = None
         self.last_reset: Callable[[], LastReset | None] = lambda: None
-        self._returning: dict[str, int] = {}
+        self._starts = Starts(node, self._ask, self._by)
         self._numbers = itertools.count(1)
         self._waiting: dict[int, tuple[asyncio.Future[Answer], Progress]] = {}
         node.answered = self._answered
@@ -183,26 +174,13 @@ class Operators:
         incoming = self.node.core.incoming(name, uuid, requests.generation_in(request.args))
         operation = request.args.get("operation") if request.session.peer.uid == 0 else None
         if operation == "migrate" and incoming.row is not None and outside.mark_of(incoming.row.vm):
-            return await self._return(request, incoming.row.vm.name, uuid, sharing)
-        if operation == "prepare" and now() < self._returning.pop(uuid, 0):
-            return await self._start_here(request, name, uuid, sharing, returns=True)
+            return await self._starts.answer_return(request, incoming.row.vm.name, uuid, sharing)
+        if operation == "prepare" and self._starts.take_return(uuid):
+            return await self._starts.answer(request, name, uuid, sharing, returns=True)
         if operation == "migrate" or (operation == "prepare" and incoming.is_followed()):
             why = await self._arrival(request, incoming, uuid, sharing)
             return {"may": not why, "why": why}
-        return await self._start_here(request, name, uuid, sharing)
-
-    async def _return(self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> MayStart:
-        """Answer for a VM that migrates back into the cluster. The hook's next question looks like that of a start."""
-        move = MoveRequest(name, self.node.config.me, job=outside.RETURN)
-        try:
-            await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
-        except RequestRefused as refused:
-            return {"may": False, "why": refused.why}
-        request.progress({"code": "waiting"})
-        answer = await self._start_here(request, name, uuid, sharing, returns=True)
-        if answer["may"]:
-            self._returning[uuid] = now() + PREPARE_MS
-        return answer
+        return await self._starts.answer(request, name, uuid, sharing)
 
     async def _arrival(self, request: Request, incoming: Incoming, uuid: str, sharing: tuple[VmName, ...]) -> str:
         """Return why a migration must not go on, or ''. Progress reports keep the hook waiting."""
@@ -214,38 +192,8 @@ class Operators:
             await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
 
         alive = partial(request.progress, {"code": "waiting"})
-        ordered = partial(self._start_here, request, incoming.name, uuid, sharing)
+        ordered = partial(self._starts.answer, request, incoming.name, uuid, sharing)
         return await Arrival(self.node, incoming, reason, ordered).answer(request.args["operation"], ask, alive)
-
-    async def _start_here(
-        self, request: Request, name: VmName, uuid: str, sharing: tuple[VmName, ...], returns: bool = False
-    ) -> MayStart:
-        if request.session.peer.uid == 0 and (why := self.node.core.overcommits(name, uuid)):
-            return {"may": False, "why": why}
-        if request.session.peer.uid == 0 and self.node.core.claimed(name, uuid):
-            claim, by = StartRequest(name, self.node.config.me), self._by(request)
-            try:
-                await self._ask(lambda number: RequestMade(number, claim, by), lambda _: None)
-            except RequestRefused as refused:
-                return {"may": False, "why": refused.why}
-        reason = partial(self.node.reason_not_to_start, name, uuid, sharing, returns)
-        activates = self.node.config.vms.activation and request.session.peer.uid == 0
-        if activates:
-            self.node.take([StartAsked(name, uuid)])
-        if request.session.peer.uid == 0:
-            await self._await_promotion(name, request.progress)
-        row = self.node.core.placements()[1].get(name)
-        replaces = row is not None and row.node == self.node.config.me and not row.vm.is_same(uuid)
-        limit_s = ACTIVATION_S if activates or replaces or returns else MAY_S
-        why = "" if await until(self.node.stepped, lambda: not reason(), limit_s) else reason()
-        return {"may": not why, "why": why}
-
-    async def _await_promotion(self, name: VmName, progress: Progress) -> None:
-        for _ in range(PROMOTION_ROUNDS):
-            if not self.node.core.promotes(name):
-                return
-            await until(self.node.stepped, lambda: not self.node.core.promotes(name), ACTIVATION_S)
-            progress({"code": "waiting"})
 
     @verb("xapi")
     async def _xapi(self, request: Request) -> XapiReply:

@@ -23,12 +23,16 @@ def survey(hypervisor: Hypervisor, ledger: Ledger, before: Drift) -> Drift:
                 stopped.add(tag)
             if (row.to and row.live) or origin.is_elsewhere(row.vm, hypervisor.node):
                 continue
-        redefined = instance is not None and (not row.on or instance.vm.definition != row.vm.definition)
-        if redefined or _leaves(hypervisor, row) or _has_newer_state(hypervisor, row):
+        if _is_redefined(hypervisor, row) or _leaves(hypervisor, row) or _has_newer_state(hypervisor, row):
             changed.add(tag)
         if instance is None:
             stopped |= changed & {tag}
     return Drift(frozenset(changed), frozenset(astray), frozenset(stopped))
+
+
+def _is_redefined(hypervisor: Hypervisor, row: Placed) -> bool:
+    instance = hypervisor.instances.get(row.vm.name)
+    return instance is not None and (not row.on or instance.vm.definition != row.vm.definition)
 
 
 def _leaves(hypervisor: Hypervisor, row: Placed) -> bool:

@@ -4,21 +4,26 @@ import contextlib
 import subprocess
 
 import pytest
+from released.trees import tree
 
 from lab.fencing import test_drift as drift
-from lab.fencing.test_hold import FENCING, holds, lose_daemons
+from lab.fencing.test_hold import FENCING, holds, lose_daemons, whole
 from lab.install.test_everyday import shell
+from lab.uefi_guest import with_uefi
 from lab.vm_stories import vms
+from lab.vms import test_belongings as belongings
 from lab.vms.test_belongings import shown
 from lab.vms.test_user_migrations import COCKPIT, MEMORY, SLOW, TIMERS, VIRT_MANAGER, hurry, site, start, words
 from lab.waiting import wait_for
 
 pytestmark = [pytest.mark.usefixtures("machine_can"), pytest.mark.long]
+WITHOUT_MARKS = "bd1d9186"
 
 
-def outsider(made):
+def outsider(made, furnish=lambda node: None):
     made.cluster.hook = False
     node = made.cluster.add_node(4)
+    furnish(node)
     node.hypervisor.start()
     return node
 
@@ -33,12 +38,12 @@ def has_left(made, name="web"):
     assert made.witness.starts(name) == 1
 
 
-def is_protected(made, node):
+def is_protected(made, node, name="web"):
     def runs():
-        vm = shown(made.node(1), "web")
+        vm = shown(made.node(1), name)
         return (vm["node"], vm["state"], vm["on"], vm["advice"]) == (node.nodeid, "running", True, "")
 
-    wait_for(runs, f"web is protected on {node.name}", 60, 0.5)
+    wait_for(runs, f"{name} is protected on {node.name}", 60, 0.5)
 
 
 @contextlib.contextmanager
@@ -111,3 +116,33 @@ def test_the_migration_fails():
         wait_for(lambda: shown(n1, "web")["why"] == "may-have-left", "web waits", 60, 0.5)
         n1.cli("vm", "start", "web", "--force", timeout=120)
         wait_for(lambda: "web" in n1.hypervisor.processes() | n3.hypervisor.processes(), "web has failed over")
+
+
+def test_an_older_master_does_not_boot_it_when_the_source_dies_at_once():
+    release = tree(WITHOUT_MARKS) or pytest.skip("this checkout lacks the release")
+    with vms(timers=TIMERS, disk_faults=False, release=release) as made:
+        n1, n2, _ = made.on
+        n2.stop_daemon()
+        n2.release = None
+        n2.start_daemon()
+        whole(made)
+        start(made, "web")
+        migrate(n2, outsider(made), "--p2p")
+        n2.power_off()
+        wait_for(lambda: made.proofs(n2), "n2 is proven off")
+        assert "migrated out of the cluster" in n1.cli("vm", "start", "web", check=False).stderr
+        assert made.witness.starts("web") == 1
+
+
+def test_variables_and_tpm_come_back():
+    with vms(3, verdict=False, before=belongings.furnish, timers=TIMERS) as made:
+        made.witness.stop()  # it reads only raw images
+        n1, n2, n3 = made.on
+        belongings.start(made, n2, "win", with_uefi(belongings.xml_of("win", memory_mib=128)))
+        key = belongings.tpm_key(n2)
+        other = outsider(made, belongings.allow_tpms)
+        migrate(n2, other, VIRT_MANAGER, "win")
+        wait_for(lambda: shown(n1, "win")["left"], "win has left", 60, 0.5)
+        migrate(other, n3, VIRT_MANAGER, "win")
+        is_protected(made, n3, "win")
+        assert belongings.tpm_key(n3) == key
