@@ -2,6 +2,7 @@
 
 import contextlib
 import subprocess
+from functools import partial
 
 import pytest
 from released.trees import tree
@@ -129,8 +130,9 @@ def test_an_older_master_does_not_boot_it_when_the_source_dies_at_once():
         start(made, "web")
         migrate(n2, outsider(made), "--p2p")
         n2.power_off()
-        wait_for(lambda: made.proofs(n2), "n2 is proven off")
-        assert "migrated out of the cluster" in n1.cli("vm", "start", "web", check=False).stderr
+        wait_for(lambda: " left node=2" in n1.log_text(), "n2 is lost")
+        start_web = partial(n1.cli, "vm", "start", "web", check=False)
+        wait_for(lambda: "migrated out of the cluster" in start_web().stderr, "the older master refuses", 30)
         assert made.witness.starts("web") == 1
 
 
