@@ -71,8 +71,8 @@ class VirtualNode:
     def asking(self) -> NoReturn:
         raise EffectError("pull", "a virtual node has no network")
 
-    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...]) -> str:
-        why: str = self.core.reason_not_to_start(name, self.daemon.now(), uuid, sharing)
+    def reason_not_to_start(self, name: VmName, uuid: str, sharing: tuple[VmName, ...], followed: bool = False) -> str:
+        why: str = self.core.reason_not_to_start(name, self.daemon.now(), uuid, sharing, followed)
         return why
 
     def take(self, events: list[Any]) -> None:
