@@ -9,7 +9,7 @@ from dataclasses import replace
 from corolistener.core.ledger import wishes
 from corolistener.core.model import needs, origin
 from corolistener.core.model.migration import outside
-from corolistener.core.model.migration.outside import Emigration, Mark, Stage
+from corolistener.core.model.migration.outside import Emigration, Mark, Passage
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import MigratedAway, ObservedInstance
@@ -27,23 +27,23 @@ def seen(s: VmsScope, observed: ObservedInstance) -> None:
     name = observed.vm.name
     row = s.replica.ledger.row_of(observed.vm)
     if _stays(observed):
-        _advance(s, name, Stage.FAILED)
+        _advance(s, name, Passage.FAILED)
     elif row is not None and observed.transfers and _is_unfollowed(s, s.instances.vms[name], row):
-        _record(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Stage.SENDING))
+        _record(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING))
     if observed.state is not VmState.RUNNING and _is_sending(s, name):
-        _advance(s, name, Stage.UNKNOWN)
+        _advance(s, name, Passage.UNKNOWN)
 
 
 def gone(s: VmsScope, name: VmName, by_user: bool | None) -> None:
     """Take note of an instance's end. If a migration were its cause, `MigratedAway` would have come first."""
     if by_user is not None and _is_sending(s, name):
-        _advance(s, name, Stage.FAILED)
+        _advance(s, name, Passage.FAILED)
 
 
 def hypervisor_lost(s: VmsScope) -> None:
     for name in s.instances.emigrations:
         if _is_sending(s, name):
-            _advance(s, name, Stage.UNKNOWN)
+            _advance(s, name, Passage.UNKNOWN)
 
 
 def migrated(s: VmsScope, event: MigratedAway) -> None:
@@ -51,7 +51,7 @@ def migrated(s: VmsScope, event: MigratedAway) -> None:
     row = s.replica.ledger.placements.get(event.name)
     if row is None or (row.to and row.live and outside.mark_of(row.vm) is None):
         return
-    _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Stage.DONE))
+    _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Passage.DONE))
 
 
 def _stays(instance: Instance | ObservedInstance) -> bool:
@@ -68,12 +68,12 @@ def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
 def _is_sending(s: VmsScope, name: VmName) -> bool:
     known = s.instances.emigrations.get(name)
-    return known is not None and known.stage is Stage.SENDING
+    return known is not None and known.stage is Passage.SENDING
 
 
-def _advance(s: VmsScope, name: VmName, stage: Stage) -> None:
+def _advance(s: VmsScope, name: VmName, stage: Passage) -> None:
     if known := s.instances.emigrations.get(name):
-        _record(s, name, known._replace(stage=stage))
+        _record(s, name, replace(known, stage=stage))
 
 
 def _record(s: VmsScope, name: VmName, emigration: Emigration) -> None:
@@ -97,14 +97,14 @@ def mark_for(s: VmsScope, row: Placed) -> Mark | None:
     if recorded is Mark.LEFT:
         back = instance.state is VmState.RUNNING and instance.generation == row.generation
         return None if back else Mark.LEFT
-    if stage is Stage.DONE:
+    if stage is Passage.DONE:
         return Mark.LEFT
-    if stage is Stage.FAILED or (stage is None and _stays(instance)):
+    if stage is Passage.FAILED or (stage is None and _stays(instance)):
         return None
     return Mark.MAY_HAVE_LEFT
 
 
-def _stage(s: VmsScope, row: Placed) -> Stage | None:
+def _stage(s: VmsScope, row: Placed) -> Passage | None:
     """Return the stage of the VM's last migration from here; None if the VM has been started since."""
     known = s.instances.emigrations.get(row.vm.name)
     if known is None or not row.vm.is_same(known.uuid):

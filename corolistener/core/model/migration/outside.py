@@ -3,8 +3,8 @@
 A mark is stored as a need that begins with LAST_DISKS. So an earlier release records it too, and starts the VM only by force.
 """
 
+from dataclasses import dataclass
 from enum import Enum
-from typing import NamedTuple
 
 from corolistener.core.model import needs
 from corolistener.core.model.rows import Placed
@@ -24,7 +24,7 @@ class Mark(Enum):
 MARKS = {each.value: each for each in Mark}
 
 
-class Stage(Enum):
+class Passage(Enum):
     """What the source knows about a migration that the cluster does not follow."""
 
     SENDING = "sending"
@@ -34,12 +34,13 @@ class Stage(Enum):
     DONE = "done"
 
 
-class Emigration(NamedTuple):
+@dataclass(frozen=True, slots=True)
+class Emigration:
     """Such a migration, of the instance with this generation."""
 
     uuid: str
     generation: int
-    stage: Stage
+    stage: Passage
 
 
 def mark_of(vm: Vm) -> Mark | None:
