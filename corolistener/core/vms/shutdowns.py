@@ -7,7 +7,7 @@ A paused guest is resumed, and its power button is pressed again and again. Its 
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import orders, targets
+from corolistener.core.vms import emigration, orders, targets
 from corolistener.core.vms.instance import Instance, Operation, Shutdown, Target
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant
@@ -63,7 +63,7 @@ def _may_resume(s: VmsScope, instance: Instance, row: Placed | None) -> bool:
     """Return whether the suspended guest can run, and no other node can have run the VM since its pause."""
     if row is None or row.node != s.me or not row.on or row.frozen or (row.to and row.live):
         return False
-    if not targets.is_current(instance, row):
+    if not targets.is_current(instance, row) or emigration.mark_for(s, row) is not None:
         return False
     pauses_again = instance.pause is Pause.OTHER and instance.pauses > 0
     return instance.pause is Pause.USER or (instance.resumable and not pauses_again)
