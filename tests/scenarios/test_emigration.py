@@ -1,6 +1,6 @@
 """A migration out of the cluster meets a move, a start by hand or the latch (safety rule 55)."""
 
-from corolistener.core.model.migration.outside import Mark, mark_of
+from corolistener.core.model.migration.outside import Mark, has_left, mark_of
 from corolistener.sim.runs.script import Teller
 
 
@@ -18,3 +18,11 @@ def test_a_relocation_does_not_resume_the_source():
     sending = ["order n1 move a n3 cold", "advance 50ms", "outside a n2 begins", "advance 50ms"]
     teller = told(*sending, "outside a n2 hands-over", "advance 30s")
     assert mark_of(row(teller).vm) is Mark.MAY_HAVE_LEFT
+
+
+def test_a_boot_without_the_hook_is_not_resumed():
+    teller = told("outside a n2 ends", "advance 5s", "vm start a on n3", "advance 10s")
+    assert row(teller).frozen
+    assert mark_of(row(teller).vm) is Mark.LEFT
+    teller.play(["vm crash a on n3", "advance 10s"])
+    assert has_left(row(teller))

@@ -318,7 +318,10 @@ def _thaw_if_single(draft: Draft, row: Placed) -> None:
     if len(instances) <= 1 and not any(report.rogue for _, report in instances):
         draft.place(replace(row, frozen=""))
     elif len(instances) == 1:
-        _follow(draft, row, instances[0][0])
+        node, report = instances[0]
+        if outside.mark_of(row.vm) and not report.generation:
+            return  # only a migration brings a label; after a boot, the VM may also run outside (safety rule 55)
+        _follow(draft, row, node)
 
 
 def _follow(draft: Draft, row: Placed, node: NodeId) -> None:
