@@ -1,5 +1,7 @@
 """A migration out of the cluster meets a move, a start by hand or the latch (safety rule 55)."""
 
+import pytest
+
 from corolistener.core.model.migration.outside import Mark, has_left, mark_of
 from corolistener.sim.runs.script import Teller
 
@@ -25,4 +27,11 @@ def test_a_boot_without_the_hook_is_not_resumed():
     assert row(teller).frozen
     assert mark_of(row(teller).vm) is Mark.LEFT
     teller.play(["vm crash a on n3", "advance 10s"])
+    assert has_left(row(teller))
+
+
+@pytest.mark.parametrize("ms", [1, 2, 3])
+def test_a_move_does_not_take_the_job_for_its_own(ms):
+    teller = told("order n1 move a n3", f"advance {ms}ms", "outside a n2 begins", "advance 50ms")
+    teller.play(["outside a n2 ends", "advance 30s"])
     assert has_left(row(teller))

@@ -8,13 +8,13 @@ from dataclasses import replace
 
 from corolistener.core.ledger import wishes
 from corolistener.core.model import needs, origin
-from corolistener.core.model.migration import outside
+from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.migration.outside import Emigration, Mark, Passage
 from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import MigratedAway, ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import written
+from corolistener.core.vms import arrivals, written
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import VmName
@@ -49,7 +49,10 @@ def hypervisor_lost(s: VmsScope) -> None:
 def migrated(s: VmsScope, event: MigratedAway) -> None:
     """Take note of a complete migration, unless it belongs to a move between members."""
     row = s.replica.ledger.placements.get(event.name)
-    if row is None or (row.to and row.live and outside.mark_of(row.vm) is None):
+    if row is None:
+        return
+    marked = outside.mark_of(row.vm) or mark_for(s, row)
+    if row.to and row.live and not marked:
         return
     _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Passage.DONE))
 
@@ -63,7 +66,19 @@ def _stays(instance: Instance | ObservedInstance) -> bool:
 
 def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
     """The job of a move between members may outlast that move. It keeps its `transfer`."""
-    return row.node == s.me and not (row.to and row.live) and instance.transfer is None
+    if row.node != s.me:
+        return False
+    if row.to and row.live:
+        return _is_beside_move(s, instance, row)
+    return instance.transfer is None
+
+
+def _is_beside_move(s: VmsScope, instance: Instance, row: Placed) -> bool:
+    """Return whether a user's job has come before the cluster's own, which would leave the VM paused on its target."""
+    job = instance.job
+    if job is None or job.why or job.paused:  # with `why`, the flags may be unknown
+        return False
+    return not moves.job_of(row) and arrivals.paused(s, row)
 
 
 def _is_sending(s: VmsScope, name: VmName) -> bool:
