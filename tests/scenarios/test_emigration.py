@@ -35,3 +35,11 @@ def test_a_move_does_not_take_the_job_for_its_own(ms):
     teller = told("order n1 move a n3", f"advance {ms}ms", "outside a n2 begins", "advance 50ms")
     teller.play(["outside a n2 ends", "advance 30s"])
     assert has_left(row(teller))
+
+
+def test_the_latch_is_closed_until_the_migration_fails():
+    teller = told("outside a n2 begins", "advance 1s")
+    instance = teller.vm_world.nodes[2].hypervisor.instances["a"]
+    assert instance.latched
+    teller.play(["outside a n2 fails", "advance 1s"])
+    assert not instance.latched

@@ -14,7 +14,7 @@ from corolistener.core.model.reports import Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
 from corolistener.core.protocol.events import MigratedAway, ObservedInstance
 from corolistener.core.protocol.log_codes import NoteCode
-from corolistener.core.vms import arrivals, written
+from corolistener.core.vms import arrivals, latches, written
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import VmName
@@ -30,6 +30,8 @@ def seen(s: VmsScope, observed: ObservedInstance) -> None:
         _advance(s, name, Passage.FAILED)
     elif row is not None and observed.transfers and _is_unfollowed(s, s.instances.vms[name], row):
         _record(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING))
+        if observed.job is not None and observed.state is VmState.RUNNING:
+            latches.closed_for(s, s.instances.vms[name], observed.job.id)  # libvirt resumes it if the last answer is lost
     if observed.state is not VmState.RUNNING and _is_sending(s, name):
         _advance(s, name, Passage.UNKNOWN)
 
