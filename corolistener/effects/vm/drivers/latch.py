@@ -44,7 +44,10 @@ def release(domain: Domain) -> None:
 
 def _refuse_lazy_images(domain: Domain) -> None:
     """QEMU reopens the disks before the latch catches. It would repair such an image while the target writes to it."""
-    for node in json.loads(_answer(domain, "query-named-block-nodes", {})).get("return", ()):
+    answer = json.loads(_answer(domain, "query-named-block-nodes", {}))
+    if "error" in answer:
+        raise EffectError("latch", f"QEMU cannot list the disks: {answer['error']['desc']}")
+    for node in answer["return"]:
         details = node["image"].get("format-specific", {}).get("data", {})
         if node["ro"] or not details.get("lazy-refcounts"):
             continue
