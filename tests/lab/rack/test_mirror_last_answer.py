@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from lab import manual
 from lab.rack.computer import RING
 from lab.rack.mirror_recipe import MirrorRecipe
 from lab.rack.mirror_story import LIMIT_S, Story
@@ -27,6 +28,13 @@ def founded(package):
 
 @pytest.fixture
 def story(founded):
+    """`vm migrate` needs the relay here, so virsh parts the two VMs."""
+    host = founded.repair()
+    peer = founded.other(host)
+    if founded.hosts()["db"] is host:
+        (command,) = (each for each in manual.commands("vms", "Live migration") if each.startswith("virsh"))
+        founded.run(host, command.replace("192.0.2.1", peer.address()).replace("web", "db"))
+        founded.wait_for(lambda: founded.hosts().get("db") is peer, "the cluster has followed", LIMIT_S)
     return Story(founded)
 
 
