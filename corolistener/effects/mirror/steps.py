@@ -15,7 +15,7 @@ from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
-FAILED_SOURCE = "it has failed during a resync, and may lack the writes of that moment; `corolistener mirror repair` accepts it"
+FAILED_SOURCE = "it has failed during a resync, and may lack the last writes; `corolistener mirror repair NAME` accepts that"
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""

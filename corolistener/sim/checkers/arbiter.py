@@ -76,10 +76,10 @@ class ArbiterChecker(Rule):
         free_at = max(heard_at, health.online_at(ring.nodes))
         return accounts.outvoted(self.world, ring.nodes) or self.world.heap.now <= free_at + TASK_MS
 
-    def _steps_aside(self, ring: Ring) -> bool:
-        """Return whether a node of this ring has left the view in order to be fenced (safety rule 31)."""
+    def _all_are_members(self, ring: Ring) -> bool:
+        """A node of the ring may have left the view in order to be fenced (safety rule 31)."""
         daemons, _ = self.able[ring]
-        return any(each.pump.core.state.standing.aside for each in daemons)
+        return self.records.health.can_commit() and not any(each.pump.core.state.standing.aside for each in daemons)
 
     def _idle(self, ring: Ring) -> str | None:
         """Return what the daemons of this ring have failed to do."""
@@ -88,7 +88,7 @@ class ArbiterChecker(Rule):
         claims = [cell and cell.claim for cell in map(world.shared_disk.content.newest, sorted(every.nodes))]
         free = all(claim and not claim.mark for claim in claims)
         if set(ring.nodes) == every.nodes:
-            stuck = not free and not self._steps_aside(ring) and self.records.health.can_commit()
+            stuck = not free and self._all_are_members(ring)
             return "all nodes are members, but the disk would not let every half win" if stuck else None
         entitled = ring.nodes == self.winner or (free and 2 * every.votes(ring.nodes) == every.votes(every.nodes))
         if (
