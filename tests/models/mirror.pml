@@ -11,7 +11,8 @@
  */
 // holds:
 // holds: -DBOUNDED=0                 any number of faults. They never end, so this run does not check the healing
-// fails: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy
+// holds: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy. With the handler, other guards suffice
+// holds: -DBUG=MEETS_BEFORE_THAW     an excluded copy connects while the named host is frozen. The handler covers that too
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
 // fails: -DBUG=NO_FREEZE             `fencing resource-only`
 // fails: -DBUG=LEASE_PERMITS         the handler agrees while its host has a lease
@@ -24,7 +25,6 @@
 // fails: -DBUG=MEETS_DISKLESS        a copy that is not UpToDate meets a host without a disk
 // fails: -DBUG=DISKLESS_MEETS        the named host has no disk, and connects
 // fails: -DBUG=MEETS_UNINVITED       an excluded copy connects although the row is being returned
-// fails: -DBUG=MEETS_BEFORE_THAW     an excluded copy connects while the named host is frozen
 // fails: -DBUG=NAMED_MEETS_FROZEN    the named copy connects to any peer
 // fails: -DBUG=STAYS_FROZEN          a frozen secondary is treated like any other
 // fails: -DBUG=OUTDATED_WAITS        a named, Outdated copy avoids a primary, and never catches up
@@ -351,7 +351,7 @@ inline demote() {
 #define SAID_DISK (my.said_attached == ATTACHED(my) && my.said_good == (my.disk == GOOD))
 
 /* `trust.is_paired`. A listing sets the mark before the core sees it. */
-#define PAIRED (PEER_GOOD(my) && (my.paired || !my.permit))
+#define PAIRED (PEER_GOOD(my) && (ATTACHED(my) || my.primary) && (my.paired || !my.permit))
 
 inline report() {
     my.paired = PAIRED;
@@ -422,13 +422,14 @@ inline fail_disk() {
 #define FAILS_AT(action) old_stored = STORED; old_uuids = my.uuids; action; fail_disk(); my.stored = old_stored; my.uuids = old_uuids
 
 /* `mirror repair`. An attach on a connection is a handshake. Without a good peer, a primary refuses an older disk (ed_uuid). */
-#define ITS_LISTING_IS_NEW (REPORTED(its) && its.said_frozen == its.frozen && !its.paired)
+#define ITS_LISTING_IS_NEW (REPORTED(its) && its.said_attached == ATTACHED(its) && its.said_frozen == its.frozen && !its.paired)
 #define ITS_REPORT_IS_NEW (ITS_LISTING_IS_NEW && !(spent && its.said_stand == HOLDS))
 #define KNOWN_FAILED (my.disk == DISKLESS && REPORTED(my) && (away == OTHER || ITS_REPORT_IS_NEW) && !PEER_GOOD(its))
 #define SAME_UUID (my.uuids == AHEAD || my.estranged == (its.uuids == AHEAD))
 #define ATTACHES_ALONE (SAME_UUID && (my.uuids != SHARED || BUG == PRIMARY_ATTACHES) && (my.link == ALONE || MAY_CONNECT))
 #define ATTACHES_IN_USE (LINKED(my) -> wire && PEER_GOOD(my) && MAY_CONNECT : ATTACHES_ALONE)
-#define MAY_REPAIR (KNOWN_FAILED && !my.promoting && (my.primary -> ATTACHES_IN_USE : wire || !LINKED(my)))
+#define MAY_REPAIR (KNOWN_FAILED && my.paired == PAIRED && !my.promoting && (my.primary -> ATTACHES_IN_USE : wire || !LINKED(my)))
+#define MAY_BLANK (EXCLUDED && HEARS && REPORTED(its) && (its.said_good || BUG == BLANK_MEETS))
 
 inline repair() {
     my.broken = 0;
@@ -522,7 +523,7 @@ active [2] proctype host() {
         FAILS_AT(fence_peer()); its.stale = its.stale || my.guest == RUNS)
     FAULT("LOSES THE DISK AT A RESYNC'S END", my.link >= SOURCE && wire, FAILS_AT(end_resync()))
     FAULT("REPAIRS", MAY_REPAIR, repair())
-    FAULT("GETS A BLANK DISK", my.disk == DISKLESS && ((EXCLUDED && (its.said_good || BUG == BLANK_MEETS)) || BUG == NAMED_BLANK),
+    FAULT("GETS A BLANK DISK", my.disk == DISKLESS && (MAY_BLANK || BUG == NAMED_BLANK),
         my.stored = INCONSISTENT; my.uuids = SHARED; my.crashed = 0; my.stale = 1)
     FAULT("HANDS THE VM OVER", owner == ME && REPORTED(my) && its.said_good && sole != ME && !its.guest && COMPLETES,
         my.guest = 0; owner = OTHER)

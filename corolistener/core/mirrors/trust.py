@@ -64,6 +64,8 @@ def is_paired(copy: CopyState, before: bool) -> bool:
     """Return whether the handler may let this host go on through its peer if its own disk fails."""
     if copy.disk is Disk.UNKNOWN:
         return before  # the handler may be running, and DRBD already calls the peer UpToDate
+    if copy.disk is Disk.DISKLESS and not copy.primary:
+        return False  # its disk may return as the source of a resync
     if copy.permit:
         return before and copy.peer_good  # the handler may have let this host write alone since the listing
     return copy.peer_good

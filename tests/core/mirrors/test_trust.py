@@ -6,7 +6,7 @@ from corolistener.core.mirrors import trust
 from corolistener.core.mirrors.trust import Metadata
 from corolistener.core.model.mirrors import Disk
 
-from .test_rules import GOOD, PAIRED
+from .test_rules import GOOD, PAIRED, SERVED
 
 EQUAL = Metadata(disk=Disk.CONSISTENT, connected=True, peer_outdated=False, leads=False, crashed=True)
 AHEAD = replace(EQUAL, leads=True)
@@ -39,6 +39,8 @@ def test_the_mark_is_set_only_on_sure_knowledge():
     assert trust.is_paired(PAIRED, before=False)
     assert not trust.is_paired(GOOD, before=True)
     assert not trust.is_paired(replace(GOOD, awaits_handler=True), before=True)
+    assert not trust.is_paired(SERVED, before=True)
+    assert trust.is_paired(replace(SERVED, primary=True), before=False)
     for unsure in (replace(PAIRED, disk=Disk.UNKNOWN), replace(PAIRED, permit=True)):
         assert not trust.is_paired(unsure, before=False)
         assert trust.is_paired(unsure, before=True)
