@@ -234,7 +234,7 @@ inline leave_disk(next) {
 }
 
 inline attach() {
-    WHEN(sole == ME && my.stored == CONSISTENT && my.crashed && BUG != LOSES_TIE,
+    WHEN(HOLDING && my.stored == CONSISTENT && my.crashed && BUG != LOSES_TIE,
         my.stored = OUTDATED;
         my.uuids = FEEDS);
     my.disk = my.stored;

@@ -38,7 +38,7 @@ def test_the_search(model, holds, flags, tmp_path):
 
     shutil.copy(model, tmp_path)
     run("spin", *flags, "-a", model.name)
-    run("gcc", "-O1" if holds else "-O0", "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM=2048", "-o", "pan", "pan.c")
+    run("gcc", "-O1" if holds else "-O0", "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM=6144", "-o", "pan", "pan.c")
     found = run("./pan", "-E", "-n", "-m2000000")  # -E: a process may stop anywhere, as when it reaches a bound
     if holds:
         assert "errors: 0" in found, found

@@ -12,6 +12,7 @@ from corolistener.core.model.health import WHY_MOST
 from corolistener.core.model.levels import MIRRORS_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.mirrors import ATTACHED, CopyState, Disk, Link, Mirror, MirrorStage
+from corolistener.core.model.rows import NO_NODE
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
@@ -244,10 +245,18 @@ def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorSte
             continue
         if step is MirrorStep.PERMIT:
             tending.forbidden = False
-        side = row.side(s.me)
-        repairs = step is MirrorStep.ATTACH and tending.attached not in (None, (side.serial, side.repairs))
-        tending.asked[step.lane] = ChangeMirror(s.out.ticket(Owner.MIRRORS), step, row, repairs)
+        tending.asked[step.lane] = _action(s, row, tending, step)
         yield tending.asked[step.lane]
+
+
+def _action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) -> ChangeMirror:
+    ticket = s.out.ticket(Owner.MIRRORS)
+    if step is not MirrorStep.ATTACH:
+        return ChangeMirror(ticket, step, row)
+    if tending.spent == row.number:
+        row = replace(row, sole=NO_NODE)  # the other copy may be named next, and only one may attach as the source
+    side = row.side(s.me)
+    return ChangeMirror(ticket, step, row, repairs=tending.attached not in (None, (side.serial, side.repairs)))
 
 
 def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> bool:

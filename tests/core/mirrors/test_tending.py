@@ -81,6 +81,17 @@ def test_only_an_operators_attach_accepts_a_failed_source():
     assert memory.asked["mirror"].repairs
 
 
+def test_a_copy_whose_number_is_returned_does_not_attach_as_the_named_one():
+    named = Pair("fault mirror-cut n1", "advance 6s")
+    named.lists(disk=Disk.DOWN, link=Link.ALONE, primary=False)
+    named.steps()
+    memory = named.state.mirrors.tending[named.copy.id]
+    assert memory.asked.pop("mirror").mirror.sole == 1
+    memory.spent = named.state.mirrors.rows["web"].number
+    tending.proceed(named.state, tending.Uses(set(), set(), host_stops=False), named.state.lease.ends - 1)
+    assert not memory.asked["mirror"].mirror.sole
+
+
 def test_no_vm_starts_beside_a_consistent_peer(pair):
     placed = pair.state.replica.ledger.placements["a"]
     pair.lists(peer_disk=Disk.INCONSISTENT)
