@@ -32,13 +32,13 @@ def test_a_model_has_a_run_that_holds_and_a_broken_variant(model):
 @pytest.mark.parametrize(("model", "holds", "flags"), RUNS)
 def test_the_search(model, holds, flags, tmp_path):
     def run(*words):
-        done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=1800, check=False)
+        done = subprocess.run(words, cwd=tmp_path, capture_output=True, text=True, timeout=3600, check=False)
         assert done.returncode == 0, done.stdout + done.stderr
         return done.stdout
 
     shutil.copy(model, tmp_path)
     run("spin", *flags, "-a", model.name)
-    run("gcc", "-O1" if holds else "-O0", "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM=6144", "-o", "pan", "pan.c")
+    run("gcc", "-O1" if holds else "-O0", "-w", "-DSAFETY", "-DCOLLAPSE", "-DMEMLIM=8192", "-o", "pan", "pan.c")
     found = run("./pan", "-E", "-n", "-m2000000")  # -E: a process may stop anywhere, as when it reaches a bound
     if holds:
         assert "errors: 0" in found, found

@@ -148,6 +148,7 @@ def test_the_connection_ends_even_if_the_disconnect_is_held_up(pair, web):
     """Unlike the kernels of real hosts, User-Mode Linux lacks `ss --kill`. So the handler must reset its host."""
     a, b = pair.hosts
     go_on_alone(pair, web)
+    boots = a.computer.boots()
     late = 'while grep cs:Connected /proc/drbd; do sleep 0.1; done; exec /sbin/drbdadm "$@"'
     a.computer.write("/run/drbdadm", f"#!/bin/sh\n{late}\n")
     a.sh("""chmod +x /run/drbdadm; sed -i 's|local-io-error "|&PATH=/run:$PATH |' /run/corolistener-mirror/mirror-web.conf""")
@@ -156,7 +157,7 @@ def test_the_connection_ends_even_if_the_disconnect_is_held_up(pair, web):
     b.until(web, lambda copy: copy.connected)
     assert poll(lambda: not b.copy(web).connected, 400, 3)
     assert b.copy(web).disk is Disk.OUTDATED
-    assert "resetting this host" in a.computer.console()
+    assert poll(lambda: a.computer.boots() > boots, 60, 1)
     a.boot()
 
 
