@@ -36,7 +36,7 @@
 // fails: -DBUG=ONLY_DETACHES         `on-io-error detach`
 // fails: -DBUG=PERMIT_DISCONNECTS    only a host with a permit disconnects when its disk fails
 // fails: -DBUG=STAYS_PAIRED          the handler lets a primary write alone, and leaves the mark
-// fails: -DBUG=BLANK_MEETS           a blank copy is made beside one that is not UpToDate
+// fails: -DBUG=BLANK_MEETS -DBOUNDED=0  a blank copy is made beside one that is not UpToDate
 // fails: -DBUG=PRIMARY_ATTACHES      a primary without a peer attaches a copy that has not gone on alone
 // fails: -DBUG=KEEPS_DEVICE          a repaired disk is attached to a device that remembers a freeze
 // fails: -DBUG=LOSES_TIE             DRBD alone chooses the source among two crashed primaries
