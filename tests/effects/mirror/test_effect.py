@@ -56,7 +56,7 @@ def root(tmp_path, monkeypatch):
     return tmp_path
 
 
-def run_daemon(root, state, step, repairs=False):
+def run_daemon(root, state, step, repairs=False, before=lambda: None):
     """Start the effect beside a running mirror, and do a step. Return the calls of programs."""
 
     async def run():
@@ -67,6 +67,7 @@ def run_daemon(root, state, step, repairs=False):
             async with asyncio.timeout(60):
                 while not (await listings.get()).host.free:
                     pass
+            before()
             await effect.perform(ChangeMirror(0, step, WEB, repairs))
         finally:
             await effect.close()
@@ -84,11 +85,10 @@ def test_a_starting_daemon_removes_the_permits_of_removed_mirrors(root):
     assert run_files.permits() == {"valid"}
 
 
-def test_only_the_permit_of_another_mirror_is_removed():
-    run_files.permit(WEB)
-    run_files.forbid_others(RECORD)
+def test_an_attach_removes_only_the_permit_of_another_mirror(root):
+    run_daemon(root, DOWN, MirrorStep.ATTACH, before=lambda: run_files.permit(WEB))
     assert run_files.permits() == {"new"}
-    run_files.forbid_others(replace(RECORD, id="successor"))
+    run_daemon(root, DOWN, MirrorStep.ATTACH, before=lambda: run_files.permit(replace(WEB, id="earlier")))
     assert not run_files.permits()
 
 
