@@ -10,7 +10,7 @@ from pathlib import Path
 
 from corolistener.cli.common import modules
 from corolistener.core.model.mirrors import DIRECTORY
-from corolistener.effects.mirror import helper
+from corolistener.effects.mirror import helper, names, resident, resource_file, run_files
 from corolistener.effects.vm.settings import XEN, kind_of
 from corolistener.errors import EffectError
 from corolistener.host import lvm_filter, volume_groups
@@ -54,6 +54,34 @@ def not_own(group: str, storages: Collection[str] = ()) -> str:
     elif installed("lvm") and os.geteuid() == 0:
         why = volume_groups.why_not_own(group)
     return why and f"the volume group {group} {why}: mirrors need a group on this host's own disks"
+
+
+def dead_disk_risk() -> str:
+    """Return why DRBD could serve an older copy after a disk of this host has died, with the remedy, or ''.
+
+    Needs root. Raises EffectError and OSError.
+    """
+    if not LOADED.exists() or not installed("drbdsetup"):
+        return ""
+    if not LOADED.read_text().startswith("version: 8."):
+        return "only DRBD 8.4 is known not to serve an older copy after a disk has died: use the module of Debian's kernel"
+    harm = "DRBD could serve an older copy if a disk dies"
+    restart = "`systemctl restart corolistener`"
+    attached = _attached()
+    for name, options in attached.items():
+        if resource_file.ON_IO_ERROR not in options:
+            return f"{harm}, because {name} lacks its handler: run {restart}, and see `journalctl -k` if this stays"
+    if not attached or resident.is_installed():
+        return ""
+    mend = restart if resident.SHELL.exists() else f"`{modules.advice('mksh')}`, then {restart}"
+    return f"{harm} that also has this host's system, because its handler is not in memory: run {mend}"
+
+
+def _attached() -> dict[str, str]:
+    """Return the options of each mirror that has its disk, as the kernel has them."""
+    shown = re.findall(r'^resource "?([^\s"]+)"? \{(.*?)^\}', _run("drbdsetup", "show").stdout, re.MULTILINE | re.DOTALL)
+    ours = {names.resource(name): name for name in run_files.records()}
+    return {ours[resource]: options for resource, options in shown if resource in ours and "meta-disk" in options}
 
 
 def installed(program: str) -> bool:

@@ -23,7 +23,13 @@ def checks(found: Found) -> list[Check]:
     vms = found.settings.vms
     if vms.mirror_group is None and not vms.has_mirrors():
         return []
-    return [Check(TOPIC, _host, "LVM"), Check(TOPIC, _filter, "LVM"), Check(TOPIC, _tie), Check(TOPIC, _vms, "libvirt")]
+    return [
+        Check(TOPIC, _host, "LVM"),
+        Check(TOPIC, _filter, "LVM"),
+        Check(TOPIC, _dead_disks, "DRBD"),
+        Check(TOPIC, _tie),
+        Check(TOPIC, _vms, "libvirt"),
+    ]
 
 
 def lacks_tie_breaker(settings: Settings, nodes: int, device: bool) -> bool:
@@ -54,6 +60,11 @@ def _filter(found: Found) -> Iterator[Finding]:
     else:
         mend = f'begin your global_filter in /etc/lvm with {lvm_filter.RULE}, and remove any "a|.*|" from it'
     yield Finding(WARNING, TOPIC, f"{harm}: {mend}")
+
+
+def _dead_disks(found: Found) -> Iterator[Finding]:
+    if found.settings.vms.mirror_group is not None and os.geteuid() == 0 and (risk := mirror_host.dead_disk_risk()):
+        yield Finding(WARNING, TOPIC, risk)
 
 
 def _tie(found: Found) -> Iterator[Finding]:

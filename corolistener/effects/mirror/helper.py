@@ -13,9 +13,15 @@ def objection(program: str) -> str:
     return f"DRBD's usermode_helper is {program!r}, not drbdadm: {mend}"
 
 
+def present() -> str | None:
+    """Return the helper of the loaded module; None if it is not loaded."""
+    try:
+        return PARAMETER.read_text(errors="replace").removesuffix("\n")
+    except FileNotFoundError:
+        return None
+
+
 def present_objection() -> str:
     """Like `objection`, for the loaded module."""
-    try:
-        return objection(PARAMETER.read_text(errors="replace").removesuffix("\n"))
-    except FileNotFoundError:
-        return ""
+    program = present()
+    return "" if program is None else objection(program)

@@ -1,12 +1,14 @@
 """Carries out each MirrorStep. core/protocol/mirrors has their contract. All methods raise EffectError and OSError."""
 
+import asyncio
+import contextlib
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
-from corolistener.effects.mirror import helper, metadata, names, network, resource_file, run_files, teardown
+from corolistener.effects.mirror import helper, metadata, names, network, resident, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
@@ -46,6 +48,8 @@ class Steps:
         self._site = site
         self._tools = tools
         self._watch = watch
+        self._installing = asyncio.Lock()
+        self._installed = False
 
     async def permit(self, row: Mirror) -> None:
         if row.name in self._watch.records:
@@ -110,6 +114,7 @@ class Steps:
         if await detached(names.failed_source(row.name).exists):
             raise failure(FAILED_SOURCE)
         if not _is_nine():
+            await self._install_handler()
             await self._prepare_metadata(row)
         try:
             await self._adm(row, "attach")
@@ -121,6 +126,14 @@ class Steps:
 
     async def forget_failure(self, row: Mirror) -> None:
         await detached(partial(names.failed_source(row.name).unlink, missing_ok=True))
+
+    async def _install_handler(self) -> None:
+        """Each daemon installs its own handler. A mirror also works without that, so only `check` reports a failure."""
+        async with self._installing:
+            if not (self._installed and resident.is_installed()):
+                with contextlib.suppress(OSError):
+                    await detached(partial(resident.install, self._site.handler))
+                    self._installed = True
 
     async def _prepare_metadata(self, row: Mirror) -> None:
         found = await metadata.read(self._tools, self._site.group, row)
@@ -157,6 +170,7 @@ class Steps:
             option = f"--on-io-error={resource_file.ON_IO_ERROR}"
             await self._tools.run("drbdsetup", "disk-options", str(names.minor(record.slot)), option)
             await self._release_requests(record)
+            await self._install_handler()
 
     async def connect(self, row: Mirror) -> None:
         state = self._state(row)

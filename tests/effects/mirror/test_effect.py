@@ -8,15 +8,15 @@ import pytest
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
-from corolistener.effects.mirror import metadata, names, run_files, steps, udev, watch
+from corolistener.effects.mirror import helper, metadata, names, resident, run_files, steps, udev, watch
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.mirror.run_files import Record
 from corolistener.effects.mirror.tools import Tools
-from corolistener.host import programs
+from corolistener.host import kernel, programs
 
 WEB = Mirror("web", "new", 0, 1 << 30, (Side(1, "192.0.2.1"), Side(2, "192.0.2.2")), 1, MirrorStage.READY)
 RECORD = Record("web", "new", 0, 0, 1, WEB.size, WEB.size)
-SITE = steps.Site(me=1, group="vg0", handler="hook", address=lambda: "192.0.2.1", key=bytes, users=list, grown=print)
+SITE = steps.Site(me=1, group="vg0", handler="/bin/true", address=lambda: "192.0.2.1", key=bytes, users=list, grown=print)
 ALONE = """exists resource name:mirror-web role:Primary suspended:no
 exists device name:mirror-web minor:7400 disk:UpToDate size:1048576
 exists -
@@ -52,6 +52,7 @@ def root(tmp_path, monkeypatch):
     monkeypatch.setattr(udev, "CONTROL", tmp_path / "no-udev")
     monkeypatch.setattr(watch, "MODULE", tmp_path)
     monkeypatch.setattr(steps, "MODULE", tmp_path)
+    monkeypatch.setattr(helper, "PARAMETER", tmp_path / "parameter")
     run_files.keep(RECORD)
     return tmp_path
 
@@ -103,7 +104,19 @@ def test_a_running_mirror_gets_the_handler_for_failed_disks(root):
     assert "disk-options 7400 --on-io-error=call-local-io-error" in run_daemon(root, WHOLE, MirrorStep.CONNECT)
     text = run_files.path("web", "conf").read_text()
     assert "on-io-error call-local-io-error;" in text
-    assert 'local-io-error "hook local-io-error; exit";' in text
+    assert 'local-io-error "/bin/true local-io-error; exit";' in text
+
+
+@pytest.mark.parametrize(
+    ("state", "step"), [(WHOLE, MirrorStep.CONNECT), (DOWN, MirrorStep.ATTACH)], ids=["adopted", "attached"]
+)
+def test_the_handler_is_put_into_memory(root, monkeypatch, state, step):
+    monkeypatch.setattr(resident, "DIRECTORY", root / "memory")
+    monkeypatch.setattr(resident, "SHELL", root / "lvm")
+    monkeypatch.setattr(kernel, "call", lambda *_: 0)
+    helper.PARAMETER.write_text("/sbin/drbdadm\n")
+    run_daemon(root, state, step)
+    assert resident.is_installed()
 
 
 def test_the_mark_follows_the_listing(root):

@@ -8,6 +8,10 @@ from pathlib import Path
 import pytest
 from lab.machine import poll
 
+from corolistener.effects.mirror import helper, names, resident, resource_file
+from corolistener.effects.mirror.run_files import Record
+from corolistener.host import kernel
+
 HOOK = Path(__file__).parents[3] / "vmmgr_hooks/mirror"
 FROZEN = "exists resource name:r role:Primary suspended:fencing\nexists -\n"
 DEMOTED = "exists resource name:r role:Secondary suspended:no\nexists -\n"
@@ -99,3 +103,40 @@ def test_the_host_is_reset_only_if_nothing_ends_the_connection(host):
     host.program("ss", ":")
     host.link_after_failure("Connected")
     assert host.reset.read_text() == "b\n"
+
+
+@pytest.fixture
+def from_kernel(host, monkeypatch):
+    """Return a function that calls the installed helper as the kernel does, on a host that can start no program."""
+    if not resident.SHELL.exists():
+        pytest.skip(f"no {resident.SHELL}: run scripts/setup tests")
+    monkeypatch.setattr(helper, "PARAMETER", host.root / "parameter")
+    monkeypatch.setattr(resident, "DIRECTORY", host.root / "memory")
+    monkeypatch.setattr(names, "RUN", host.root)
+    monkeypatch.setattr(kernel, "call", lambda *_: 0)
+    record = Record("web", "id", 0, 0, 1, 1 << 30, 1 << 30)
+    (host.root / "mirror-web.conf").write_text(resource_file.text(record, "vg0", "hook", "", nine=False))
+    (host.root / "drbd").write_text("7400: cs:Connected\n")
+    host.program("drbdadm", "exit 4")
+    helper.PARAMETER.write_text(f"{host.root}/drbdadm\n")
+    for _ in range(2):
+        resident.install(str(host.root / "hook"))
+    return lambda *words: (
+        subprocess.run([helper.present(), *words], env={"PATH": "/nowhere"}, timeout=120, check=False).returncode
+    )
+
+
+def test_a_host_without_programs_is_reset_unless_it_is_paired(host, from_kernel):
+    (host.root / "mirror-web.paired").touch()
+    from_kernel("local-io-error", "minor-7400")
+    assert not host.reset.exists()
+    (host.root / "mirror-web.paired").unlink()
+    from_kernel("local-io-error", "minor-7400")
+    assert host.reset.read_text() == "b\n"
+
+
+def test_other_calls_reach_the_former_helper(host, from_kernel):
+    assert from_kernel("fence-peer", "minor-7400") == 4
+    assert from_kernel("local-io-error", "minor-740") == 4
+    assert not host.reset.exists()
+    assert not helper.present_objection()

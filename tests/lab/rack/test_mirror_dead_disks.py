@@ -1,12 +1,14 @@
 """Disks that die unnoticed, on two real kernels (safety rule 52, points 10 to 12)."""
 
+import time
 from dataclasses import replace
 
 import pytest
 
 from corolistener.core.model.mirrors import Disk, Link
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
-from lab.machine import poll
+from corolistener.effects.mirror import helper, resident
+from lab.machine import CHECKOUT, poll
 from lab.rack.computer import STORAGE
 from lab.rack.rack import on_all
 from lab.rack.test_mirror_steps import acknowledged, cut, kernels, pair, reunite, stored, web, write
@@ -17,6 +19,8 @@ DATA = "vg0-mirror--web"
 BOTH = f"{DATA} {DATA}.meta"
 SWITCH = "dmsetup --noudevsync resume --nolockfs --noflush $name"
 READ = "dd if=/dev/mirror/web bs=4096 count=1 iflag=direct status=none | tr -d '\\0'"
+METADATA_S = 7
+"""DRBD stores changed metadata within 5 s. That write would notice a dead disk."""
 
 
 def fail(host, volumes=BOTH):
@@ -151,7 +155,7 @@ def test_the_connection_ends_even_if_the_disconnect_is_held_up(pair, web):
     boots = a.computer.boots()
     late = 'while grep cs:Connected /proc/drbd; do sleep 0.1; done; exec /sbin/drbdadm "$@"'
     a.computer.write("/run/drbdadm", f"#!/bin/sh\n{late}\n")
-    a.sh("""chmod +x /run/drbdadm; sed -i 's|local-io-error "|&PATH=/run:$PATH |' /run/corolistener-mirror/mirror-web.conf""")
+    a.sh(f"chmod +x /run/drbdadm; sed -i '2i PATH=/run:$PATH' {resident.DIRECTORY}/mirror")
     fail(a)
     a.computer.heal()
     b.until(web, lambda copy: copy.connected)
@@ -169,3 +173,58 @@ def test_an_attach_removes_the_permit_of_an_earlier_mirror(pair):
     write(a, "alone")
     assert not acknowledged(a, 3)
     reunite(pair, web)
+
+
+DYING_SYSTEM = """
+import fcntl, mmap, os, struct, time
+from corolistener.host import kernel
+EXT4_IOC_SHUTDOWN, NO_FLUSH, MCL_CURRENT = 0x8004587D, 2, 1
+console = os.open("/dev/kmsg", os.O_WRONLY)
+mirror = os.open("/dev/mirror/web", os.O_RDONLY | os.O_DIRECT)
+states = os.open("/proc/drbd", os.O_RDONLY)
+block = mmap.mmap(-1, 4096)
+kernel.call("mlockall", MCL_CURRENT)
+fcntl.ioctl(os.open("/", os.O_RDONLY), EXT4_IOC_SHUTDOWN, struct.pack("I", NO_FLUSH))
+os.write(console, b"<2>the system's disk is dead\\n")
+for _ in range(3000):
+    if b"ds:UpToDate" not in os.pread(states, 4096, 0):
+        break
+    time.sleep(0.1)
+os.preadv(mirror, [block], 0)
+os.write(console, b"<2>the guest has read: " + block[:5] + b"\\n")
+"""
+"""The guest is idle until DRBD has noticed the failure. No program can be started meanwhile."""
+
+
+def test_the_system_dies_with_the_only_current_disk(pair, web):
+    a, b = pair.hosts
+    write(a, "older")
+    assert acknowledged(a)
+    go_on_alone(pair, web)
+    boots = a.computer.boots()
+    time.sleep(METADATA_S)
+    fail(a)
+    a.computer.write("/run/guest.py", DYING_SYSTEM)
+    a.computer.succeeds(f"sync; cd {CHECKOUT}; PYTHONPATH=. .venv/bin/python /run/guest.py >/dev/null 2>&1 &")
+    assert poll(lambda: "the system's disk is dead" in a.computer.console(), 60, 0.5)
+    a.computer.heal()
+    assert poll(lambda: a.computer.boots() > boots or "the guest has read" in a.computer.console(), 180, 0.5)
+    assert "the guest has read" not in a.computer.console()
+    b.until(web, lambda copy: not copy.connected)
+    assert not b.copy(web).good
+    a.boot()
+    a.do(web, "attach permit")
+    reunite(pair, web)
+    assert stored(b) == "newer"
+
+
+def test_check_names_a_mirror_without_its_handler(pair, web):
+    a, _ = pair.hosts
+    risk = "from corolistener.cli.checks.mirror_host import dead_disk_risk; print(dead_disk_risk())"
+    a.sh(f"printf /sbin/drbdadm >{helper.PARAMETER}")
+    assert "not in memory" in a.python(risk)
+    a.sh("drbdsetup disk-options 7400 --on-io-error=detach")
+    assert "web lacks its handler" in a.python(risk)
+    a.start()
+    a.do(web, "connect")
+    assert not a.python(risk)

@@ -1,0 +1,61 @@
+"""Keeps DRBD's handler in memory, so that it also runs when the host's system is on the disk that has failed.
+
+DRBD ignores a handler that cannot be run, and would then serve a stale peer (safety rule 52, point 11).
+"""
+
+import os
+from pathlib import Path
+
+from corolistener.effects.mirror import helper, names
+from corolistener.host import files, kernel
+
+DIRECTORY = Path("/run/corolistener-drbd")
+"""A file system of its own, because Debian mounts /run with `noexec`."""
+SHELL = Path("/bin/mksh-static")
+"""It opens no library."""
+MS_NOSUID = 2
+MS_NODEV = 4
+SCRIPT = """#!{directory}/sh
+# The kernel calls this as `drbdadm EVENT minor-N`. Only the failure of a mirror's disk does not go to the real drbdadm.
+if [ "$1" = local-io-error ]; then
+    for file in {run}/*.conf; do
+        while read -r line; do
+            [ "$line" = "device minor ${{2#minor-}};" ] || continue
+            resource=${{file##*/}}
+            export DRBD_RESOURCE="${{resource%.conf}}" DRBD_MINOR="${{2#minor-}}"
+            exec {directory}/sh {directory}/mirror "$1"
+        done <"$file"
+    done
+fi
+read -r original <{directory}/original
+exec "$original" "$@"
+"""
+
+
+def _program() -> Path:
+    """`helper.objection` accepts this name, also in 0.6.0."""
+    return DIRECTORY / "drbdadm"
+
+
+def is_installed() -> bool:
+    return helper.present() == str(_program()) and _program().exists()
+
+
+def install(handler: str) -> None:
+    """Make a copy of the handler the kernel's helper, until the next boot. Blocks, and raises OSError."""
+    present = helper.present()
+    if present is None or helper.objection(present) or not SHELL.exists():
+        return
+    DIRECTORY.mkdir(exist_ok=True)
+    if not os.path.ismount(DIRECTORY):
+        kernel.call("mount", b"corolistener", os.fsencode(DIRECTORY), b"tmpfs", MS_NOSUID | MS_NODEV, b"mode=755,size=8m")
+    if present != str(_program()):
+        _put("original", f"{present}\n".encode())
+    _put("sh", SHELL.read_bytes())
+    _put("mirror", Path(handler).read_bytes())
+    _put(_program().name, SCRIPT.format(directory=DIRECTORY, run=names.RUN).encode())
+    helper.PARAMETER.write_text(str(_program()))
+
+
+def _put(name: str, data: bytes) -> None:
+    files.put(DIRECTORY / name, data, files.Owner(0o700), DIRECTORY / "new")
