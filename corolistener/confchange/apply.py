@@ -172,7 +172,7 @@ def _drafted(store: Store, action: PrepareConfig, base: Cluster, text: bytes) ->
         case RevertTo():
             return Draft(store.kept(change.version), f"{store.path.name}.{change.version}", action.version)
         case AddNode() | AddNodes() | EditNode() | RemoveNode() | SetPriorities() | BumpVersion():
-            return Draft(_edited(text, change, base, action.members, path), path, action.version)
+            return Draft(_edited(text, change, base, action, path), path, action.version)
         case _:
             assert_never(change)
 
@@ -221,18 +221,19 @@ def _edited(
     text: bytes,
     change: AddNode | AddNodes | EditNode | RemoveNode | SetPriorities | BumpVersion,
     base: Cluster,
-    members: tuple[NodeId, ...],
+    action: PrepareConfig,
     path: str,
 ) -> bytes:
+    taken = {*action.named, *(node.id for node in base.nodes)}
     match change:
         case AddNode():
-            return _with_added(text, (change,), base, path)
+            return _with_added(text, (change,), taken, path)
         case AddNodes():
-            return _with_added(text, change.nodes, base, path)
+            return _with_added(text, change.nodes, taken, path)
         case EditNode():
             return with_node_edited(text, change.id, _changes(change, path), path)
         case RemoveNode():
-            if change.id in members:
+            if change.id in action.members:
                 raise ConfigError(
                     path, 0, f"{called(base.nodes, change.id)} is running: stop its corosync first, then remove it"
                 )
@@ -250,8 +251,8 @@ def unlabelled(why: str) -> str:
     return re.sub(rf"^{PUSHED}(:\d+)?: ", "", why)
 
 
-def _with_added(text: bytes, nodes: tuple[AddNode, ...], base: Cluster, path: str) -> bytes:
-    taken = {int(node.id) for node in base.nodes}
+def _with_added(text: bytes, nodes: tuple[AddNode, ...], used: Iterable[int], path: str) -> bytes:
+    taken = set(used)
     for node in nodes:
         spec = _spec(node, taken, path)
         text = with_node_added(text, spec, path)

@@ -1,7 +1,11 @@
 """The ledger's rows about a removed node do not reach a new node with its id."""
 
+import pytest
+
 from corolistener.core.fencing import drill_results
+from corolistener.core.model.edits import AddNode
 from corolistener.core.protocol.requests import DrillRequest
+from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
 
 
@@ -20,3 +24,42 @@ def test_maintenance_and_drills_end_with_a_node_on_which_a_stopped_vm_stays():
     assert ledger.placements["a"].node == 3
     assert not ledger.maintenance
     assert not drill_results.listed(ledger)
+
+
+def listed(teller: Teller) -> list[int]:
+    return [entry.id for entry in teller.w.daemons[1].pump.core.state.in_force.nodes]
+
+
+@pytest.mark.parametrize(("rule", "node"), [("nodes=n2,n3", 4), ("prefer=n3:5", 4), ("", 3)])
+def test_a_new_node_gets_no_id_that_a_vm_names(rule: str, node: int) -> None:
+    teller = Teller()
+    teller.play(["nodes 3", "vms watchdog=10s", "boot", "advance 5s", f"vm create a on n2 {rule}", "advance 3s"])
+    teller.play(["kill n3", "advance 30s", "remove n1 n3", "advance 5s", "add n1 10.0.0.9", "advance 5s"])
+    assert listed(teller) == [1, 2, node]
+
+
+def test_a_vm_that_waits_for_a_removed_node_goes_to_its_successor_only_on_request() -> None:
+    teller = Teller()
+    teller.play(["nodes 2 device=1", "vms watchdog=10s boots=never", "boot", "advance 15s", "vm create a on n2 nodes=n2"])
+    teller.play(["advance 3s", "kill n2", "advance 60s", "remove n1 n2", "advance 15s"])
+    assert "node add --id 2" in "".join(teller.play(["add n1 10.0.0.9", "advance 5s"]))
+    assert listed(teller) == [1]
+    teller.w.ask(NodeId(1), AddNode("10.0.0.9", NodeId(2)))
+    teller.play(["advance 5s"])
+    assert listed(teller) == [1, 2]
+
+
+@pytest.mark.parametrize("stopped_vm", [[], ["vm create a on n3", "advance 3s", "order n1 stop a", "advance 5s"]])
+def test_a_node_that_is_unlisted_for_a_new_address_keeps_its_failed_drill(stopped_vm: list[str]) -> None:
+    teller = Teller()
+    teller.play(["nodes 3", "vms watchdog=10s", "boot", "advance 5s", *stopped_vm, "order n1 maintenance n3"])
+    teller.vm_world.request(1, DrillRequest(3, "watchdog", text="it was not reset"))
+    teller.play(["advance 1s", "daemon-stop n3", "advance 5s", "kill n3", "advance 30s", "push n1 without=n3", "advance 5s"])
+    assert listed(teller) == [1, 2]
+    teller.play(["revert n1 1", "advance 5s"])
+    assert listed(teller) == [1, 2, 3]
+    assert drill_results.has_failed(teller.vm_world.newest(), 3, "watchdog")
+    assert 3 in teller.vm_world.newest().maintenance
+
+    teller.play(["push n1 without=n3", "advance 5s", "add n1 10.0.0.9", "advance 5s"])
+    assert 3 not in listed(teller)

@@ -31,7 +31,7 @@ def arguments(parser: Parser) -> None:
     words = "the ring address of each node; with several links, one address per link: A,B"
     add.add_argument("addresses", metavar="ADDRESS", nargs="*", type=_addresses, help=words)
     add.add_argument("--address", type=_addresses, help="the same as one ADDRESS")
-    add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest free id from 2)")
+    add.add_argument("--id", type=_id, help="node id when adding a single node (default: the lowest unused id from 2)")
     add.add_argument("--old-protocol", action="store_true", help="let a machine with an earlier release use the token")
     _facts(add)
     edit = verbs.add_parser("edit", help="change the name, priority, replication or address of a node")

@@ -4,9 +4,10 @@ from dataclasses import replace
 
 from corolistener.core.configuration.scope import ConfigurationScope
 from corolistener.core.configuration.transaction import Cause, Request
-from corolistener.core.fencing import proofs
+from corolistener.core.fencing import drill_results, proofs
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import MasterChanged, QuorumLost
+from corolistener.core.model import preferences
 from corolistener.core.model.config import Cluster, ConfigId, NodeEntry
 from corolistener.core.model.edits import (
     AddNode,
@@ -85,6 +86,16 @@ def proposed(s: ConfigurationScope, sender: NodeId, message: Proposed) -> None:
     s.transaction.queue.append(Request(cause_of(message.change), message.change, sender, message.request))
 
 
+def named_nodes(s: ConfigurationScope) -> tuple[NodeId, ...]:
+    """Return the ids whose next owner would inherit a VM's rules, a maintenance or the results of drills."""
+    ledger = s.replica.ledger
+    named = {*ledger.maintenance, *drill_results.nodes(ledger)}
+    for row in ledger.placements.values():
+        named.update(row.vm.nodes or ())
+        named.update(preferences.of(row.vm).scores)
+    return tuple(sorted(named))
+
+
 def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome:
     """Check the corosync.conf prepared for an operator's change or a rollback. Return a failed outcome if it is unsafe.
 
@@ -101,7 +112,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
     if not request.operators and request.cause is not Cause.ROLLED_BACK:
         return outcome
     if why := _costs_quorum(s, cluster):
-        return Outcome(Result.FAILED, f"{why}: first start the nodes that are off, and add fewer nodes at a time")
+        return Outcome(Result.FAILED, f"{why}: {_way_to_quorum(s, cluster)}")
     if _needs_silent_device(s, cluster):
         mend = "first repair it, or take it out with `corolistener config push FILE`"
         return Outcome(Result.FAILED, f"the members would need the quorum device then, and it does not vote: {mend}")
@@ -112,6 +123,18 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
         return Outcome(Result.FAILED, f"{why}: `corolistener votes N --node NODE` changes them one at a time")
     why = _omits_unproven(s, cluster, request.operators) or (_disconnects_agents(s, cluster) if request.operators else "")
     return Outcome(Result.FAILED, why) if why else outcome
+
+
+def _way_to_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
+    """Return what the operator can do about a file that would cost the quorum."""
+    ledger = s.replica.ledger
+    listed = {entry.id for entry in (*cluster.nodes, *s.in_force.nodes)}
+    for node in sorted(ledger.known.keys() - listed):
+        if rows := list(ledger.on(node)):
+            why = f"the removed node {node} keeps its vote while {rows[0].vm.name} is placed on it"
+            place = f"`corolistener node add --id {node} ADDRESS` gives the new machine its place and its VMs"
+            return f"{why}; start that VM elsewhere, or stop and forget it; or {place}"
+    return "first start the nodes that are off, and add fewer nodes at a time"
 
 
 def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) -> str:

@@ -82,6 +82,8 @@ class Changes:
     """The change that the next master must roll back."""
     last_rollback: Rollback | None = None
     """The last rollback. It is only shown to operators, and is lost when the daemon exits."""
+    retired: set[NodeId] = field(default_factory=set)
+    """The nodes that this daemon has seen removed for good. Any other unlisted node may return with a new address."""
 
     def is_withdrawn(self, config: ConfigId) -> bool:
         """Return whether this file was withdrawn. The cluster must not adopt such a file, even if a node still has it."""

@@ -38,6 +38,7 @@ def messages_lost(s: ConfigurationScope, fact: MessagesLost, now: Instant) -> No
 def view_formed(s: ConfigurationScope, fact: ViewFormed, now: Instant) -> None:
     """Adopt the corosync.conf and the nodelist that the members of the new view have agreed on."""
     s.in_force.file, s.in_force.nodes = fact.formed.agreed, fact.formed.nodes
+    s.changes.retired -= {entry.id for entry in s.in_force.nodes}
 
 
 def nodes_lost(s: ConfigurationScope, fact: NodesLost, now: Instant) -> None:
@@ -97,6 +98,13 @@ def configured(s: ConfigurationScope, cluster: Cluster) -> None:
         s.in_force = InForce(cluster.id, cluster.nodes)
 
 
+def _note_retired(s: ConfigurationScope, message: Committed) -> None:
+    """A pushed file retires no node, because `node edit --address` unlists its node that way."""
+    if s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_REMOVED.value:
+        s.changes.retired |= {entry.id for entry in s.in_force.nodes}
+    s.changes.retired -= {entry.id for entry in message.nodes}
+
+
 def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: Instant) -> None:
     """Put the committed file into force. All members do this at the same position in the message order."""
     s.group.came_into_force(message)
@@ -106,6 +114,7 @@ def committed(s: ConfigurationScope, sender: NodeId, message: Committed, now: In
     _forget_failed_rollback(s)
     added = frozenset(entry.id for entry in message.nodes) - {entry.id for entry in s.in_force.nodes}
     only_adds = s.changes.offer is not None and s.changes.offer.cause == Cause.NODE_ADDED.value
+    _note_retired(s, message)
     s.in_force.file, s.in_force.nodes, s.changes.offer = message.config, message.nodes, None
     s.out.note(NoteCode.COMMITTED, version=message.config.version, sha=message.config.sha256[:8])
     until = Instant(now + s.config.timing.rollback_ms)
@@ -227,6 +236,7 @@ def _eligible(s: ConfigurationScope, files: dict[NodeId, ConfigId]) -> list[Conf
 
 def _begin(s: ConfigurationScope, request: Request) -> None:
     version, here = s.changes.highest_version + 1, presence.called(s, s.me)
+    request = replace(request, named=change_requests.named_nodes(s))
     s.transaction.begin(request, s.local_file.file, version, s.group.present, here, s.out)
 
 

@@ -64,6 +64,8 @@ class Request:
     number: int = 0
     harmless: bool = False
     """True if the prepared file has the same ring settings as the file in force, or only lacks absent nodes."""
+    named: tuple[NodeId, ...] = ()
+    """The ids that a new node gets only if the operator asks for them."""
 
     @property
     def operators(self) -> bool:
@@ -107,7 +109,7 @@ class Transaction:
         self.request, self.base, self.here = request, agreed, here
         self.stage, self.ticket = Stage.PREPARING, out.ticket(Owner.TRANSACTION)
         assert request.change is not None
-        out.do(PrepareConfig(self.ticket, agreed, version, request.change, members))
+        out.do(PrepareConfig(self.ticket, agreed, version, request.change, members, request.named))
 
     def roll_forward(
         self, cluster: Cluster, agreed: ConfigId, members: Iterable[NodeId], now: Instant, timing: Timing, out: Out

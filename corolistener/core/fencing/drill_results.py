@@ -48,6 +48,11 @@ def removed(ledger: Ledger, node: NodeId) -> tuple[Extra, ...]:
     return tuple(each for each in rows if (each.kind, each.key) in ledger.extras)
 
 
+def nodes(ledger: Ledger) -> set[NodeId]:
+    """Return the nodes that have a result."""
+    return {NodeId(each["node"]) for each in listed(ledger)}
+
+
 def listed(ledger: Ledger) -> list[DrillResult]:
     """Return the last result of each node and means."""
     found: list[DrillResult] = []

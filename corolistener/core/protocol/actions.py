@@ -151,7 +151,7 @@ class PrepareConfig:
     """Compute the text of a changed corosync.conf from the file whose id is `base`. Nothing is written.
 
     The outcome is the new text, or FAILED with a reason for the administrator. `version`: the new config_version. `members`:
-    nodes that must be in the new nodelist. Lane `config`.
+    nodes that must be in the new nodelist. `named`: ids that are not free, even if the nodelist lacks them. Lane `config`.
     """
 
     ticket: Ticket
@@ -159,6 +159,7 @@ class PrepareConfig:
     version: int
     change: Change | SetArbiter
     members: tuple[NodeId, ...]
+    named: tuple[NodeId, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from corolistener.core.ledger import copies, replication, sync
 from corolistener.core.membership import presence
 from corolistener.core.membership.facts import ViewFormed
 from corolistener.core.model import arming
-from corolistener.core.model.rows import EMPTY, Panic, Placed, Proven, Rows
+from corolistener.core.model.rows import EMPTY, Maintenance, Panic, Placed, Proven, Rows
 from corolistener.core.placement import choices, inputs
 from corolistener.core.protocol.actions import Multicast
 from corolistener.core.protocol.log_codes import NoteCode
@@ -66,17 +66,25 @@ def _dismissed(s: RecoveryScope) -> Rows:
             s.out.note(NoteCode.DISMISSED, node=node)
         stays_out = node in out and node in ledger.known
         marks = () if stays_out else sync.removed(s, node)
-        return Rows(dismissed=(node,), extras=(*marks, *drill_results.removed(ledger, node)))
+        return Rows(dismissed=(node,), maintenance=_lasting_maintenance(s, node), extras=marks)
     return _left_behind(s, listed)
 
 
+def _lasting_maintenance(s: RecoveryScope, node: NodeId) -> tuple[Maintenance, ...]:
+    """Return the operator's maintenance of an unlisted node that may return with a new address. A dismissal would end it."""
+    row = s.replica.ledger.maintenance.get(node)
+    if row is None or row.incarnation or node in s.changes.retired:
+        return ()
+    return (row,)
+
+
 def _left_behind(s: RecoveryScope, listed: set[NodeId]) -> Rows:
-    """End the maintenance and the drill results of a removed node that is not dismissed. A new node may get its id.
+    """End the maintenance and the drill results of a node that is removed for good. A new node may then get its id.
 
     A failed drill must count until the node is proven off.
     """
     ledger = s.replica.ledger
-    for node in sorted({*ledger.known, *ledger.maintenance} - listed):
+    for node in sorted(s.changes.retired - listed):
         if presence.here(s, node) or (node in ledger.known and ledger.proven(node) is None):
             continue
         recalled = (node,) if node in ledger.maintenance else ()

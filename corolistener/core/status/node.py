@@ -1,7 +1,7 @@
 """Builds the answer to `status`: this node, and what it knows about the other nodes."""
 
 import corolistener
-from corolistener.answers.status import Address, Debt, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
+from corolistener.answers.status import Address, Debt, DrillResult, Ledger, Node, OwnNode, Panic, RolledBack, Status, Verdict
 from corolistener.core.fencing import (
     agents,
     countdown,
@@ -83,7 +83,7 @@ def status_of(s: StatusScope, now: Instant) -> Status:
         "corosync_stopped": s.connectivity.out,
         "rolled_back": _rolled_back(s, now),
         "panic": _panic(s),
-        "drills": drill_results.listed(s.replica.ledger),
+        "drills": _drills(s),
     }
     if (arbiter := disk.arbiter_of(s, now)) is not None:
         status["arbiter"] = arbiter
@@ -183,6 +183,12 @@ def _watchdog_ms(s: StatusScope, node: NodeId) -> int | None:
     peer = s.group.peers.get(node)
     known = peer.known if peer is not None else s.replica.ledger.known.get(node)
     return None if known is None or arming.notice_of(known) else waiver.device_ms(known)
+
+
+def _drills(s: StatusScope) -> list[DrillResult]:
+    """Return the results of drills, without those that are only kept for the return of an unlisted node."""
+    nodes = {*s.replica.ledger.known, *(entry.id for entry in s.in_force.nodes)}
+    return [each for each in drill_results.listed(s.replica.ledger) if each["node"] in nodes]
 
 
 def _rolled_back(s: StatusScope, now: Instant) -> RolledBack | None:
