@@ -63,3 +63,16 @@ def test_a_node_that_is_unlisted_for_a_new_address_keeps_its_failed_drill(stoppe
 
     teller.play(["push n1 without=n3", "advance 5s", "add n1 10.0.0.9", "advance 5s"])
     assert 3 not in listed(teller)
+
+
+@pytest.mark.parametrize(("catching_up", "promoted"), [([], False), (["fault-ends server-cut n2", "advance 20s"], True)])
+def test_a_removed_standby_counts_until_another_has_its_rows(catching_up: list[str], promoted: bool) -> None:
+    """n3 alone has confirmed the last commits. n4 has no database."""
+    teller = Teller()
+    teller.play(["nodes 4 replication=on,on,on,off database postgresql commits=1", "vms watchdog=off agents boots=never"])
+    teller.play(["boot", "advance 20s", "fault server-cut n2", "fault server-cut n4", "advance 3s", "kill n3", "advance 8s"])
+    teller.play(["remove n1 n3", "advance 12s", *catching_up])
+    assert listed(teller) == [1, 2, 4]
+    told = "".join(teller.play(["kill n1", "advance 40s"]))
+    assert teller.w.machines[2].primary is promoted
+    assert promoted or "confirmed rows may exist only on" in told

@@ -119,15 +119,26 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     previous = state.previous if state.previous.history == me.history else Server()
     others = [each for each in replicas.servers(s) if each.node != s.me]
     received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
+    removed = set(old.standbys) - {s.me, *(each.node for each in others)}
     idle = frozenset(each.node for each in others if _idle(s, each, me))
+    if not _has_unlisted_stream(me, others):
+        idle |= removed
     # An idle node is out once other standbys have all that it may have confirmed.
     covered = previous.position > 0 and sum(each >= previous.position for each in received) >= me.sync
-    out = idle & (_out_before(old, others, me) | (state.idle if covered else set())) if me.sync else ()
-    new = Lineage(me.system, s.me, me.history, me.sync, me.position, _floor(s, me, me, now), tuple(sorted(out)))
+    out = idle & (_out_before(old, others, me) | (state.idle if covered else set())) if me.sync else frozenset()
+    new = Lineage(me.system, s.me, me.history, me.sync, me.position, _floor(s, me, me, now), tuple(sorted(out - removed)))
+    if me.sync:
+        new = new._replace(standbys=tuple(sorted({each.node for each in others} | (removed - out))))
     behind = min(received, default=me.position) < _floor(s, me, previous, now)
     if behind or new._replace(position=old.position, floor=old.floor) != old:
         state.unrecorded = new
     state.previous, state.idle = me, idle
+
+
+def _has_unlisted_stream(me: Server, others: list[Server]) -> bool:
+    """Return whether a server that the nodelist lacks may confirm commits, as after `node edit --replication off`."""
+    names = {each.name[:63] for each in others}
+    return any(each.name not in names for each in me.streams)
 
 
 def _out_before(old: Lineage, others: list[Server], me: Server) -> set[int]:
@@ -161,6 +172,8 @@ def next_rows(s: MastershipScope) -> Rows:
         state.unrecorded = None
     new = state.unrecorded or old
     if new.out and (me := replicas.primary(s)) is not None:
+        needless = set(new.out) - {each.node for each in replicas.servers(s)}
+        new = new._replace(standbys=tuple(node for node in new.standbys if node not in needless))
         # A node that returns may confirm commits before the primary's next report.
         new = new._replace(out=tuple(each.node for each in replicas.servers(s) if each.node in new.out and _idle(s, each, me)))
         new = new._replace(out=tuple(sorted(new.out)))

@@ -98,6 +98,7 @@ class Lineage(NamedTuple):
     - `position`: the primary's position when the record was written.
     - `floor`: the position that the successor of an asynchronous primary must have reached (`max_lag`).
     - `out`: the nodes that confirm no commits, and whose earlier confirmations other standbys have made needless.
+    - `standbys`: the nodes that may have confirmed commits. A removed node stays among them until it would be `out`.
     """
 
     system: str = ""
@@ -107,6 +108,7 @@ class Lineage(NamedTuple):
     position: int = 0
     floor: int = 0
     out: tuple[int, ...] = ()
+    standbys: tuple[int, ...] = ()
 
 
 class Succession(NamedTuple):
@@ -146,7 +148,7 @@ def size(count: int) -> str:
 
 
 Value = TypeVar("Value", Server, Lineage, Succession)
-_ITEMS = {"history": Branch(), "streams": Stream(), "others": Server(), "out": 0}
+_ITEMS = {"history": Branch(), "streams": Stream(), "others": Server(), "out": 0, "standbys": 0}
 
 
 def dumps(value: Server | Lineage | Succession) -> str:

@@ -148,11 +148,10 @@ def _doubt(best: Server, witnesses: Sequence[Server], recorded: Lineage, known: 
 
 
 def _missing(witnesses: Sequence[Server], lineage: Lineage, known: Succession) -> list[Server]:
-    """Return the servers that have not answered. The last primary is among them even if its node was removed."""
+    """Return the servers that have not answered. The recorded ones are among them even if their nodes were removed."""
     missing = [each for each in known.others if each not in witnesses]
-    if lineage.node not in (0, known.node, *(each.node for each in known.others)):
-        missing.append(Server(node=lineage.node, state=ABSENT))
-    return missing
+    removed = {lineage.node, *lineage.standbys} - {0, known.node, *(each.node for each in known.others)}
+    return missing + [Server(node=node, state=ABSENT) for node in sorted(removed)]
 
 
 def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:
