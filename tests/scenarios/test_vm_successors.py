@@ -55,3 +55,20 @@ def test_it_is_not_reported_with_the_former_definition():
     for each in ("old", "new"):
         instances.seen(ObservedInstance(Vm("a", 1, definition=each, uuid=each), VmState.RUNNING), {("a", "old")})
     assert not instances.vms["a"].definition
+
+
+def test_it_inherits_no_receipt() -> None:
+    """n3 dies with a receipt. The checker notices a start with older TPM state."""
+    teller = Teller()
+    teller.play(["nodes 3", "vms state agents boots=never", "boot", "settle", "vm create a on n2 nodes=n2,n3", "advance 10s"])
+    receipts = teller.vm_world.nodes[3].hypervisor.belongings.receipts
+    teller.play(["order n1 move a n3"])
+    for _ in range(2000):
+        if receipts:
+            break
+        teller.play(["advance 5ms"])
+    assert receipts
+    teller.play(["kill n3", "advance 40s", *FORGET])
+    assert "a" not in teller.vm_world.newest().placements
+    teller.play(["power n3", "advance 20s", "vm start a on n2", "advance 10s", "order n1 move a n3 cold", "advance 30s"])
+    assert teller.vm_world.newest().placements["a"].node == 3

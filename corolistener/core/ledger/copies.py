@@ -1,5 +1,6 @@
 """The master records a copy of a VM's belongings once enough members have stored it (safety rule 45)."""
 
+import json
 from collections.abc import Collection
 from dataclasses import replace
 
@@ -9,6 +10,9 @@ from corolistener.core.model.levels import COPIES_SINCE
 from corolistener.core.model.migration.belongings import CopyOffer, are_elsewhere, copy_of, with_copy
 from corolistener.core.model.rows import Placed, Rows
 from corolistener.ids import NodeId
+
+SERIES = "series"
+"""The key in `Placed.later` for the ledger version that got the VM's first copy."""
 
 
 def enough(s: LedgerScope, nodes: Collection[NodeId]) -> bool:
@@ -31,8 +35,21 @@ def next_rows(s: LedgerScope) -> Rows:
         for offer in s.group.peers[node].inventory.belongings.offers:
             name = ledger.names.get(offer.uuid)
             if name is not None and _is_due(s, row := ledger.placements[name], node, offer):
-                placed.append(replace(row, vm=with_copy(row.vm, offer.copy)))
+                placed.append(replace(_in_a_series(s, row), vm=with_copy(row.vm, offer.copy)))
     return Rows(placed=tuple(placed))
+
+
+def series_of(row: Placed) -> str:
+    """Return what tells this VM's copies from those of a forgotten VM with its UUID; '' if an earlier release began them."""
+    return dict(row.later).get(SERIES, "")
+
+
+def _in_a_series(s: LedgerScope, row: Placed) -> Placed:
+    """Only the first copy begins a series. A later change would void the receipts of nodes that are cut off."""
+    if copy_of(row.vm) is not None:
+        return row
+    later = dict(row.later) | {SERIES: json.dumps(str(s.replica.version))}
+    return replace(row, later=tuple(sorted(later.items())))
 
 
 def _is_due(s: LedgerScope, row: Placed, sender: NodeId, offer: CopyOffer) -> bool:

@@ -381,6 +381,7 @@ class RestoreFiles:
     """Put the files of a copy in place. Intact files stay, unless `replaces` is true. Lane `belongings:UUID`.
 
     `outdated`: the ledger does not name this node for the files. The action then ends with a receipt for `generation`.
+    A receipt counts only in its `series`, because the generations begin again when a VM is forgotten and adopted anew.
     """
 
     ticket: Ticket
@@ -388,6 +389,7 @@ class RestoreFiles:
     sha256: str
     outdated: bool
     generation: int
+    series: str = ""
 
     def replaces(self, receipt: int | None) -> bool:
         """Return whether the files are older than the copy. Only a newer generation can have run elsewhere."""
@@ -404,6 +406,7 @@ class StoreReceipt:
     ticket: Ticket
     vm: Vm
     generation: int
+    series: str = ""
 
 
 @dataclass(frozen=True, slots=True)

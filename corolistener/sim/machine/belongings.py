@@ -30,7 +30,8 @@ class LocalBelongings:
     def __init__(self) -> None:
         self.files = defaultdict[str, Kept](Kept)
         self.copies: set[str] = set()
-        self.receipts: dict[str, int] = {}
+        self.receipts: dict[str, dict[str, int]] = {}
+        """By UUID, the series and the generation."""
 
     def perform(self, action: SaveCopy | RestoreFiles | StoreReceipt | RestoreRecords | ClearLeftovers) -> Outcome:
         """Carry out an action at once."""
@@ -48,8 +49,8 @@ class LocalBelongings:
                 self.copies.add(checksum)
                 return Outcome(Result.DONE, facts=(("sha256", checksum),))
             case StoreReceipt():
-                self.receipts[uuid] = action.generation
-            case RestoreFiles() if here.tpm and not action.replaces(self.receipts.get(uuid)):
+                self.receipts[uuid] = {action.series: action.generation}
+            case RestoreFiles() if here.tpm and not action.replaces(self.receipts.get(uuid, {}).get(action.series)):
                 pass
             case _ if action.sha256 not in self.copies:
                 return Outcome(Result.FAILED, "the copy of its state cannot be fetched")
@@ -58,7 +59,7 @@ class LocalBelongings:
             case RestoreRecords():
                 self.files[uuid] = replace(here, snapshots=here.snapshots | Kept.named(action.sha256).snapshots)
         if isinstance(action, RestoreFiles) and action.outdated:
-            self.receipts[uuid] = action.generation
+            self.receipts[uuid] = {action.series: action.generation}
         return Outcome(Result.DONE)
 
     def hand_over(self, uuid: str, checksum: str) -> bool:

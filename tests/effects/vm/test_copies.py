@@ -107,6 +107,15 @@ def test_a_receipt_keeps_the_state_until_the_vm_can_have_run_elsewhere(files, st
     assert state.read_bytes() == blob(content)
 
 
+@pytest.mark.parametrize(("series", "content"), [('"8.1.5"', b"new"), ('"8.1.9"', b"key"), ("", b"key")])
+def test_a_receipt_counts_only_in_its_series(files, state, series, content):
+    copy = save(files)
+    files.store_receipt(4, '"8.1.5"')
+    state.write_bytes(blob(b"new"))
+    files.restore_files(RestoreFiles(1, VM, copy, True, 4, series))
+    assert state.read_bytes() == blob(content)
+
+
 def test_a_restore_is_not_repeated_over_what_the_guest_has_written_since(files, state):
     restore = RestoreFiles(1, VM, save(files), True, 2)
     files.restore_files(restore)

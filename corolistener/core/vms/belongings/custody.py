@@ -118,7 +118,9 @@ def _next(
         if s.instances.defined.get(row.vm.name) != row.vm.uuid:
             custody.records = False  # libvirt has no records without the VM
         outdated = standing.outdated(s, custody, row)
-        return RestoreFiles(s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation)
+        return RestoreFiles(
+            s.out.ticket(Owner.BELONGINGS), row.vm, copy.sha256, outdated, row.generation, copies.series_of(row)
+        )
     if not standing.is_known_here(s, custody, row) or _is_starting(row, instance):
         return None
     if copy is not None and not custody.records:

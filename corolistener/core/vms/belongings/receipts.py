@@ -3,6 +3,7 @@
 The ledger learns that later, or never if this node is cut off. After a boot, the older copy would replace the files.
 """
 
+from corolistener.core.ledger import copies
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import VmState
 from corolistener.core.model.rows import Placed
@@ -18,7 +19,7 @@ def proceed(s: VmsScope) -> None:
     arrived = [row for row in rows if _has_arrived(s, row)]
     for row in arrived:
         if row.vm.uuid not in s.belongings.arrived:
-            s.out.do(StoreReceipt(s.out.ticket(), row.vm, row.generation))
+            s.out.do(StoreReceipt(s.out.ticket(), row.vm, row.generation, copies.series_of(row)))
     s.belongings.arrived = {row.vm.uuid for row in arrived}
 
 

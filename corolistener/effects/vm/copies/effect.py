@@ -128,7 +128,7 @@ class BelongingsEffect:
                 await self._run(vm.uuid, partial((await self._for_a_start(vm)).restore_files, action))
             case StoreReceipt():
                 local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
-                await self._run(vm.uuid, partial(local.store_receipt, action.generation))
+                await self._run(vm.uuid, partial(local.store_receipt, action.generation, action.series))
             case RestoreRecords():
                 local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
                 await self._with_domain(vm.name, vm.uuid, partial(local.restore_records, action))

@@ -43,7 +43,7 @@ class VmFiles:
     def restore_files(self, action: RestoreFiles) -> None:
         """Put the files in place that a start needs."""
         present = {kind: local_files.read(kind, place) for kind, place in self.places.items() if kind.need}
-        replaces = action.replaces(self.store.receipt(self.uuid))
+        replaces = action.replaces(self.store.receipt(self.uuid, action.series))
         wanted = {kind: self._copied(action.sha256, kind) for kind in present if replaces or not present[kind]}
         differing = [kind for kind in wanted if wanted[kind] and wanted[kind] != present[kind]]
         self._put_aside({kind: present[kind] for kind in differing})
@@ -52,13 +52,13 @@ class VmFiles:
             local_files.remove(self.places[kind], keep=wanted[kind])
         if action.outdated and present:
             with contextlib.suppress(OSError):  # a full state disk must not keep the VM down
-                self.store.keep_receipt(self.uuid, action.generation)
+                self.store.keep_receipt(self.uuid, action.generation, action.series)
 
-    def store_receipt(self, generation: int) -> None:
+    def store_receipt(self, generation: int, series: str = "") -> None:
         """Store that the files here are the newest, once they would survive a power loss."""
         for place in self.places.values():
             local_files.sync(place)
-        self.store.keep_receipt(self.uuid, generation)
+        self.store.keep_receipt(self.uuid, generation, series)
 
     def restore_records(self, action: RestoreRecords, domain: Domain) -> None:
         """Define the copy's records. A record that this node has copied, and that the copy lacks, was deleted elsewhere."""

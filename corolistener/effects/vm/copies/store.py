@@ -74,15 +74,16 @@ class CopyStore:
             self._write(uuid, self._folder(uuid) / OWN, copy)
         return self.keep(uuid, copy)
 
-    def receipt(self, uuid: str) -> int | None:
-        """Return the generation in which this node has received the VM's newest files, or None."""
+    def receipt(self, uuid: str, series: str = "") -> int | None:
+        """Return the generation of this series in which this node has received the VM's newest files, or None."""
         try:
-            return int((self._folder(uuid) / RECEIPT).read_bytes())
+            generation, _, found = (self._folder(uuid) / RECEIPT).read_text(encoding="utf-8").partition(" ")
+            return int(generation) if found == series else None
         except (FileNotFoundError, ValueError):
             return None
 
-    def keep_receipt(self, uuid: str, generation: int) -> None:
-        self._write(uuid, self._folder(uuid) / RECEIPT, str(generation).encode())
+    def keep_receipt(self, uuid: str, generation: int, series: str) -> None:
+        self._write(uuid, self._folder(uuid) / RECEIPT, f"{generation} {series}".encode())
 
     def drop_receipt(self, uuid: str) -> None:
         path = self._folder(uuid) / RECEIPT
