@@ -421,11 +421,15 @@ class RestoreRecords:
 
 @dataclass(frozen=True, slots=True)
 class ClearLeftovers:
-    """Remove a VM and its local belongings, unless its definition is none of `definitions`. Lane `belongings:UUID`."""
+    """Remove a VM and its local belongings, unless its definition is none of `definitions`. Lane `belongings:UUID`.
+
+    If the VM is `forgotten`, remove only the files that a stored copy has, and that no VM of this node uses.
+    """
 
     ticket: Ticket
     vm: Vm
     definitions: tuple[str, ...]
+    forgotten: bool = False
 
 
 @dataclass(frozen=True, slots=True)

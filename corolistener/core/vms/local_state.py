@@ -260,6 +260,7 @@ class Belongings:
     - `snapshots`: for each instance with snapshots, why it cannot migrate without a copy.
     - `verdicts`: what the reports and the operations of instances last depended on.
     - `placed`: the VMs that the ledger last had on this node, by UUID. `departed`: those that have left, until cleared.
+    - `abroad`: the VMs with a copy that are not at rest on this node. `forgotten`: those that have left the ledger, until cleared.
     - `arrived`: the UUIDs of the migrating VMs that run here, and have a receipt.
     """
 
@@ -272,4 +273,6 @@ class Belongings:
     placed: dict[str, Vm] = field(default_factory=dict)
     listed: Memo = field(default_factory=Memo)
     departed: dict[str, Vm] = field(default_factory=dict)
+    abroad: dict[str, Vm] = field(default_factory=dict)
+    forgotten: dict[str, Vm] = field(default_factory=dict)
     arrived: set[str] = field(default_factory=set)

@@ -35,6 +35,8 @@ class LocalBelongings:
 
     def perform(self, action: SaveCopy | RestoreFiles | StoreReceipt | RestoreRecords | ClearLeftovers) -> Outcome:
         """Carry out an action at once."""
+        if isinstance(action, ClearLeftovers) and action.forgotten:
+            return Outcome(Result.DONE)  # files are kept by UUID here, so a namesake cannot get them
         uuid = action.vm.uuid
         here = self.files[uuid]
         match action:

@@ -116,6 +116,15 @@ def test_a_receipt_counts_only_in_its_series(files, state, series, content):
     assert state.read_bytes() == blob(content)
 
 
+@pytest.mark.parametrize(("content", "used", "stays"), [(b"key", False, False), (b"key", True, True), (b"own", False, True)])
+def test_only_an_unused_copy_of_a_forgotten_vm_is_removed(files, state, monkeypatch, tmp_path, content, used, stays):
+    monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
+    save(files)
+    state.write_bytes(blob(content))
+    files.clear_copied(lambda: {str(state.parent)} if used else set())
+    assert state.exists() is stays
+
+
 def test_a_restore_is_not_repeated_over_what_the_guest_has_written_since(files, state):
     restore = RestoreFiles(1, VM, save(files), True, 2)
     files.restore_files(restore)

@@ -10,7 +10,7 @@ from lab.cluster import wait_for
 from lab.hypervisor import DRIVERS, domain_xml
 from lab.install.test_everyday import shell
 from lab.machine import SHARED
-from lab.stories import noted
+from lab.stories import noted, settled
 from lab.uefi_guest import TPM, allow_tpms, with_uefi
 from lab.vm_stories import vms
 
@@ -53,11 +53,11 @@ def shown(node, name):
 
 
 def holder(made, name):
-    def settled():
+    def has_settled():
         vm = shown(made.on[0], name)
         return vm["state"] == "running" and vm["to"] is None and made.node(vm["node"]).on and made.node(vm["node"])
 
-    return wait_for(settled, f"{name} runs", 90, 0.3)
+    return wait_for(has_settled, f"{name} runs", 90, 0.3)
 
 
 def tpm_key(node):
@@ -240,3 +240,26 @@ def test_a_vm_whose_copy_is_lost_starts_blank_only_by_those_words(made):
     assert "win" not in n1.hypervisor.virsh("list", "--name")
     n1.cli("vm", "start", "win", "--blank-state")
     assert tpm_key(holder(made, "win")) != key
+
+
+def test_a_forgotten_vm_leaves_no_variables_for_the_next_of_its_name(made):
+    """n1 gets its file back, as if it had gone off between a live migration and the clearing of its leftovers."""
+    n1, n2, n3 = made.on
+    start(made, n1, "win", with_uefi(xml_of("win", memory_mib=128)))
+    n1.cli("vm", "stop", "win", "--force")
+    variables = n1.path(VARIABLES).read_bytes()
+    n1.cli("vm", "start", "win", "--on", "n2")
+    wait_for(lambda: not n1.hypervisor.states() and not n1.path(VARIABLES).exists(), "n1 has cleared its leftovers")
+    n1.path(VARIABLES).write_bytes(variables)
+    n3.path(VARIABLES).write_bytes(b"a user's")
+    n2.cli("vm", "stop", "win", "--force")
+    n1.power_off()
+    settled(made.cluster, n2, [n2, n3])
+
+    n2.hypervisor.virsh("undefine", "win", "--keep-nvram")
+    n2.cli("vm", "forget", "win", check=False)  # unless the cluster was faster
+    assert "win" not in n2.cli("vm", "list", "--names").stdout
+    made.power.switch_on(n1)
+    wait_for(lambda: not n1.path(VARIABLES).exists(), "n1 has removed the cluster's copy", 40)
+    assert n2.path(VARIABLES).exists(), "the user has kept them"
+    assert n3.path(VARIABLES).read_bytes() == b"a user's"

@@ -1,6 +1,8 @@
 """Clears the definition and the belongings that a VM has left on this node, once another node has taken them over.
 
 Only VMs that the ledger had on this node are concerned. A definition that a user has made or edited stays.
+A restart of the daemon or a quick `vm forget` skips that. So every node looks for the files of a forgotten VM once more: libvirt
+would give its firmware variables to the next VM of that name.
 """
 
 from corolistener.core.ledger import replication
@@ -23,8 +25,13 @@ def proceed(s: VmsScope, now: Instant) -> None:
         placed = _defined_here(s)
         mine.departed = {uuid: vm for uuid, vm in (mine.departed | mine.placed).items() if uuid not in placed}
         mine.placed = placed
-    if not mine.departed or not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:
+        mine.forgotten = {uuid: vm for uuid, vm in (mine.forgotten | mine.abroad).items() if uuid not in ledger.names}
+        mine.abroad = _abroad(s)
+    if not mine.departed and not mine.forgotten:
         return
+    if not s.instances.known or not admission.may_run_vms(s, now) or ledger.panic is not None:
+        return
+    _clear_forgotten(s)
     for uuid, vm in sorted(mine.departed.items()):
         row = ledger.row_of(vm) or ledger.placements.get(vm.name)
         if row is None:
@@ -38,6 +45,22 @@ def _defined_here(s: VmsScope) -> dict[str, Vm]:
     """Return this node's VMs by UUID. The target of a user's move defines the VM before it arrives."""
     rows = (row for row in s.replica.ledger.on(s.me) if row.node == s.me or moves.job_of(row))
     return {row.vm.uuid: row.vm for row in rows if origin.recorded(row.vm)}
+
+
+def _abroad(s: VmsScope) -> dict[str, Vm]:
+    """Return the VMs of which this node can have only leftovers. On its own node, a VM's files are for its user to delete."""
+    ledger = s.replica.ledger
+    rows = (ledger.placements[name] for name in ledger.copied)
+    return {row.vm.uuid: row.vm for row in rows if row.node != s.me or row.to or are_elsewhere(row.vm, s.me)}
+
+
+def _clear_forgotten(s: VmsScope) -> None:
+    """A namesake that is placed here replaces the files itself."""
+    for uuid, vm in sorted(s.belongings.forgotten.items()):
+        if replication.is_committed(s, vm.name, replication.committed(s)):
+            del s.belongings.forgotten[uuid]
+            if vm.name not in s.replica.ledger.at.get(s.me, ()):
+                s.out.do(ClearLeftovers(s.out.ticket(), vm, (), forgotten=True))
 
 
 def _is_taken_over(s: VmsScope, vm: Vm, row: Placed) -> bool:

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import itertools
+import os
 import threading
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -28,12 +29,12 @@ from corolistener.core.protocol.events import BelongingsChanged, Event, Outcome,
 from corolistener.effects.vm import domain_xml
 from corolistener.effects.vm.belongings import local_files
 from corolistener.effects.vm.belongings.kinds import Kind, Place
-from corolistener.effects.vm.connections import Domain, Fault, plainly
+from corolistener.effects.vm.connections import Domain, Fault, Lines, plainly
 from corolistener.effects.vm.copies.operations import VmFiles
 from corolistener.effects.vm.copies.store import CopyStore
 from corolistener.effects.vm.hypervisor import Hypervisor
 from corolistener.effects.vm.inflight import VmAction
-from corolistener.effects.vm.inspection import Inspection, copied_places, find
+from corolistener.effects.vm.inspection import Inspection, copied_places, find, texts_of
 from corolistener.effects.vm.operations import DONE, undefine
 from corolistener.effects.vm.recorded import Copied, places_of
 from corolistener.effects.vm.starting import Text, text_of
@@ -132,6 +133,9 @@ class BelongingsEffect:
             case RestoreRecords():
                 local = self._files(vm.name, vm.uuid, self._seen(vm.name, vm.uuid).belongings)
                 await self._with_domain(vm.name, vm.uuid, partial(local.restore_records, action))
+            case ClearLeftovers(forgotten=True):
+                with contextlib.suppress(EffectError):  # this node may never have had the VM's definition
+                    await self._run(vm.uuid, partial((await self._as_stored(vm)).clear_copied, self._paths_in_use))
             case ClearLeftovers():
                 if await self._run(vm.uuid, partial(self._clear, action, await self._as_stored(vm))):
                     self._told("vm-leftover-cleared", {"vm": vm.name})
@@ -178,11 +182,21 @@ class BelongingsEffect:
                 local.clear(domain)
             return domain is not None and not undefine(domain)
 
-    @contextlib.contextmanager
-    def _domain(self, name: VmName) -> Iterator[Domain | None]:
+    def _paths_in_use(self) -> set[str]:
+        """Return where the VMs of this node have their belongings. A renamed VM keeps the path of its firmware variables."""
+        with self._lines().line() as connection:
+            texts = [texts_of(domain) for domain in connection.listAllDomains()]
+        contents = (domain_xml.content(text) for each in texts for text in each)
+        return {os.path.realpath(place.path) for content in contents for _, place in content.belongings}
+
+    def _lines(self) -> Lines:
         if (lines := self._hypervisor.lines) is None:
             raise EffectError("copy", "the hypervisor does not answer")
-        with lines.line() as connection:
+        return lines
+
+    @contextlib.contextmanager
+    def _domain(self, name: VmName) -> Iterator[Domain | None]:
+        with self._lines().line() as connection:
             yield find(connection, name)
 
     async def _with_domain(self, name: VmName, uuid: str, work: Callable[[Domain], None]) -> None:

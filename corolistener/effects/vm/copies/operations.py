@@ -1,7 +1,8 @@
 """The operations on one VM's belongings. All methods block, and raise EffectError, OSError or libvirt's errors."""
 
 import contextlib
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Container
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -86,6 +87,16 @@ class VmFiles:
                 records.delete(domain, kind, present, present)
         for place in self.places.values():
             local_files.discard(place)
+
+    def clear_copied(self, in_use: Callable[[], Container[str]]) -> None:
+        """Remove the files that a stored copy has. `in_use` returns the real paths that the VMs of this node name."""
+        for kind, place in self.places.items():
+            if not kind.need or not local_files.stamps(place):
+                continue
+            present = local_files.read(kind, place)
+            copied = any(archive.unpacked(copy).get(kind.name) == present for copy in self.store.every(self.uuid))
+            if present and copied and os.path.realpath(place.path) not in in_use():
+                local_files.discard(place)
 
     def _records(self) -> dict[Kind, Files]:
         return {kind: local_files.read(kind, place) for kind, place in self.places.items() if not kind.need}

@@ -68,6 +68,14 @@ class CopyStore:
         except FileNotFoundError:
             return b""
 
+    def every(self, uuid: str) -> list[bytes]:
+        """Return all intact copies of a VM, and the last one that this node has made."""
+        found = [self.own(uuid)]
+        for path in self._folder(uuid).glob(f"*{SUFFIX}"):
+            with contextlib.suppress(OSError):
+                found.append(self.read(uuid, path.name.removesuffix(SUFFIX)))
+        return list(filter(None, found))
+
     def keep_own(self, uuid: str, copy: bytes) -> str:
         """Like `keep`, for a copy that this node has made."""
         if self.own(uuid) != copy:
