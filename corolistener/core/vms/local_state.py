@@ -260,7 +260,8 @@ class Belongings:
     - `snapshots`: for each instance with snapshots, why it cannot migrate without a copy.
     - `verdicts`: what the reports and the operations of instances last depended on.
     - `placed`: the VMs that the ledger last had on this node, by UUID. `departed`: those that have left, until cleared.
-    - `abroad`: the VMs with a copy that are not at rest on this node. `forgotten`: those that have left the ledger, until cleared.
+    - `abroad`: the VMs with a copy that are not at rest on this node.
+    - `forgotten`: those of them that have left the ledger, until cleared.
     - `arrived`: the UUIDs of the migrating VMs that run here, and have a receipt.
     """
 

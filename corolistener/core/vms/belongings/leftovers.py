@@ -1,8 +1,8 @@
 """Clears the definition and the belongings that a VM has left on this node, once another node has taken them over.
 
 Only VMs that the ledger had on this node are concerned. A definition that a user has made or edited stays.
-A restart of the daemon or a quick `vm forget` skips that. So every node looks for the files of a forgotten VM once more: libvirt
-would give its firmware variables to the next VM of that name.
+A restart of the daemon or a quick `vm forget` skips that. So every node looks for the files of a forgotten VM once more:
+libvirt would give its firmware variables to the next VM of that name.
 """
 
 from corolistener.core.ledger import replication
