@@ -120,9 +120,7 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     others = [each for each in replicas.servers(s) if each.node != s.me]
     received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
     removed = set(old.standbys) - {s.me, *(each.node for each in others)}
-    idle = frozenset(each.node for each in others if _idle(s, each, me))
-    if not _has_unlisted_stream(me, others):
-        idle |= removed
+    idle = _idle_nodes(s, me, others, removed)
     # An idle node is out once other standbys have all that it may have confirmed.
     covered = previous.position > 0 and sum(each >= previous.position for each in received) >= me.sync
     out = idle & (_out_before(old, others, me) | (state.idle if covered else set())) if me.sync else frozenset()
@@ -135,10 +133,13 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     state.previous, state.idle = me, idle
 
 
-def _has_unlisted_stream(me: Server, others: list[Server]) -> bool:
-    """Return whether a server that the nodelist lacks may confirm commits, as after `node edit --replication off`."""
+def _idle_nodes(s: MastershipScope, me: Server, others: list[Server], removed: set[int]) -> frozenset[int]:
+    """Return the nodes that confirm no commits now. A `removed` one may stream on, as after `node edit --replication off`."""
+    idle = frozenset(each.node for each in others if _idle(s, each, me))
     names = {each.name[:63] for each in others}
-    return any(each.name not in names for each in me.streams)
+    if any(each.name not in names for each in me.streams):
+        return idle
+    return idle | removed
 
 
 def _out_before(old: Lineage, others: list[Server], me: Server) -> set[int]:
