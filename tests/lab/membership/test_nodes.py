@@ -1,5 +1,6 @@
 """Nodes are added, edited and removed on a running cluster."""
 
+import json
 import re
 
 from corolistener.core.model.levels import PROTOCOL
@@ -201,6 +202,7 @@ def test_a_node_gets_a_new_address(make_cluster: MakeCluster) -> None:
     n2, n4, n8 = cluster.nodes
     old = n4.address
     assert "`corolistener leave` on node 4" in refused(n2, "node", "edit", "4", "--address", NEW)
+    n2.cli("maintenance", "4", "on")
     n4.stop_daemon()
     n4.stop_corosync()
     settled(cluster, n2, [n2, n8])
@@ -216,6 +218,7 @@ def test_a_node_gets_a_new_address(make_cluster: MakeCluster) -> None:
     settled(cluster, n2)
     in_force(cluster, 4)
     assert status(n4)["node"]["address"] == NEW
+    assert [each["id"] for each in json.loads(n2.cli("node", "list", "--json").stdout) if each["maintenance"]] == [4]
     assert {expected_votes(each) for each in cluster.nodes} == {3}
     assert service_changes(cluster) == [("start", 4), ("stop", 4), ("start", 2)]
     n2.cli("node", "edit", "4", "--address", NEW, "--priority", "7")
