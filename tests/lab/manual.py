@@ -10,7 +10,7 @@ HEADING = re.compile(r"(?m)^#+ (.+)$")
 CONSOLE = "```console"
 PROMPT = re.compile(r"(?:\$|(?P<host>\w+)#) (?P<command>.+)")
 VARYING = {
-    r"\bcluster-\w+-[0-9a-f]{6}\b": "lab",
+    r"\bvms-\d{10}\b": "lab",
     r"\d{4}-\d\d-\d\d": "DATE",
     r"\d\d:\d\d:\d\d(\.\d+)?": "TIME",
     r"\b(\d+ min )?\d+(\.\d+)? m?s\b": "DURATION",

@@ -39,7 +39,7 @@ CAVEAT = "softdog is a timer of the kernel: if the kernel hangs and later goes o
 
 def arguments(parser: Parser) -> None:
     """Add an option for each interactive prompt of `init`, and the options --dry-run, --yes and --timeout."""
-    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER}; with --vms or --qdevice, a unique one)")
+    parser.add_argument("--name", help=f"cluster name (default: {CLUSTER}; with --qdevice, one that no other cluster has)")
     parser.add_argument("--address", metavar="A,...", help="this node's ring addresses, one for each link")
     parser.add_argument("--cloud-ip", metavar="IP/MASK", help="the floating IP address of the master, or 'none'")
     parser.add_argument("--device", metavar="DEV", help="the bridge that gets the cloud IP (default: vmbr0)")
@@ -88,7 +88,7 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
         return NONE if given and clears(given) and name != "name" else str(given or usual)
 
     manager = os.path.exists(found.vmmgr.mgrctl)
-    cluster = answer("name", "Name of the cluster", _usual_name(args, asks, manager))
+    cluster = answer("name", "Name of the cluster", _usual_name(args, asks and not manager))
     storages = storages_in(args.shared_storage or NONE) or found.vms.shared_storage
     mount_idle(storages)
     usual = _usual(args.device or BRIDGE, storages)
@@ -107,12 +107,10 @@ def asked(args: argparse.Namespace, found: Settings) -> Wanted:
     return Wanted(cluster, addresses, timers, {**cloud, **service, **vms, **softdog})
 
 
-def _usual_name(args: argparse.Namespace, asks: bool, manager: bool) -> str:
-    """qnetd tells its clusters apart only by their names, and host names repeat. A cluster for VMs may get a qnetd later."""
-    for_vms = bool(args.vms) and not clears(args.vms) and not manager
-    if args.qdevice or for_vms:
+def _usual_name(args: argparse.Namespace, plain: bool) -> str:
+    if args.qdevice:  # qnetd tells its clusters apart only by their names, and host names repeat
         return f"cluster-{socket.gethostname().partition('.')[0]}-{secrets.token_hex(3)}"
-    return "cluster" if asks and not manager else CLUSTER
+    return "cluster" if plain else CLUSTER
 
 
 def _service(

@@ -14,8 +14,7 @@ from daemon.serving import Told
 
 from cli.conftest import Type
 from cli.fresh import DISTRIBUTIONS, contents, own_address, prepare, status
-from corolistener.cli.common.parser import Parser
-from corolistener.cli.setup import init_options, steps
+from corolistener.cli.setup import steps
 from corolistener.coroconf.facts import read_facts
 from corolistener.coroconf.tree import parse
 from corolistener.coroconf.validate import problems
@@ -23,7 +22,6 @@ from corolistener.errors import RequestRefused
 from corolistener.host import storage_probe, storage_routes, weak_watchdog
 from corolistener.host.local_node import devices_with
 from corolistener.settings import schema
-from corolistener.settings.schema import Settings
 from corolistener.wire.pull import PORT
 
 
@@ -277,13 +275,3 @@ def test_a_unit_may_be_installed_later(typed):
     assert got.status == 0
     assert "unit no-such-unit" in got.out
     assert "this machine has no unit no-such-unit.service yet" in got.err
-
-
-def test_two_clusters_for_vms_get_different_names() -> None:
-    def name(*words: str) -> str:
-        parser = Parser("init")
-        init_options.arguments(parser)
-        return init_options.asked(parser.parse_args(["--yes", "--address", own_address(), *words]), Settings()).cluster
-
-    assert name("--vms", "qemu:///system") != name("--vms", "qemu:///system")
-    assert name() == name("--vms", "none") == "VMmanager"

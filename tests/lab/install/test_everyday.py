@@ -16,7 +16,7 @@ from lab.machine import SHARED
 from lab.packages import BUILD_LIMIT_S
 from lab.stories import CONF
 
-INIT = f"init --yes --vms qemu:///system --shared-storage {SHARED}"
+INIT = f"init --yes --name lab --vms qemu:///system --shared-storage {SHARED}"
 LOCAL = "/var/lib/libvirt/images"
 LATE_LABEL = "vm-failed operation=mark"
 """A known fault: the daemon logs this needless error if a user destroys a VM right after its start, before it has its label."""

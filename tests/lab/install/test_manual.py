@@ -64,7 +64,7 @@ def found_a_pair(site: Site) -> None:
         install(each, site.package)
     example = first.path(f"{EXAMPLES}/corolistener.toml")
     example.write_text(with_values(example.read_text(), **UNSAFE))
-    _, token = invitation(site.typist.type("corolistener init --yes --vms qemu:///system --shared-storage /srv/vms"))
+    _, token = invitation(site.typist.type("corolistener init --yes --name lab --vms qemu:///system --shared-storage /srv/vms"))
     site.typist.type("corolistener join 192.0.2.1", on=second, given=token)
     start_vm(site.rack, second, "web")
     site.whole()

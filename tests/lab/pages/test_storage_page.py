@@ -44,7 +44,7 @@ def test_the_page(rack: Cluster, package: Path) -> None:
         host.run(["sh", "-ec", f"mkdir -p /srv/more {SHARED}/more; mount --bind {SHARED}/more /srv/more"])
     example = n1.path(f"{EXAMPLES}/corolistener.toml")
     example.write_text(with_values(example.read_text()))
-    init = f"corolistener init --yes --vms qemu:///system --shared-storage {SHARED}"
+    init = f"corolistener init --yes --name lab --vms qemu:///system --shared-storage {SHARED}"
     join, token = invitation(n1.run(init.split(), timeout=300).stdout)
     n2.run(join, input=token, timeout=300)
     await_arbiter(n1)
