@@ -357,8 +357,8 @@ class Settings:
         )
         return tuple(hook for hook in hooks if hook is not None)
 
-    def vm_config(self, watched: bool) -> VmConfig:
-        """Return the core's settings for VMs, without what the node measures. `watched`: migrations can be aborted."""
+    def vm_config(self, watched: bool, latched: bool = True) -> VmConfig:
+        """Return the core's settings for VMs, without what the node measures. The arguments: see `MigrationConfig`."""
         vms, fencing = self.vms, self.fencing
         return VmConfig(
             proofs=fencing.proofs,
@@ -378,6 +378,7 @@ class Settings:
             ),
             migration=MigrationConfig(
                 watched=watched,
+                latched=latched,
                 timeout_ms=vms.migrate_timeout_s * 1000,
                 throttles=vms.migrate_throttle,
                 downtime_ms=vms.migrate_downtime_ms,

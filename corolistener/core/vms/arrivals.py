@@ -53,6 +53,8 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     unwatched may be outdated, and is resumed only after the source has reported success. That report is too slow for the usual
     case, because it follows the end of the source's process. A panic or a frozen row does not stop the resume,
     which only ends a pause that the cluster has caused.
+
+    Without a latch, nothing keeps the source from running. So that report is always needed.
     """
     if row is None or row.to != s.me or not row.live or row.node not in s.group.present or behind(s, now):
         return False
@@ -62,7 +64,9 @@ def may_resume(s: VmsScope, instance: Instance, row: Placed | None, now: Instant
     source = member_reports.report_of(s, name, row.node)
     if source is not None and (source.stuck or (source.state is not None and not source.generation)):
         return False  # the migration has failed, or a user has started the VM there again
-    return instance.expected or (member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated)
+    if instance.expected and s.config.vms.migration.latched:
+        return True
+    return member_reports.knows(s, name, row.node) and name in s.group.peers[row.node].inventory.migrated
 
 
 def resumes(s: VmsScope, name: VmName) -> None:

@@ -266,7 +266,7 @@ class VmEffects:
         kind, storages = kind_of(self.settings.vms.uri), self.settings.vms.shared_storage
         mirrored = self.settings.vms.has_mirrors()
         return replace(
-            self.settings.vm_config(watched=kind.aborts),
+            self.settings.vm_config(watched=kind.aborts, latched=kind.latches),
             hypervisor=self.hypervisor is not None,
             capacity=self.capacity,
             examined=self._examined,

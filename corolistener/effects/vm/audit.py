@@ -11,11 +11,17 @@ import libvirt
 
 from corolistener.effects.vm.connections import Connection, plainly
 from corolistener.effects.vm.domain_xml import canonical
+from corolistener.effects.vm.drivers.latch import has_common_locks
 from corolistener.effects.vm.inspection import texts_of
 from corolistener.effects.vm.storages import POOL
 
 FILE_POOLS = ("dir", "fs", "netfs")
 BLOCK_POOLS = ("logical", "disk", "iscsi", "scsi", "mpath", "zfs")
+QCOW2_DISKS = "devices/disk/driver[@type='qcow2']/.."
+QCOW2_V3 = b"QFI\xfb\0\0\0\3"
+LAZY_AT = 87
+BITMAPS_AT = 95
+"""The bytes of a qcow2's header whose lowest bit shows lazy refcounts, and stored bitmaps."""
 DAC = "seclabel[@model='dac']"
 
 
@@ -34,12 +40,14 @@ class Audit(NamedTuple):
     - `missing`: the pools, volumes and images of the VM that this node lacks.
     - `host_cpu`: True if the VM gets the CPU of its node as it is, which libvirt does not compare before a migration.
     - `risks`: those of the definition, and of the VM's instance on this node, which an edit does not change.
+    - `fragile`: True if that instance has an image with which it cannot migrate live (safety rule 54).
     """
 
     differs: bool
     missing: tuple[str, ...]
     host_cpu: bool
     risks: frozenset[Risk]
+    fragile: bool = False
 
 
 def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> dict[str, Audit]:
@@ -56,9 +64,12 @@ def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> di
                 differs = here is not None and canonical(texts_of(here).written) != text
                 host_cpu = top.get("type") == "kvm" and top.find("cpu[@mode='host-passthrough']") is not None
                 risks = set(_risks(connection, top))
+                fragile = False
                 if here is not None and here.isActive():
-                    risks.update(_risks(connection, ElementTree.fromstring(here.XMLDesc())))
-                found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu, frozenset(risks))
+                    live = ElementTree.fromstring(here.XMLDesc())
+                    risks.update(_risks(connection, live))
+                    fragile = any(each.writes and is_fragile(each.path) for each in _uses(connection, live, "", QCOW2_DISKS))
+                found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu, frozenset(risks), fragile)
             return found
 
     return plainly(work)()
@@ -77,6 +88,20 @@ def _risks(connection: Connection, top: ElementTree.Element) -> Iterator[Risk]:
             yield Risk.IO_URING
         if disk.find("driver[@cache='unsafe']") is not None:
             yield Risk.NO_FLUSH
+
+
+def is_fragile(path: str) -> bool:
+    """Return whether a qcow2 has lazy refcounts or stored bitmaps, and no common lock. Asking QEMU would taint the VM."""
+    if has_common_locks(path):
+        return False
+    try:
+        with open(path, "rb") as file:
+            header = file.read(BITMAPS_AT + 1)
+    except OSError:
+        return False
+    if len(header) <= BITMAPS_AT or not header.startswith(QCOW2_V3):
+        return False
+    return bool((header[LAZY_AT] | header[BITMAPS_AT]) & 1)
 
 
 def _pool_type(connection: Connection, source: ElementTree.Element) -> str:
@@ -110,9 +135,9 @@ def uses(uri: str, texts: Iterable[bytes]) -> list[Use]:
     return plainly(work)()
 
 
-def _uses(connection: Connection, top: ElementTree.Element, default: str) -> Iterator[Use]:
+def _uses(connection: Connection, top: ElementTree.Element, default: str, disks: str = "devices/disk") -> Iterator[Use]:
     user = top.findtext(f"{DAC}[@type='static']/label", default)
-    for disk in top.iterfind("devices/disk"):
+    for disk in top.iterfind(disks):
         for source in disk.iter("source"):
             path, given = source.get("file") or source.get("dev") or "", "dev" in source.attrib
             if pool := source.get("pool"):

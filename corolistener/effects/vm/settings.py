@@ -26,6 +26,7 @@ class Kind:
     - `locks`: True if it locks the image files of a VM.
     - `conf`: libvirt's settings file for it.
     - `aborts`: True if it reports the progress of a migration, and can abort it.
+    - `latches`: False if it resumes the source of a migration that has sent its last page (safety rule 54).
     - `boot_line`: a command that prints the hypervisor's boot options, if they must fix the host's memory.
     """
 
@@ -37,6 +38,7 @@ class Kind:
     locks: bool = True
     conf: str = "/etc/libvirt/qemu.conf"
     aborts: bool = True
+    latches: bool = True
     boot_line: tuple[str, ...] = ()
 
     def peer(self, migrate_uri: str) -> str:
@@ -59,6 +61,7 @@ XEN = Kind(
     locks=False,
     conf="/etc/libvirt/libxl.conf",
     aborts=False,
+    latches=False,
     boot_line=("xl", "info", "xen_commandline"),
 )
 TEST = Kind(QEMU.hook, QEMU.daemon, "")

@@ -43,6 +43,7 @@ class EventSource:
         """When the late event with the cause of each VM's last stop is sent."""
         self.guests: dict[VmName, Guest] | None = None
         """How the guests behave in a migration; None if the hypervisor reports no progress."""
+        self.has_latch = True
         self.answers = True  # False while libvirtd is down; the VMs keep running
         self.life = self.life_at = 0
         self.listener: Tell | None = None
@@ -186,14 +187,14 @@ class EventSource:
         self.heap.after(times.LATCH_MS, lambda: answer(outcome))
 
     def set_latch(self, name: VmName, closed: bool) -> str:
-        """Return the reason for a failure, or ''. The fault `vm-latch-absent` plays Xen, or release 0.6.0."""
+        """Return the reason for a failure, or ''. The fault `vm-latch-absent` plays release 0.6.0."""
         instance = self.instances.get(name)
         if instance is None or (closed and "vm-latch-fails" in self.faults):
             return "QEMU refuses the latch"
         migrates = any(isinstance(job.action, MigrateVm) for job in self.jobs.get(name, ()))
         if not closed and (migrates or not instance.running):
             return "its migration may be complete"
-        instance.latched = closed and "vm-latch-absent" not in self.faults
+        instance.latched = closed and self.has_latch and "vm-latch-absent" not in self.faults
         return ""
 
     def define(self, name: VmName, uuid: str) -> None:

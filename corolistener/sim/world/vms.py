@@ -138,6 +138,7 @@ class VmWorld:
         hypervisor = Hypervisor(node, world.heap, world.chance, self.executions, world.machines[node].hung, reach)
         hypervisor.storages |= self.options.storages_of(node)
         hypervisor.guests = self.users.guests if self.options.progress else None
+        hypervisor.has_latch = self.options.latch
         hypervisor.buttons = self.users.buttons
         hypervisor.locked = partial(self._locked, node)
         if self.options.state:

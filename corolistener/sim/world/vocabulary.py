@@ -23,7 +23,7 @@ POLICY = "priority= together= apart= nodes= prefer= failback="
 VM = f"{POLICY} memory= cpus= order= uuid= needs= storage= mirrors="
 VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"
-    " witness= lvm storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
+    " witness= lvm no-latch storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
     " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere hold= shutdown-timeout="
     " mirrors mirrors= mirror-link resync="
 )

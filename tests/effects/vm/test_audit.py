@@ -1,8 +1,11 @@
 """What `check` finds about pools, disks and CPUs, against libvirt's test hypervisor."""
 
+import subprocess
+import tempfile
+
 import pytest
 
-from corolistener.effects.vm.audit import Risk, audited
+from corolistener.effects.vm.audit import Risk, audited, is_fragile
 
 DISK = "<disk type='volume' device='disk'><source pool='{}' volume='{}'/></disk>"
 
@@ -12,7 +15,7 @@ def test_missing_pools_and_volumes_and_a_cpu_that_is_not_compared() -> None:
     disks += "<disk type='block' device='disk'><source dev='/dev/vg0/inactive'/></disk>"
     text = f"<domain type='kvm'><cpu mode='host-passthrough'/><devices>{disks}</devices></domain>"
     (found,) = audited("test:///default", {"a": text.encode()}, ["/dev/vg0"]).values()
-    assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), True, set())
+    assert found == (False, ("volume none.img in pool default-pool", "active pool nowhere"), True, set(), False)
 
 
 @pytest.mark.parametrize(
@@ -28,3 +31,15 @@ def test_missing_pools_and_volumes_and_a_cpu_that_is_not_compared() -> None:
 def test_disks_that_a_failover_can_damage(disk: str, risks: set[Risk]) -> None:
     text = f"<domain><devices><disk>{disk}</disk></devices></domain>"
     assert audited("test:///default", {"a": text.encode()}, [])["a"].risks == risks
+
+
+@pytest.mark.parametrize(("lazy", "bitmap"), [("off", False), ("on", False), ("off", True)])
+def test_images_that_cannot_migrate_without_a_lock(lazy: str, bitmap: bool) -> None:
+    """A path below /dev counts as a block device."""
+    for directory, locks in (("/dev/shm", False), ("/tmp", True)):
+        with tempfile.NamedTemporaryFile(dir=directory) as image:
+            create = ["qemu-img", "create", "-q", "-f", "qcow2", "-o", f"lazy_refcounts={lazy}", image.name, "1M"]
+            subprocess.run(create, check=True)
+            if bitmap:
+                subprocess.run(["qemu-img", "bitmap", "--add", image.name, "daily"], check=True)
+            assert is_fragile(image.name) is ((lazy == "on" or bitmap) and not locks)

@@ -29,7 +29,7 @@ CAUGHT = "mmap failed"
 
 def close(domain: Domain) -> None:
     """Add the latch, unless the instance has it. Raises EffectError."""
-    _refuse_lazy_images(domain)
+    _refuse_fragile_images(domain)
     why = _refusal(domain, "blockdev-add", NODE)
     if why and not _is_closed(domain):
         raise EffectError("latch", f"QEMU refuses the latch that a live migration needs: {why}")
@@ -42,19 +42,26 @@ def release(domain: Domain) -> None:
         raise EffectError("latch", f"QEMU does not release the latch of a live migration: {why}")
 
 
-def _refuse_lazy_images(domain: Domain) -> None:
-    """QEMU reopens the disks before the latch catches. It would repair such an image while the target writes to it."""
+def _refuse_fragile_images(domain: Domain) -> None:
+    """QEMU reopens the disks before the latch catches. It would change such an image while the target writes to it."""
     answer = json.loads(_answer(domain, "query-named-block-nodes", {}))
     if "error" in answer:
         raise EffectError("latch", f"QEMU cannot list the disks: {answer['error']['desc']}")
     for node in answer["return"]:
         details = node["image"].get("format-specific", {}).get("data", {})
-        if node["ro"] or not details.get("lazy-refcounts"):
+        if node["ro"]:
+            continue
+        if details.get("lazy-refcounts"):
+            feature = "lazy refcounts"
+            mend = "stop the VM, and run `qemu-img amend -o lazy_refcounts=off` on it"
+        elif any(each["persistent"] for each in node.get("dirty-bitmaps", ())):
+            feature = "persistent bitmaps"
+            mend = "delete its checkpoints with `virsh checkpoint-delete`"
+        else:
             continue
         path = _path_of(node["file"])
-        if not _has_common_locks(path):
-            mend = "stop the VM, and run `qemu-img amend -o lazy_refcounts=off` on it"
-            raise EffectError("latch", f"{path} has lazy refcounts and no lock, so a migration could damage it: {mend}")
+        if not has_common_locks(path):
+            raise EffectError("latch", f"{path} has {feature} and no lock, so a migration could damage it: {mend}")
 
 
 def _path_of(name: str) -> str:
@@ -67,7 +74,7 @@ def _path_of(name: str) -> str:
     return str(options.get("filename", "its network disk"))
 
 
-def _has_common_locks(path: str) -> bool:
+def has_common_locks(path: str) -> bool:
     is_file = path.startswith("/") and not followed(path).startswith("/dev/")
     return is_file and LOCAL_LOCKS.isdisjoint(mount_of(path).options)
 

@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import json
 from dataclasses import replace
 
 import libvirt
+import libvirt_qemu
 
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.actions import LatchVm, ResumeVm
@@ -71,5 +73,26 @@ def test_a_lazy_qcow2_needs_a_common_lock(qemu: Qemu) -> None:
             assert await latches_with("file", "/tmp", "on") is Result.DONE
             assert await latches_with("plain", "/dev/shm", "off") is Result.DONE
             assert await latches_with("lazy", "/dev/shm", "on") is Result.FAILED
+
+    asyncio.run(story())
+
+
+def test_a_qcow2_with_bitmaps_needs_a_common_lock(qemu: Qemu) -> None:
+    async def latches_with(name: str, directory: str, persistent: bool) -> Result:
+        path = f"{directory}/{name}.qcow2"
+        qemu.libvirtd.node.run(["qemu-img", "create", "-f", "qcow2", path, "1M"])
+        qemu.libvirtd.node.run(["chmod", "666", path])
+        qemu.options = ("-blockdev", f"node-name=more,driver=qcow2,file.driver=file,file.filename={path}")
+        vm = await running(qemu, name)
+        bitmap = {"node": "more", "name": "daily", "persistent": persistent}
+        add = json.dumps({"execute": "block-dirty-bitmap-add", "arguments": bitmap})
+        assert "error" not in libvirt_qemu.qemuMonitorCommand(qemu.domain(vm), add, 0)
+        return await set_latch(qemu, vm, closed=True)
+
+    async def story() -> None:
+        async with opened(qemu):
+            assert await latches_with("locked", "/tmp", persistent=True) is Result.DONE
+            assert await latches_with("volatile", "/dev/shm", persistent=False) is Result.DONE
+            assert await latches_with("stored", "/dev/shm", persistent=True) is Result.FAILED
 
     asyncio.run(story())
