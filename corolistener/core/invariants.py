@@ -12,7 +12,8 @@ from corolistener.core.machine import Core
 from corolistener.core.mastership import possible_holders
 from corolistener.core.membership import admission, presence
 from corolistener.core.model.lifecycle import MODES, Mode
-from corolistener.core.model.rows import Placed, Rows
+from corolistener.core.model.migration import outside
+from corolistener.core.model.rows import Ledger, Placed, Rows
 from corolistener.core.protocol.actions import (
     Action,
     FeedWatchdog,
@@ -139,7 +140,7 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
         if isinstance(action, Multicast) and isinstance(action.message, Append):
             ledger, rows = s.replica.ledger, action.message.rows
             decides = s.role.acting or _resigns(s, rows)
-            if not decides or (ledger.panic is not None and (rows.placed or rows.proven or rows.forgotten)):
+            if not decides or (ledger.panic is not None and _decides_about_vms(ledger, rows)):
                 return f"the ledger is changed by node {s.me}: acting {s.role.acting}, panic {ledger.panic}"
             here = [node for node in (each.node for each in rows.proven) if presence.here(s, node)]
             if here:
@@ -147,6 +148,13 @@ def _changes_are_lawful(s: State, actions: list[Action], now: Instant) -> str | 
             if why := replica.unlawful(ledger, rows, lambda row, node: member_reports.released(s, row, node)):
                 return why
     return None
+
+
+def _decides_about_vms(ledger: Ledger, rows: Rows) -> bool:
+    """The mark of a VM that leaves the cluster is no decision: it records what a user has done (safety rule 55)."""
+    if rows.proven or rows.forgotten:
+        return True
+    return not all(outside.differs_only_in_mark(ledger.placements.get(row.vm.name), row) for row in rows.placed)
 
 
 def _resigns(s: State, rows: Rows) -> bool:

@@ -43,3 +43,32 @@ def test_the_latch_is_closed_until_the_migration_fails():
     assert instance.latched
     teller.play(["outside a n2 fails", "advance 1s"])
     assert not instance.latched
+
+
+def test_a_migration_that_the_latch_does_not_guard_is_aborted():
+    teller = told("hang n2 vm-latch-fails", "outside a n2 begins", "advance 1s", "outside a n2 completes", "advance 1s")
+    assert teller.vm_world.nodes[2].hypervisor.instances["a"].running
+    assert mark_of(row(teller).vm) is None
+
+
+@pytest.mark.parametrize("trouble", [("disarm n1 work", "advance 5s", "cut n2"), ("panic n1 doubt",), ("settle",)])
+def test_a_long_migration_is_not_aborted(trouble):
+    teller = told(*trouble, "outside a n2 begins", "advance 20s")
+    assert teller.vm_world.nodes[2].hypervisor.instances["a"].emigrates
+
+
+def test_the_loss_of_the_master_does_not_abort_a_recorded_migration():
+    teller = told("outside a n2 begins", "advance 1s", "kill n1", "advance 20s")
+    assert teller.vm_world.nodes[2].hypervisor.instances["a"].emigrates
+
+
+def test_a_migration_that_fails_in_a_panic_leaves_no_mark():
+    teller = told("panic n1 doubt", "outside a n2 begins", "advance 1s", "outside a n2 fails", "advance 1s")
+    assert mark_of(row(teller).vm) is None
+
+
+@pytest.mark.parametrize("ms", [2, 3, 7])
+def test_a_move_does_not_take_an_unseen_job_for_its_own(ms):
+    teller = told("hang n2 vm-migrate", "order n1 move a n3", f"advance {ms}ms", "outside a n2 ends")
+    teller.play(["works n2 vm-migrate", "advance 30s"])
+    assert has_left(row(teller))

@@ -43,11 +43,15 @@ class VmState(OpenEnum):
     SUSPENDED = "suspended"
 
 
+UNKNOWN_JOB = "unknown"
+"""The id of a job whose options the hypervisor does not show."""
+
+
 @dataclass(frozen=True, slots=True)
 class OutgoingJob:
     """The hypervisor's job that migrates an instance away. `why`: why the cluster cannot follow it, or ''.
 
-    `paused`: True if the instance arrives suspended, as in the cluster's own migrations.
+    `paused`: True if the job has the options of the cluster's own migrations, by which the instance arrives suspended.
     """
 
     id: str

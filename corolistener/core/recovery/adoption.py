@@ -19,7 +19,7 @@ from corolistener.core.model.levels import VOLUNTARY_SINCE
 from corolistener.core.model.migration import outside
 from corolistener.core.model.migration.belongings import are_elsewhere
 from corolistener.core.model.reports import Pause, Report, VmState
-from corolistener.core.model.rows import Placed
+from corolistener.core.model.rows import EMPTY, Placed, Rows
 from corolistener.core.model.vm import Vm
 from corolistener.core.placement import inputs
 from corolistener.core.protocol.log_codes import NoteCode
@@ -96,6 +96,34 @@ def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
             s.planning.agreed[node] = s.replica.version, set()
     _thaw(draft)
     return draft.placed, draft.forgotten
+
+
+def marks(s: RecoveryScope, halted: bool) -> Rows:
+    """Return the change with the marks of safety rule 55 that `reconcile` misses. It must precede the end of a move.
+
+    `reconcile` does not run in a panic (`halted`), and ignores the report of a moving VM that has no instance.
+    """
+    ledger = s.replica.ledger
+    names = ledger.placements.keys() if halted else ledger.moving
+    if not names or not s.planning.marks_read.changed(s.replica.version, s.group.epoch, s.group.news):
+        return EMPTY
+    rows = (_with_reported_mark(s, ledger.placements[name]) for name in sorted(names))
+    return Rows(placed=tuple(filter(None, rows)))
+
+
+def _with_reported_mark(s: RecoveryScope, row: Placed) -> Placed | None:
+    """Return the row with the mark that its node reports, or None if nothing changes. Only an instance ends a mark."""
+    if row.node not in s.group.present or s.group.peers[row.node].disallowed:
+        return None
+    said = s.group.peers[row.node].inventory
+    mark = outside.mark_of(row.vm)
+    instance = said.instance_of(row.vm)
+    if instance is not None:
+        mark = outside.mark_of(_reported(row, row.node, instance, begins=False).vm)
+    for report in said.edited:
+        if report.vm.name == row.vm.name and member_reports.knows(s, row.vm.name, row.node):
+            mark = outside.mark_of(report.vm) or mark
+    return None if mark is outside.mark_of(row.vm) else replace(row, vm=outside.marked(row.vm, mark))
 
 
 def _unread(draft: Draft, node: NodeId) -> set[VmName] | None:

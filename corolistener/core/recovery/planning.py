@@ -51,6 +51,8 @@ class Planning:
     """For each member: the ledger version with which all its instances agreed, and the VMs whose reports have changed since."""
     considered: Memo = field(default_factory=Memo)
     """The inputs of the last planning pass. The master skips planning while they are unchanged."""
+    marks_read: Memo = field(default_factory=Memo)
+    """The inputs of the last search for marks of VMs that leave the cluster."""
     roomless: Memo = field(default_factory=Memo)
     """The inputs of the last plan, if it found no room for any lost VM."""
     retry_at: dict[VmName, Instant] = field(default_factory=dict)

@@ -40,7 +40,7 @@ def decide(s: RecoveryScope, now: Instant, asked: Callable[[], Rows], keeps: vol
     calm.watch(s, halted, now)
     if not replication.may_propose(s):
         return
-    rows = _alarm(s) or (EMPTY if halted else drift.next_rows(s, now))
+    rows = _alarm(s) or adoption.marks(s, halted) or (EMPTY if halted else drift.next_rows(s, now))
     rows = rows or asked() or (EMPTY if halted else _changes(s, now) or voluntary.next_rows(s, keeps, now))
     rows = rows or _dismissed(s) or copies.next_rows(s)
     if rows:

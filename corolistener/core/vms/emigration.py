@@ -6,30 +6,33 @@ and the master records it like any other need.
 
 from dataclasses import replace
 
-from corolistener.core.ledger import wishes
+from corolistener.core.ledger import replication, wishes
 from corolistener.core.model import needs, origin
 from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.migration.outside import Emigration, Mark, Passage
-from corolistener.core.model.reports import Inventory, Pause, Report, VmState
+from corolistener.core.model.reports import UNKNOWN_JOB, Inventory, Pause, Report, VmState
 from corolistener.core.model.rows import Placed
-from corolistener.core.protocol.events import MigratedAway, ObservedInstance
+from corolistener.core.protocol.events import MIGRATED_BEFORE, MigratedAway, ObservedInstance, Outcome
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.vms import arrivals, latches, written
 from corolistener.core.vms.instance import Instance, Target
 from corolistener.core.vms.scope import VmsScope
-from corolistener.ids import VmName
+from corolistener.ids import Instant, VmName
+
+COMMIT_MS = 2000
+"""How long a migration may go on without a committed mark."""
 
 # -- the reports of the hypervisor
 
 
-def seen(s: VmsScope, observed: ObservedInstance) -> None:
+def seen(s: VmsScope, observed: ObservedInstance, now: Instant) -> None:
     """Take note of an instance that `Instances` has just recorded."""
     name = observed.vm.name
     row = s.replica.ledger.row_of(observed.vm)
     if _stays(observed):
         _advance(s, name, Passage.FAILED)
     elif row is not None and observed.transfers and _is_unfollowed(s, s.instances.vms[name], row):
-        _record(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING))
+        _begin(s, name, Emigration(observed.vm.uuid, observed.generation or row.generation, Passage.SENDING, now))
         if observed.job is not None and observed.state is VmState.RUNNING:
             latches.closed_for(s, s.instances.vms[name], observed.job.id)  # libvirt resumes it if the last answer is lost
     if observed.state is not VmState.RUNNING and _is_sending(s, name):
@@ -54,9 +57,25 @@ def migrated(s: VmsScope, event: MigratedAway) -> None:
     if row is None:
         return
     marked = outside.mark_of(row.vm) or mark_for(s, row)
-    if row.to and row.live and not marked:
+    if row.to and row.live and not marked and not _was_idle(s, event.name):
         return
     _record(s, event.name, Emigration(event.uuid, event.generation or row.generation, Passage.DONE))
+
+
+def concluded(s: VmsScope, instance: Instance, outcome: Outcome) -> None:
+    """Take note of a user's migration that has ended just before the cluster's own could begin."""
+    if MIGRATED_BEFORE in outcome.facts:
+        _record(s, instance.vm.name, Emigration(instance.vm.uuid, instance.started, Passage.DONE))
+
+
+def _was_idle(s: VmsScope, name: VmName) -> bool:
+    """Return whether the instance last ran without a migration. So the migration of its move has not taken it away."""
+    instance = s.instances.vms.get(name)
+    if instance is None or not s.config.vms.migration.watched or instance.sending or instance.doubt or instance.migrated:
+        return False
+    if instance.ended_at is not None:
+        return instance.ended_running
+    return instance.state is VmState.RUNNING
 
 
 def _stays(instance: Instance | ObservedInstance) -> bool:
@@ -76,16 +95,30 @@ def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
 
 
 def _is_beside_move(s: VmsScope, instance: Instance, row: Placed) -> bool:
-    """Return whether a user's job has come before the cluster's own, which would leave the VM paused on its target."""
+    """Return whether the instance's job is not that of its move. The cluster's own would leave the VM paused on its target."""
     job = instance.job
-    if job is None or job.why or job.paused:  # with `why`, the flags may be unknown
+    if job is None or job.id == UNKNOWN_JOB:
         return False
-    return not moves.job_of(row) and arrivals.paused(s, row)
+    if moves.job_of(row):
+        return job.id != moves.job_of(row)
+    return not job.paused and arrivals.paused(s, row)
 
 
 def _is_sending(s: VmsScope, name: VmName) -> bool:
     known = s.instances.emigrations.get(name)
     return known is not None and known.stage is Passage.SENDING
+
+
+def _open(s: VmsScope, name: VmName) -> Emigration | None:
+    """Return the VM's migration if its result is not known."""
+    known = s.instances.emigrations.get(name)
+    return known if known is not None and known.stage in (Passage.SENDING, Passage.UNKNOWN) else None
+
+
+def _begin(s: VmsScope, name: VmName, emigration: Emigration) -> None:
+    if known := _open(s, name):
+        emigration = replace(emigration, since=known.since, committed=known.committed)
+    _record(s, name, emigration)
 
 
 def _advance(s: VmsScope, name: VmName, stage: Passage) -> None:
@@ -97,6 +130,37 @@ def _record(s: VmsScope, name: VmName, emigration: Emigration) -> None:
     if s.instances.emigrations.get(name) != emigration:
         s.instances.emigrations[name] = emigration
         s.instances.turn += 1
+
+
+# -- aborts
+
+
+def note_commit(s: VmsScope, row: Placed | None) -> None:
+    """Remember that the row's mark is committed. A new term hides that for a while."""
+    if row is None or (known := _open(s, row.vm.name)) is None:
+        return
+    if outside.mark_of(row.vm) is None:
+        _record(s, row.vm.name, replace(known, committed=False))
+    elif replication.is_committed(s, row.vm.name, replication.committed(s)):
+        _record(s, row.vm.name, replace(known, committed=True))
+
+
+def deadline(s: VmsScope, instance: Instance) -> list[Instant]:
+    """Return when a migration whose mark is not committed must be aborted."""
+    known = _open(s, instance.vm.name)
+    return [] if known is None or known.committed else [Instant(known.since + COMMIT_MS)]
+
+
+def why_unsafe(s: VmsScope, instance: Instance, now: Instant) -> str:
+    """Return why the instance's migration out of the cluster must be aborted, or ''. A disarmed node aborts none."""
+    if not instance.migrating or _open(s, instance.vm.name) is None or s.arming.spares:
+        return ""
+    latch = instance.latch
+    if latch is not None and latch.error and instance.has_job(latch.job):
+        return latch.error
+    if any(now >= at for at in deadline(s, instance)):
+        return "the cluster cannot record that it leaves, and might start it again"
+    return ""
 
 
 # -- conclusions
@@ -158,8 +222,6 @@ def refined(s: VmsScope, instance: Instance, row: Placed | None, target: Target)
         return target
     if target is Target.RUN or (target is Target.DESTROY and mark is Mark.LEFT):
         return Target.RUN if instance.state is VmState.RUNNING else Target.KEEP
-    if target is Target.END and instance.state is VmState.SUSPENDED and not instance.busy:
-        return Target.DESTROY  # a shutdown would resume it
     return target
 
 

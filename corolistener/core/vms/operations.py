@@ -22,6 +22,7 @@ from corolistener.core.protocol.reasons import Reason
 from corolistener.core.vms import (
     abandonment,
     arrivals,
+    emigration,
     image_locks,
     latches,
     orders,
@@ -102,6 +103,7 @@ def finished(s: VmsScope, ticket: Ticket, outcome: Outcome, now: Instant) -> boo
     instance.end(outcome, now, s.config.timing)
     pauses.concluded(instance, outcome)
     arrivals.concluded(s, instance.vm.name, outcome)
+    emigration.concluded(s, instance, outcome)
     image_locks.excuse(s, instance, outcome, now)
     s.instances.nudge()  # an instance with an operation in flight is not at rest
     name, code = instance.vm.name, DONE.get(instance.operation)

@@ -101,7 +101,7 @@ def seen(
                 rogues.note_revert(s, each)
             s.instances.listed(observed, now, s.definitions.replicated, coming, steady, s.config.timing)
             for each in observed:
-                emigration.seen(s, each)
+                emigration.seen(s, each, now)
         case InstanceChanged(name, observed, by_user):
             if observed is None:
                 emigration.gone(s, name, by_user)
@@ -110,7 +110,7 @@ def seen(
                 standing.seen(s, observed)
                 rogues.note_revert(s, observed)
                 s.instances.seen(observed, s.definitions.replicated, coming, steady, now, s.config.timing)
-                emigration.seen(s, observed)
+                emigration.seen(s, observed, now)
         case MigratedAway():
             emigration.migrated(s, event)
         case HypervisorLost():

@@ -186,7 +186,7 @@ def read(domain: Domain, rules: Rules, name: VmName, parsed: Parsed | None = Non
     now, secure = texts_of(domain)
     job = rules.driver.job(name)  # before the state, so that the end of a migration is never seen with an older state
     outgoing = jobs.outgoing(name) if job == Job.MIGRATION.value else None
-    transfers = outgoing is not None and jobs.transfers(name)
+    transfers = jobs.is_handed_over(name) if outgoing is None else jobs.transfers(name)
     active, state, reason, number = rules.driver.standing(domain)
     meaning = meaning_of(state, reason)
     text, defined = b"", bool(domain.isPersistent())

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from corolistener.core.model.reports import OutgoingJob
+from corolistener.core.model.reports import UNKNOWN_JOB, OutgoingJob
 from corolistener.core.protocol import commands
 from corolistener.effects.vm.files import DefinitionFiles
 from corolistener.effects.vm.meanings import LOCKING, Job, job_named
@@ -25,6 +25,8 @@ DISK = "disk "
 OUTGOING = re.compile(r"<job [^<>]*async='migration out'[^<>]*>")
 FLAGS = re.compile(r" flags='(?P<flags>0x[0-9a-f]+)' asyncStarted='(?P<started>[0-9]+)'")
 PAUSED = 1 << 5
+OWN = 1 << 0 | 1 << 1 | 1 << 3 | 1 << 12 | PAUSED
+"""Each migration of the cluster has `--live --p2p --persistent --abort-on-error --suspend`."""
 UNFOLLOWED = {
     1 << 6: "--copy-storage-all",
     1 << 7: "--copy-storage-inc",
@@ -57,7 +59,7 @@ def hands_tpm_over(name: str) -> bool:
 
 def may_be_latched(name: str) -> bool:
     """Return whether the instance has ever got a command like that for the latch. Asking QEMU would taint every VM."""
-    return "<taint flag='custom-monitor'/>" in _status(name)
+    return domain_log.LATCHED.decode() in _status(name)
 
 
 def is_left_behind(name: str) -> bool:
@@ -122,18 +124,22 @@ def outgoing(name: str) -> OutgoingJob | None:
     instead = f"`{commands.about_vm('migrate', name)}`"
     found = FLAGS.search(element[0])
     if found is None:
-        return OutgoingJob("unknown", f"this libvirt is too old for the cluster to follow its migration; use {instead}")
+        return OutgoingJob(UNKNOWN_JOB, f"this libvirt is too old for the cluster to follow its migration; use {instead}")
     flags = int(found["flags"], 16)
     for bits, option in UNFOLLOWED.items():
         if flags & bits:
             why = f"the cluster cannot follow a migration with {option}; omit it, or use {instead}"
-            return OutgoingJob(found["started"], why, paused=bits == PAUSED)
+            return OutgoingJob(found["started"], why, paused=bits == PAUSED and flags & OWN == OWN)
     return OutgoingJob(found["started"])
 
 
 def transfers(name: str) -> bool:
     """Return whether the VM is migrating away, and its target has accepted it."""
     return domain_log.transfers(name, _status(name).encode())
+
+
+def is_handed_over(name: VmName) -> bool:
+    return domain_log.is_handed_over(name, _status(name).encode())
 
 
 def obstacle(name: str, job: str) -> str:

@@ -23,6 +23,7 @@ class Meaning:
     - `reverted`: True if a revert to a snapshot has led to this state.
     - `by_user`: whether the last instance was stopped on purpose; None if that is unknown.
     - `by_guest`: True if its guest has turned it off.
+    - `migrated`: True if a migration has taken it away.
     """
 
     state: VmState | None
@@ -33,6 +34,7 @@ class Meaning:
     reverted: bool = False
     by_user: bool | None = None
     by_guest: bool = False
+    migrated: bool = False
 
 
 RUNS = Meaning(VmState.RUNNING)
@@ -84,7 +86,7 @@ STATES = {
         "SHUTDOWN": Meaning(None, by_user=True, by_guest=True),
         "DESTROYED": STOPPED,
         "CRASHED": FAILED,
-        "MIGRATED": FAILED,
+        "MIGRATED": Meaning(None, by_user=False, migrated=True),
         "SAVED": STOPPED,
         "FAILED": FAILED,
         "FROM_SNAPSHOT": Meaning(None, reverted=True, by_user=True),

@@ -14,9 +14,9 @@ from corolistener.core.protocol.actions import (
     MigrateVm,
     SteerMigration,
 )
-from corolistener.core.protocol.events import TPM_KEPT, Outcome, Result
+from corolistener.core.protocol.events import MIGRATED_BEFORE, TPM_KEPT, Outcome, Result
 from corolistener.effects.vm import domain_xml
-from corolistener.effects.vm.connections import Domain, words
+from corolistener.effects.vm.connections import Domain, code, words
 from corolistener.effects.vm.drivers import preparing
 from corolistener.effects.vm.inspection import DEFINITION
 from corolistener.effects.vm.meanings import Job, meaning_of
@@ -29,6 +29,7 @@ from corolistener.effects.vm.starting import (
     with_free_ports,
 )
 from corolistener.errors import EffectError
+from corolistener.host.hypervisor import domain_log
 from corolistener.ids import VmName
 
 MIGRATABLE = libvirt.VIR_DOMAIN_XML_MIGRATABLE | libvirt.VIR_DOMAIN_XML_SECURE
@@ -44,12 +45,26 @@ NO_TLS = (
     " or write migrate_tls = false in [vms]"
 )
 KEEP_TPM_SINCE = 8_009_000
+NO_INSTANCE = (libvirt.VIR_ERR_NO_DOMAIN, libvirt.VIR_ERR_OPERATION_INVALID)
+"""The errors of a call that has waited for another job, which has ended the instance."""
+TAKEN_AWAY = Outcome(Result.FAILED, "another migration has taken it away", facts=(MIGRATED_BEFORE,))
 
 
 def migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
     """Migrate the VM live. Returns when the VM is on the other node. The definition moves with the VM."""
+    try:
+        return _migrate(call, action, to)
+    except libvirt.libvirtError as error:
+        if code(error) in NO_INSTANCE and domain_log.has_migrated(action.name):
+            return TAKEN_AWAY
+        raise
+
+
+def _migrate(call: Call, action: MigrateVm, to: Target) -> Outcome:
     with call.on(action.name, action.uuid) as (_, domain):
         if domain is None or not call.driver.active(domain):
+            if domain_log.has_migrated(action.name):
+                return TAKEN_AWAY
             raise EffectError("MigrateVm", "the VM has no instance on this node")
         call.step("MigrateVm")
         # Refresh the definition's checksum in the label, because the definition may have changed since the VM started.

@@ -12,6 +12,8 @@ LOGS = "/var/log/libvirt/qemu"
 TAIL = 1 << 16
 LINE = re.compile(rb"^([-0-9]+ [.:0-9]+)\+0000: (starting up|initiating migration|shutting down, reason=\w+)", re.MULTILINE)
 JOB = re.compile(rb"<job [^<>]*async='migration out'[^<>]*>")
+LAST_PAGE = b"<domstatus state='paused' reason='migration'"
+LATCHED = b"<taint flag='custom-monitor'/>"
 STARTED = re.compile(rb" asyncStarted='([0-9]+)'")
 
 
@@ -35,6 +37,16 @@ def _last(name: str, logs: str) -> tuple[bytes, bytes]:
 def has_migrated(name: str, logs: str = LOGS) -> bool:
     """Return whether the last instance of this name has ended with a complete migration."""
     return _last(name, logs)[1] == b"shutting down, reason=migrated"
+
+
+def has_stopped_unlatched(status: bytes) -> bool:
+    """Return whether a migration has paused an instance that has never had a latch."""
+    return LAST_PAGE in status and LATCHED not in status
+
+
+def is_handed_over(name: str, status: bytes, logs: str = LOGS) -> bool:
+    """Return whether a migration that no daemon has seen has sent its last page. libvirt may never learn its result."""
+    return has_stopped_unlatched(status) and _last(name, logs)[1] == b"initiating migration"
 
 
 def transfers(name: str, status: bytes, logs: str = LOGS) -> bool:

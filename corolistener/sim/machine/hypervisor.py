@@ -22,7 +22,7 @@ from corolistener.core.protocol.actions import (
     StopVm,
     SuspendVm,
 )
-from corolistener.core.protocol.events import LATCHED, HypervisorLost, InstanceChanged, Outcome, Result
+from corolistener.core.protocol.events import LATCHED, MIGRATED_BEFORE, HypervisorLost, InstanceChanged, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.heap import Chance, Heap
@@ -200,6 +200,8 @@ class Hypervisor(GuestHost):
         if job.aborted:
             self._give_up([job])
         outcome = Outcome(Result.FAILED, "canceled by client") if job.aborted else self.carry_out(job.action)
+        if isinstance(job.action, MigrateVm) and not job.arrives and name in self.migrated:
+            outcome = Outcome(Result.FAILED, "no such domain", facts=(MIGRATED_BEFORE,))
         if outcome.result is not Result.DONE:
             self.changed(name)  # the daemon rereads the instance's state after a failed call
         self._advance(name)
@@ -302,6 +304,7 @@ class Hypervisor(GuestHost):
         elif instance is not None and (instance.running or instance.pause in (Pause.BUSY, Pause.STARTING)):
             instance.labelled = instance.labelled and not instance.running
             self._halt(instance, Pause.CALL)
+            self.abort_emigration(name)
 
     def _destroy(self, action: StopVm, instance: Instance | None) -> None:
         """Destroy the instance, and undefine the VM if it has moved to another node."""
@@ -318,6 +321,8 @@ class Hypervisor(GuestHost):
     def _arrive(self, action: MigrateVm) -> bool:
         instance, other = self.instances.get(action.name), self.reach(action.to, False)
         if instance is None or not instance.running or other is None or action.name in other.instances or other.frozen:
+            return False
+        if instance.emigrates:
             return False
         if not instance.vm.storages <= other.storages or not mirrors_of(instance.vm) <= other.mirrors:
             return False

@@ -171,6 +171,8 @@ class EventSource:
 
         def steer() -> None:
             job = self.migration(action.name)
+            if action.abort:
+                self.abort_emigration(action.name)
             if job is not None and job.copy is not None:
                 job.copy.downtime_ms = max(job.copy.downtime_ms, action.downtime_ms)
             if job is not None:
@@ -179,6 +181,13 @@ class EventSource:
 
         if not self.frozen and "vm-steer" not in self.faults:
             self.heap.after(self.chance.vary(*times.STEER_MS), steer)
+
+    def abort_emigration(self, name: VmName) -> None:
+        """End a migration out of the cluster, if there is one."""
+        instance = self.instances.get(name)
+        if instance is not None and instance.emigrates:
+            instance.emigrates = False
+            self.changed(name)
 
     def latch(self, action: LatchVm, answer: Answer) -> None:
         """Close or release the latch. libvirt allows that beside a migration's job."""

@@ -2,7 +2,8 @@
 
 from functools import partial
 
-from corolistener.core.model.migration.outside import RETURN
+from corolistener.core.ledger import replication
+from corolistener.core.model.migration.outside import RETURN, mark_of
 from corolistener.core.protocol.requests import MoveRequest
 from corolistener.ids import NodeId, VmName
 from corolistener.sim.machine.guests import OUTSIDE
@@ -10,25 +11,79 @@ from corolistener.sim.machine.instances import image_of
 from corolistener.sim.world.vms import VmWorld
 
 HOOK_MS = 2000
+LOOK_MS = 100
+ABORTED_MS = 3500
+"""A daemon needs this long to abort a migration without a mark, with late events and a slow call."""
 FOREIGN_LABEL = 9
-STEPS = "begins fails hands-over ends returns"
+STEPS = "begins fails hands-over ends completes returns"
 
 
 def migrate(vm_world: VmWorld, name: VmName, node: NodeId, step: str) -> None:
-    """Take one of the STEPS. After `hands-over`, the target runs the VM, and the source misses its answer."""
+    """Take one of the STEPS. After `hands-over`, the target runs the VM, and the source misses its answer.
+
+    `completes` is `ends`, unless the migration was aborted.
+    """
     hypervisor = vm_world.nodes[node].hypervisor
     if step == "returns":
         vm_world.request(node, MoveRequest(name, node, job=RETURN))
         vm_world.world.heap.after(HOOK_MS, partial(_arrive, vm_world, name, node))
         return
+    if step == "completes" and not is_sending(vm_world, name, node):
+        return
     hypervisor.instances[name].emigrates = step == "begins"
-    if step in ("hands-over", "ends"):
+    vm_world.users.sent_out.add(name)
+    if step in ("hands-over", "ends", "completes"):
         vm_world.users.wanted[name] = False
         vm_world.users.shut_down.add(name)
         vm_world.users.began.pop(name, None)
-        hypervisor.hand_out(name, confirmed=step == "ends")
+        hypervisor.hand_out(name, confirmed=step != "hands-over")
     hypervisor.changed(name)
     vm_world.world.changed()
+
+
+def attempt(vm_world: VmWorld, name: VmName, node: NodeId, lasts: int, step: str) -> None:
+    """Begin a migration if libvirt would, and end it with `step` unless it is aborted.
+
+    It fails if it would fall into the known gap: its mark is not committed, and no daemon has had the time to abort it.
+    """
+    hypervisor = vm_world.nodes[node].hypervisor
+    instance = hypervisor.instances.get(name)
+    if instance is None or not instance.running or instance.emigrates or hypervisor.jobs.get(name):
+        return
+    if not hypervisor.answers or hypervisor.frozen:
+        return
+    heap = vm_world.world.heap
+    ends_at = heap.now + lasts
+    migrate(vm_world, name, node, "begins")
+
+    def look(daemon_before: object, watched_ms: int) -> None:
+        if hypervisor.instances.get(name) is not instance or not instance.emigrates:
+            return
+        daemon = vm_world.world.daemons.get(node)
+        if daemon is None or daemon is not daemon_before or not daemon.responsive or hypervisor.listener is None:
+            watched_ms = 0
+        if heap.now < ends_at:
+            heap.after(LOOK_MS, partial(look, daemon, watched_ms + LOOK_MS))
+            return
+        guarded = watched_ms >= ABORTED_MS or _is_recorded(vm_world, name)
+        migrate(vm_world, name, node, step if guarded and instance.running and not hypervisor.frozen else "fails")
+
+    look(None, 0)
+
+
+def _is_recorded(vm_world: VmWorld, name: VmName) -> bool:
+    """Return whether a daemon knows that the VM's mark is committed."""
+    for daemon in vm_world.world.daemons.values():
+        s = daemon.pump.core.state
+        row = s.replica.ledger.placements.get(name)
+        if row is not None and mark_of(row.vm) and replication.is_committed(s, name, replication.committed(s)):
+            return True
+    return False
+
+
+def is_sending(vm_world: VmWorld, name: VmName, node: NodeId) -> bool:
+    instance = vm_world.nodes[node].hypervisor.instances.get(name)
+    return instance is not None and instance.emigrates
 
 
 def _arrive(vm_world: VmWorld, name: VmName, node: NodeId) -> None:

@@ -24,6 +24,7 @@ class Users:
     - `ordered_down`: the VMs in `shut_down` that were named in a stop request.
     - `began`: the node and time of each VM's manual start since its last shutdown.
     - `doubled`: the VMs of which a user started a second instance. A VM is removed once only one instance is left.
+    - `sent_out`: the VMs that a user has begun to migrate out of the cluster.
     - `let_go`: the VMs that a user has made unmanaged. A VM is removed once the cluster has had time to notice that the VM is
       managed again.
     - `hidden`: the instances (node, VM) that a node's settings have ever excluded from adoption.
@@ -44,6 +45,7 @@ class Users:
     ordered_down: set[VmName] = field(default_factory=set)
     began: dict[VmName, tuple[NodeId, int]] = field(default_factory=dict)
     doubled: set[VmName] = field(default_factory=set)
+    sent_out: set[VmName] = field(default_factory=set)
     let_go: set[VmName] = field(default_factory=set)
     hidden: set[tuple[NodeId, VmName]] = field(default_factory=set)
     ended: set[str] = field(default_factory=set)

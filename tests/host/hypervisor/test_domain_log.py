@@ -25,3 +25,19 @@ def test_the_transfer_of_an_earlier_job_does_not_count(tmp_path, started, transf
     (tmp_path / "web.log").write_text(BEGINS)
     status = f"<job type='none' async='migration out' phase='begin3' flags='0x3' asyncStarted='{started}'>"
     assert domain_log.transfers("web", status.encode(), str(tmp_path)) is transfers
+
+
+@pytest.mark.parametrize(
+    ("reason", "taint", "log", "handed_over"),
+    [
+        ("migration", "", BEGINS, True),
+        ("migration", "<taint flag='custom-monitor'/>", BEGINS, False),
+        ("migration", "", STARTS, False),
+        ("user", "", BEGINS, False),
+    ],
+    ids=["unseen", "latched", "arriving", "paused-later"],
+)
+def test_a_source_whose_job_has_ended_after_the_last_page(tmp_path, reason, taint, log, handed_over):
+    (tmp_path / "web.log").write_text(log)
+    status = f"<domstatus state='paused' reason='{reason}' pid='7'>{taint}"
+    assert domain_log.is_handed_over("web", status.encode(), str(tmp_path)) is handed_over

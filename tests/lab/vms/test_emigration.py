@@ -1,17 +1,22 @@
 """Migrations to a host that has libvirt and the share, but is no member. The images have no locks."""
 
 import contextlib
+import re
 import subprocess
 from functools import partial
+from pathlib import Path
 
 import pytest
 from released.trees import tree
 
+from corolistener.effects.vm.jobs import OWN
 from lab.fencing import test_drift as drift
 from lab.fencing.test_hold import FENCING, holds, lose_daemons, whole
 from lab.install.test_everyday import shell
+from lab.stories import noted
 from lab.uefi_guest import with_uefi
 from lab.vm_stories import vms
+from lab.vms import last_answer
 from lab.vms import test_belongings as belongings
 from lab.vms.test_belongings import shown
 from lab.vms.test_user_migrations import COCKPIT, MEMORY, SLOW, TIMERS, VIRT_MANAGER, hurry, site, start, words
@@ -148,3 +153,68 @@ def test_variables_and_tpm_come_back():
         migrate(other, n3, VIRT_MANAGER, "win")
         is_protected(made, n3, "win")
         assert belongings.tpm_key(n3) == key
+
+
+def test_a_migration_whose_mark_is_not_committed_is_aborted():
+    with site() as made:
+        n1, n2, n3 = made.on
+        other = outsider(made)
+        shell(n2)(f"{SLOW}; {MEMORY}; sysctl -q net.ipv4.tcp_wmem='4096 8192 8192'")
+        n1.pause_daemon()
+        client = n2.popen(["virsh", *words(other)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        wait_for(lambda: noted(n2, "vm-migration-aborted"), "n2 aborts the migration", 60)
+        hurry(n2)
+        assert client.wait(60)
+        n1.resume_daemon()
+        wait_for(lambda: not other.hypervisor.processes(), "the target has given up")
+        wait_for(lambda: not shown(n3, "web")["advice"], "web has no mark", 60, 0.5)
+        assert made.witness.starts("web") == 1
+
+
+def test_a_move_does_not_take_a_job_with_suspend_for_its_own():
+    with site() as made:
+        n1, n2, _ = made.on
+        other = outsider(made)
+        shell(n2)(f"{SLOW}; {MEMORY}; sysctl -q net.ipv4.tcp_wmem='4096 8192 8192'")
+        n2.pause_daemon()
+        n1.cli("vm", "migrate", "web", "--to", "n3", "--no-wait")
+        client = n2.popen(["virsh", *words(other, "--p2p --suspend")], stdout=subprocess.DEVNULL)
+        wait_for(lambda: other.hypervisor.processes(), "the target has accepted web")
+        n2.resume_daemon()
+        wait_for(lambda: "out of the cluster" in shown(n1, "web")["advice"], "the ledger has the mark", 20, 0.5)
+        hurry(n2)
+        assert client.wait(60) == 0
+        has_left(made)
+
+
+def test_a_source_that_has_missed_the_answer_without_a_daemon_is_not_resumed():
+    """The client ends before it can tell the source the result."""
+    with vms(dogs=True, timers=TIMERS, fencing=FENCING | {"watchdog_timeout_ms": 20_000}, disk_faults=False) as made:
+        n1, n2, _ = made.on
+        start(made, "web")
+        wait_for(lambda: all(map(holds, made.on)), "every keeper has a hold")
+        other = outsider(made)
+        other.popen(["python3", "-c", Path(last_answer.__file__).read_text(), "", "sleep 60"], stderr=subprocess.DEVNULL)
+        lose_daemons(n2)
+        where = [f"qemu+tcp://{other.address}:{last_answer.PORT}/system", f"tcp://{other.address}"]
+        shell(n2)(f"virsh migrate --live --unsafe web {' '.join(where)} >/dev/null 2>&1 & echo $! >/tmp/client")
+        made.witness.await_running("web", other)
+        shell(n2)("kill -KILL $(cat /tmp/client)")
+        wait_for(lambda: "None" in n2.hypervisor.virsh("domjobinfo", "web"), "libvirt has given up")
+        drift.await_tie(n1, "web")
+        n2.start_daemon()
+        wait_for(lambda: "may have left" in shown(n1, "web")["advice"], "the ledger has the mark", 60, 0.5)
+        assert "paused" in n2.hypervisor.virsh("domstate", "web")
+
+
+def test_libvirt_shows_the_options_of_a_move():
+    with site() as made:
+        n1, n2, n3 = made.on
+        shell(n2)(f"{SLOW}; {MEMORY}; sysctl -q net.ipv4.tcp_wmem='4096 8192 8192'")
+        n1.cli("vm", "migrate", "web", "--to", "n3", "--no-wait")
+        wait_for(lambda: "initiating migration" in n2.path("/var/log/libvirt/qemu/web.log").read_text(), "it transfers", 60)
+        flags = re.search(r"async='migration out'.* flags='(\w+)'", n2.path("/run/libvirt/qemu/web.xml").read_text())
+        assert int(flags[1], 16) & OWN == OWN
+        hurry(n2)
+        is_protected(made, n3)
+        assert made.witness.starts("web") == 1

@@ -3,12 +3,13 @@
 A mark is stored as a need that begins with LAST_DISKS. So an earlier release records it too, and starts the VM only by force.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import Enum
 
 from corolistener.core.model import needs
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
+from corolistener.ids import Instant
 
 RETURN = "return"
 """The job in the request for a migration back. Its source is no member, so libvirt's job is unknown."""
@@ -36,11 +37,17 @@ class Passage(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Emigration:
-    """Such a migration, of the instance with this generation."""
+    """Such a migration, of the instance with this generation.
+
+    - `since`: when this process first saw the transfer.
+    - `committed`: True if the ledger has committed its mark.
+    """
 
     uuid: str
     generation: int
     stage: Passage
+    since: Instant = Instant(0)
+    committed: bool = False
 
 
 def mark_of(vm: Vm) -> Mark | None:
@@ -54,6 +61,13 @@ def marked(vm: Vm, mark: Mark | None) -> Vm:
     """Return the VM with only this mark."""
     plain = needs.without(vm, MARKS)
     return plain if mark is None else needs.extended(plain, [mark.value])
+
+
+def differs_only_in_mark(old: Placed | None, new: Placed) -> bool:
+    """Return whether the mark has changed, and nothing else."""
+    if old is None or mark_of(old.vm) is mark_of(new.vm):
+        return False
+    return new == replace(old, vm=marked(old.vm, mark_of(new.vm)))
 
 
 def has_left(row: Placed) -> bool:

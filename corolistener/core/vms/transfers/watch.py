@@ -8,12 +8,12 @@ from corolistener.core.membership import presence
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.transfer import SLOW_MS, Progress, Transfer
-from corolistener.core.model.rows import Placed
+from corolistener.core.model.rows import NO_NODE, Placed
 from corolistener.core.protocol.actions import SteerMigration
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.log_codes import NoteCode
 from corolistener.core.protocol.outbox import Owner
-from corolistener.core.vms import departure, mirrored, user_moves
+from corolistener.core.vms import departure, emigration, mirrored, user_moves
 from corolistener.core.vms.instance import Instance, Operation
 from corolistener.core.vms.scope import VmsScope
 from corolistener.ids import Instant, Ticket
@@ -32,13 +32,17 @@ def proceed(s: VmsScope, now: Instant) -> list[Instant]:
         if instance.transfer is not None or instance.sending:
             row = s.replica.ledger.row_of(instance.vm)
             leaves = row is not None and row.node == s.me and row.to and row.live
+            emigration.note_commit(s, row)
             due += _watch(s, instance, row if leaves else None, now)
+            due += emigration.deadline(s, instance)
     return due
 
 
 def _watch(s: VmsScope, instance: Instance, row: Placed | None, now: Instant) -> list[Instant]:
     """Watch one migration. `row` is None unless the VM moves live from this node."""
     before, transfer = instance.transfer, _current(instance, row, now)
+    if transfer is None and emigration.why_unsafe(s, instance, now):
+        transfer = before or Transfer((instance.generation, NO_NODE), None, Progress(now, now), now)
     if transfer is not before:
         instance.transfer = transfer
         s.instances.turn += 1
@@ -59,6 +63,8 @@ def _unwanted(s: VmsScope, instance: Instance, row: Placed | None, now: Instant)
     """Return why the migration must end whatever its progress, or ''."""
     if row is not None and moves.cancelled(row):
         return moves.cancelled(row)
+    if why := emigration.why_unsafe(s, instance, now):
+        return why
     if instance.stuck:
         return instance.stuck  # the job has outlived our connection to the hypervisor
     if departure.out_of_time(s, now):

@@ -60,11 +60,12 @@ class Migrated:
             self._heard.discard(name)
 
     async def logged(self, sights: Mapping[VmName, Inspection]) -> list[VmName]:
-        """Return the VMs without an instance whose log ends with a migration."""
+        """Return the VMs without an instance that has ended with a migration, according to libvirt or to its log."""
         ended = [name for name in self._last if name not in sights or sights[name].observed is None]
         if not ended:
             return []
-        return await detached(lambda: list(filter(domain_log.has_migrated, ended)))
+        known = {name for name in ended if name in sights and sights[name].meaning.migrated}
+        return await detached(lambda: [name for name in ended if name in known or domain_log.has_migrated(name)])
 
     def listed(self, sights: Mapping[VmName, Inspection], logged: list[VmName]) -> None:
         """Take note of the state of all VMs, and of the result of `logged`."""

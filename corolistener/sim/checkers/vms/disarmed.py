@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from corolistener.core.model import arming
 from corolistener.core.model.lifecycle import Mode
+from corolistener.core.model.migration import outside
 from corolistener.core.model.rows import Ledger, Placed, Version
 from corolistener.core.protocol.actions import Fence, KillNode, StartVm, StopVm, SuspendVm, TicketedAction
 from corolistener.core.protocol.messages import Hello, Message
@@ -52,7 +53,8 @@ class DisarmChecker(VmRule):
             self._track(node, "down", _down(machine, ledger))
             if order is not None and self.seen.get(node) != machine.memory.version:
                 self.seen[node] = machine.memory.version
-                if self.placements.setdefault(ledger.panic, dict(ledger.placements)) != ledger.placements:
+                rows = {name: replace(row, vm=outside.marked(row.vm, None)) for name, row in ledger.placements.items()}
+                if self.placements.setdefault(ledger.panic, rows) != rows:
                     return f"the placements on node {node} have changed while the cluster is disarmed"
             if self._lasts(node, "down") and node in able and self._watched(node):
                 return f"node {node} has stood down, but its watchdog runs"
