@@ -125,6 +125,9 @@ VM_STATES = {
     "no-space": ("no-space",),
     "panicked": ("panics",),
     "watchdog": ("guest-watchdog",),
+    "leaving": ("begins-to-leave", "1s"),
+    "may-have-left": ("begins-to-leave", "1s", "answer-lost", "1s"),
+    "left": ("begins-to-leave", "1s", "leaves", "2s"),
 }
 """The steps that lead to each state. A step is a command, a time, or an event of `Site`."""
 HOST_STATES = {
@@ -192,6 +195,8 @@ def situations() -> Iterator[tuple[str, str, str]]:
     for host in ("restarting", "held", "beside-held", "lost"):
         yield "pair", "virsh-migrating", host
     yield "mirrored", "virsh-migrating", "link-just-cut"
+    for vm, host in product(("may-have-left", "left"), ("held", "lost", "off", "disarmed")):
+        yield "pair", vm, host
     yield "pair", "stopping", "cut-off"
     yield "pair", "ignoring-stop", "long-held"
     yield "pair-master", "running", "held"

@@ -179,6 +179,8 @@ def _unasked(record: Record, end: End) -> str:
         return ""
     if record.named("io-error", "no-space"):
         return ""  # a guest needs its disk to shut down (vms.md#commands-and-states)
+    if record.named("answer-lost"):
+        return ""  # the guest may run outside the cluster, so it must not run here
     if end.at < orders[0].at + record.shutdown_ms:
         return "before its time"
     return "" if record.named("deaf-guest") else "although it would have shut down"

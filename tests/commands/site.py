@@ -12,11 +12,12 @@ from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.requests import PolicyRequest
+from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.machine.instances import with_disks
-from corolistener.sim.world import by_hand, user_migrations
+from corolistener.sim.world import by_hand, outside, user_migrations
 from corolistener.sim.world.options import VmOptions, read_vm
 
-from .cases import CALLS, CHORES, COMMANDS, NOTHING, REQUESTS, VIRSH, VM, Cluster
+from .cases import CALLS, CHORES, COMMANDS, NOTHING, RELEASES, REQUESTS, VIRSH, VM, Cluster
 from .record import ASLEEP, PAUSED, RUNS, Guest, Machines, Record, Reply, Step
 
 TIMERS = Timers.divided(6)._replace(lock=0, storage=60)
@@ -136,6 +137,8 @@ class Site:
         step = Step(name, self.room.now, self.record.last)
         self.record.steps.append(step)
         self.world.tell(0, f"STEP {name}")
+        if name == "start-force" or (name.startswith("virsh-start") and self.record.named(*RELEASES)):
+            self.vms.executions.end(VM, OUTSIDE, self.room.now)  # the operator has made sure that it runs nowhere else
         if name in REQUESTS or name in CALLS:
             self._ask(step)
         elif name in VIRSH:
@@ -220,6 +223,10 @@ class Site:
         instance = self.room.instances(guest.host)[VM]
         if not guest.booted_at or self.vms.nodes[guest.host].hypervisor.is_isolated(VM):
             return False
+        if verb == "resume" and self.record.named("answer-lost"):
+            return False  # the latch
+        if verb == "suspend" and instance.emigrates:
+            return False  # libvirt counts that pause as the migration's
         if verb == "resume":
             return guest.condition == PAUSED and instance.pause not in (Pause.BUSY, Pause.PANICKED)
         return verb == "destroy" or guest.condition == RUNS
@@ -274,6 +281,17 @@ class Site:
                 other.end_by_hand(VM)
 
         self.repairs.append(destroy)
+
+    def do_begins_to_leave(self) -> None:
+        """Begin a migration out of the cluster. It fails, unless a later step completes it."""
+        outside.migrate(self.vms, VM, self.home, "begins")
+        self.repairs.append(partial(self.hypervisor.abort_emigration, VM))
+
+    def do_answer_lost(self) -> None:
+        outside.migrate(self.vms, VM, self.home, "hands-over")
+
+    def do_leaves(self) -> None:
+        outside.migrate(self.vms, VM, self.home, "ends")
 
     def _pause(self, pause: Pause) -> None:
         self.hypervisor.suspend_by_hand(VM, pause)

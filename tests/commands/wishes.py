@@ -4,6 +4,8 @@ from .cases import ENDERS, RELEASES, RESTARTS, STARTS, STOPS, VM
 from .record import ASLEEP, OFF, PAUSED, RUNS, Record, Step
 
 MOVERS = ("start-on", "start-force", "migrate", "relocate", "drain", "virsh-start-other", "virsh-migrate", "cancel", "balance")
+EVENTS = {"sleeps": ASLEEP, "answer-lost": PAUSED, "leaves": OFF}
+"""The condition on the members after an event of the guest."""
 NOTICE_MS = 200
 """A daemon needs this time to record what a user has done with virsh."""
 
@@ -12,13 +14,15 @@ def conditions(record: Record) -> set[str]:
     """Return the conditions in which the VM may be in the end."""
     allowed = {RUNS}
     for step in record.steps:
-        if step.accepted or step.name == "sleeps":
+        if step.accepted or step.name in EVENTS:
             allowed = _after(record, step, allowed)
         elif not step.refused:
             allowed |= _after(record, step, allowed)
     if _has_lost_its_host(record):
         if record.named(*RELEASES):
             allowed.add(OFF)
+        if record.named("answer-lost") and allowed == {PAUSED}:
+            return {OFF}
         if allowed & {PAUSED, ASLEEP}:
             allowed.add(RUNS)
     return allowed
@@ -35,8 +39,8 @@ def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
         return {RUNS} | allowed if step.failed else {RUNS}
     if step.name in RELEASES:
         return _left_alone(record, step)
-    if step.name == "sleeps":
-        return {ASLEEP}
+    if step.name in EVENTS:
+        return {EVENTS[step.name]}
     if step.name in ("migrate", "drain", "balance") and ASLEEP in allowed:
         return allowed | {RUNS}  # the target resumes the guest
     if step.name.startswith("virsh-") and step.name != "virsh-migrate":

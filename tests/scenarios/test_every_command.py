@@ -34,6 +34,7 @@ ONCE_WRONG = [
     "pair/io-error/member: migrate",
     "pair/off/held: forget, virsh-start-other",
     "pair/running/member: stop, stop-force, daemon-restarts",
+    "pair/may-have-left/member: stop",
 ]
 STILL_WRONG = {
     "pair/running/member: migrate, virsh-destroy, daemon-restarts": ["web is running, not off"],

@@ -24,6 +24,7 @@ from corolistener.sim.faults.messages import MESSAGE_FAULTS
 from corolistener.sim.faults.mirrors import MIRROR_CONDITIONS, MIRROR_FAULTS
 from corolistener.sim.faults.nodelist import LIST_FAULTS
 from corolistener.sim.faults.operator_errors import ERROR_FAULTS
+from corolistener.sim.faults.outside import OUTSIDE_FAULTS
 from corolistener.sim.faults.pauses import PAUSE_FAULTS, REVERT_FAULTS
 from corolistener.sim.faults.processes import PROCESS_FAULTS
 from corolistener.sim.faults.recovery import RECOVERY_FAULTS
@@ -44,7 +45,7 @@ FAULTS_WITH_VMS = FAULTS | VM_FAULTS | CARE_FAULTS | START_FAULTS | STORE_FAULTS
 EXTRA_FAULTS = USER_FAULTS | ERROR_FAULTS
 """Further faults of runs with VMs. Each has its own random generator, so that a new one leaves the rest of a plan alone."""
 ALL_FAULTS = FAULTS_WITH_VMS | EXTRA_FAULTS | VOTES_FAULTS | IDENTITY_FAULTS | PROCESS_FAULTS | LIST_FAULTS | DUTY_FAULTS
-ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS | REVERT_FAULTS | MIRROR_FAULTS
+ALL_FAULTS |= KEEPER_FAULTS | DATABASE_FAULTS | DISK_FAULTS | REVERT_FAULTS | MIRROR_FAULTS | OUTSIDE_FAULTS
 ALL_FAULTS |= STORAGE_FAULTS | RECOVERY_FAULTS | ARMING_FAULTS | TRANSFER_FAULTS | PLACEMENT_FAULTS | WISH_FAULTS | SITE_FAULTS
 """Every fault by its name in stories."""
 CONDITIONS_WITH_VMS = CONDITIONS | VM_CONDITIONS

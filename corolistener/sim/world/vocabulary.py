@@ -97,6 +97,7 @@ FAULTS = {
         ("custom-hook uplink-lost agent", "_"),
         ("user-starts user-starts-again user-stops user-suspends vm-crashes operator-stops operator-cancels", "_"),
         ("user-migrates", "_"),
+        ("user-emigrates", "_ NUMBER fails hands-over ends"),
         ("operator-restarts", "_"),
         ("vm-busy vm-reverted vm-panics vm-redefined vm-hidden vm-let-go vm-twin vm-renamed vm-grows vm-undefined", "_"),
         ("operator-forgets vm-recreated guest-works votes-changed", "_ NUMBER"),

@@ -159,6 +159,21 @@ def _by_virsh(move: Entry, to: str) -> Entry:
     return replace(move, fault="user-migrates", target=to, words=move.words[:1])
 
 
+def _outside(aim: Aim) -> Iterator[Entry]:
+    """A user migrates a VM of the victim out of the cluster, while operators move, stop or start it."""
+    dice = aim.dice
+    at = BEGIN_MS + dice.choice((0, aim.delay() // 3))
+    lasts = str(dice.choice((300, 1500, 4000, 12_000)))
+    yield _created("v1", aim.victim)
+    yield Entry(at, "user-emigrates", f"n{aim.victim}", ("v1", lasts, dice.choice(("ends", "ends", "hands-over", "fails"))))
+    other = f"n{aim.other()}"
+    orders = (("moves", other, "live"), ("moves", other, "cold"), ("stops",), ("restarts",), ("starts", "n0"))
+    for _ in range(dice.choice((0, 1, 2))):
+        verb, *words = dice.choice(orders)
+        yield Entry(BEGIN_MS + aim.delay(), f"operator-{verb}", other, ("v1", *words))
+    yield from aim.pair(BEGIN_MS + aim.delay(), (None,))
+
+
 def _revert(aim: Aim) -> Iterator[Entry]:
     """A user reverts a VM of the victim to a snapshot. Its new label may be late, and an operator may move it meanwhile."""
     dice = aim.dice
@@ -437,6 +452,7 @@ AIMS: dict[str, Callable[[Aim], Iterator[Entry]]] = {
     "mirror": lambda aim: aimed_mirror.entries(aim.dice, aim.nodes),
     "virsh": _virsh,
     "virsh-mirror": _virsh_on_mirrors,
+    "outside": _outside,
 }
 """The generators, by the name that `scripts/sim --aim` takes."""
 
@@ -447,6 +463,8 @@ def _settings(name: str, dice: Random) -> tuple[str, ...]:
         return aimed_placement.settings(dice)
     if name == "site":
         return aimed_site.settings(dice)
+    if name == "outside":
+        return ("progress",)
     if name == "virsh":
         return ("progress", *dice.choice(((), (), ("state",), ("lvm",))))
     if name in ("mirror", "virsh-mirror"):

@@ -5,6 +5,7 @@ from itertools import takewhile
 
 from corolistener.core.ledger import replication
 from corolistener.core.model import arming
+from corolistener.core.model.migration import outside
 from corolistener.core.model.reports import Pause
 from corolistener.core.model.rows import Ledger, Placed
 from corolistener.core.protocol.actions import Answer
@@ -128,6 +129,8 @@ def _vm_unsettled(world: World, states: dict[NodeId, State], ledger: Ledger, nam
         return _frozen_unsettled(world, vm_world, states, ledger, row)
     if row.to:
         return f"{name} is on its way from node {row.node} to node {row.to}"
+    if outside.mark_of(row.vm) and name in vm_world.users.sent_out:
+        return _marked_unsettled(vm_world, states, row)
     if not row.on:
         return _off_unsettled(world, vm_world, states, row)
     if row.node not in states:
@@ -154,6 +157,12 @@ def _frozen_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, Stat
         return f"{name} is frozen, although its user has deleted it"
     allowed = all(row.on and capacity.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
     return f"{name} is frozen, but has no second instance" if allowed and _uncontested(world, states, row) else None
+
+
+def _marked_unsettled(vm_world: VmWorld, states: dict[NodeId, State], row: Placed) -> str | None:
+    """Check that a VM that may have left the cluster runs on no member (safety rule 55). It waits for an operator."""
+    running = [node for node in _running(vm_world, row) if node in states]
+    return f"{row.vm.name} runs on {running}, and keeps the mark of a migration out of the cluster" if running else None
 
 
 def _deleted(vm_world: VmWorld, row: Placed) -> bool:
