@@ -47,7 +47,7 @@ def test_the_latch_is_closed_until_the_migration_fails():
 
 def test_a_migration_that_the_latch_does_not_guard_is_aborted():
     teller = told("hang n2 vm-latch-fails", "outside a n2 begins", "advance 1s", "outside a n2 completes", "advance 1s")
-    assert teller.vm_world.nodes[2].hypervisor.instances["a"].running
+    assert list(teller.vm_world.executions.now["a"]) == [2]
     assert mark_of(row(teller).vm) is None
 
 
