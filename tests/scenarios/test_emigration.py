@@ -3,6 +3,7 @@
 import pytest
 
 from corolistener.core.model.migration.outside import Mark, has_left, mark_of
+from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.runs.script import Teller
 
 
@@ -72,3 +73,14 @@ def test_a_move_does_not_take_an_unseen_job_for_its_own(ms):
     teller = told("hang n2 vm-migrate", "order n1 move a n3", f"advance {ms}ms", "outside a n2 ends")
     teller.play(["works n2 vm-migrate", "advance 30s"])
     assert has_left(row(teller))
+
+
+def test_a_migration_to_a_disarmed_member_without_the_hook_is_followed() -> None:
+    teller = told("disarm n1 work", "advance 5s", "outside a n2 begins", "advance 1s", "outside a n2 ends")
+    vm_world = teller.vm_world
+    vm_world.executions.end("a", OUTSIDE, teller.w.heap.now)
+    vm_world.start("a", 3)
+    vm_world.nodes[3].hypervisor.instances["a"].generation = 1  # a migration brings the label
+    teller.play(["advance 5s", "arm n1", "advance 30s"])
+    assert list(vm_world.executions.now["a"]) == [3]
+    assert mark_of(row(teller).vm) is None

@@ -306,6 +306,8 @@ def _ended(draft: Draft, node: NodeId, peer: Peer) -> None:
         row = draft.named(name)
         if row is None or wishes.of(s, row) is not None:
             continue
+        if row.frozen and outside.mark_of(row.vm):
+            continue  # it may have migrated to a member without the hook, and `_follow` places only a VM that is on
         if row.node == node and row.on and not row.to and member_reports.knows(s, name, node):
             draft.place(replace(row, on=False))
     for name in peer.inventory.undefined:
