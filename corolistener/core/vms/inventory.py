@@ -116,6 +116,8 @@ def reported(s: VmsScope, sender: NodeId, said: Inventory) -> None:
     peer, waiting = s.group.peers.get(sender), s.instances.waiting
     if peer is not None and said.belongings != peer.inventory.belongings:
         s.instances.nudge()
+    if said.migrated:
+        s.instances.nudge()  # the target may wait for this report, also in a panic (`arrivals.may_resume`)
     if not waiting or peer is None:
         return
     had, has = peer.inventory.by_name, said.by_name
