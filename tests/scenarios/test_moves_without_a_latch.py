@@ -13,3 +13,7 @@ def running_after(*lines: str) -> list[int]:
 
 def test_a_panic_does_not_prolong_the_pause() -> None:
     assert running_after("panic n1 doubt") == [3]
+
+
+def test_the_migration_of_the_former_daemon_is_not_one_out_of_the_cluster() -> None:
+    assert running_after("daemon-kill n2", "advance 100ms", "daemon-start n2") == [3]

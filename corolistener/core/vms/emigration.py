@@ -63,8 +63,11 @@ def migrated(s: VmsScope, event: MigratedAway) -> None:
 
 
 def concluded(s: VmsScope, instance: Instance, outcome: Outcome) -> None:
-    """Take note of a user's migration that has ended just before the cluster's own could begin."""
-    if MIGRATED_BEFORE in outcome.facts:
+    """Take note of a user's migration that has ended just before the cluster's own could begin.
+
+    If the hypervisor reports no jobs, that migration may be the one of the former daemon.
+    """
+    if MIGRATED_BEFORE in outcome.facts and s.config.vms.migration.watched:
         _record(s, instance.vm.name, Emigration(instance.vm.uuid, instance.started, Passage.DONE))
 
 
