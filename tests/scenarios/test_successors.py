@@ -3,10 +3,12 @@
 import pytest
 
 from corolistener.core.fencing import drill_results
+from corolistener.core.model.databases import Server, Stream
 from corolistener.core.model.edits import AddNode
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
+from corolistener.sim.world.databases import Databases
 
 
 def test_maintenance_and_drills_end_with_a_node_on_which_a_stopped_vm_stays():
@@ -76,3 +78,21 @@ def test_a_removed_standby_counts_until_another_has_its_rows(catching_up: list[s
     told = "".join(teller.play(["kill n1", "advance 40s"]))
     assert teller.w.machines[2].primary is promoted
     assert promoted or "confirmed rows may exist only on" in told
+
+
+@pytest.mark.parametrize(("stream", "promoted"), [("pg_receivewal", True), ("n3", False)])
+def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch: pytest.MonkeyPatch, stream: str, promoted: bool) -> None:
+    """n4 has no database. A backup streams for ever, and the server of a removed node may."""
+    reported = Databases._server
+
+    def with_stream(self: Databases, node: NodeId) -> Server:
+        server = reported(self, node)
+        return server._replace(streams=(*server.streams, Stream(stream))) if node == 1 else server
+
+    monkeypatch.setattr(Databases, "_server", with_stream)
+    teller = Teller()
+    teller.play(["nodes 4 replication=on,on,on,off database postgresql commits=1", "vms watchdog=off agents boots=never"])
+    teller.play(["boot", "advance 20s", "fault server-cut n4", "kill n3", "advance 3s", "remove n1 n3", "advance 60s"])
+    assert listed(teller) == [1, 2, 4]
+    teller.play(["kill n1", "advance 40s"])
+    assert teller.w.machines[2].primary is promoted

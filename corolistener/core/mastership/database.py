@@ -136,10 +136,18 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
 def _idle_nodes(s: MastershipScope, me: Server, others: list[Server], removed: set[int]) -> frozenset[int]:
     """Return the nodes that confirm no commits now. A `removed` one may stream on, as after `node edit --replication off`."""
     idle = frozenset(each.node for each in others if _idle(s, each, me))
-    names = {each.name[:63] for each in others}
-    if any(each.name not in names for each in me.streams):
-        return idle
-    return idle | removed
+    listed = {each.node: each.name[:63] for each in others}
+    s.databases.names.update(listed)
+    unlisted = {each.name for each in me.streams} - set(listed.values())
+    return idle | {node for node in removed if not _may_stream(s, node, unlisted)}
+
+
+def _may_stream(s: MastershipScope, node: int, streams: set[str]) -> bool:
+    """Return whether one of these streams may be the node's. Backups stream too, but a new daemon cannot tell them apart."""
+    name = s.databases.names.get(node)
+    if name is None:
+        return bool(streams)
+    return name in streams
 
 
 def _out_before(old: Lineage, others: list[Server], me: Server) -> set[int]:

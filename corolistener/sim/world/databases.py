@@ -32,6 +32,7 @@ class Databases:
         self.servers = {node: Postgres() for node in world.machines}
         self.confirmed: dict[Branch, int] = {}
         self._promotions = 0
+        self._names: dict[NodeId, str] = {}
         world.heap.after(COMMIT_MS, self._commit)
         world.heap.after(REPORT_MS, self._report_all)
 
@@ -83,8 +84,9 @@ class Databases:
             return (
                 self.servers[node].report(now, databases.STREAMING if streams else databases.STANDBY)._replace(sync=self.sync)
             )
-        names = {entry.id: entry.name or str(entry.id) for entry in self.world.machines[node].disk.load()[0].nodes}
-        found = tuple(Stream(names.get(it, ""), *[self.servers[it].position] * 2) for it in self._standbys(node))
+        entries = self.world.machines[node].disk.load()[0].nodes
+        self._names.update((entry.id, entry.name or str(entry.id)) for entry in entries)  # a removed standby keeps its name
+        found = tuple(Stream(self._names.get(it, ""), *[self.servers[it].position] * 2) for it in self._standbys(node))
         return self.servers[node].report(now, databases.PRIMARY)._replace(sync=self.sync, streams=found)
 
     def report(self, node: NodeId) -> None:
