@@ -13,6 +13,7 @@ DIRECTORY = Path("/run/corolistener-drbd")
 """A file system of its own, because Debian mounts /run with `noexec`."""
 SHELL = Path("/bin/mksh-static")
 """It opens no library."""
+DEFAULT_HELPER = "/sbin/drbdadm"
 MS_NOSUID = 2
 MS_NODEV = 4
 SCRIPT = """#!{directory}/sh
@@ -51,6 +52,8 @@ def install(handler: str) -> None:
         kernel.call("mount", b"corolistener", os.fsencode(DIRECTORY), b"tmpfs", MS_NOSUID | MS_NODEV, b"mode=755,size=8m")
     if present != str(_program()):
         _put("original", f"{present}\n".encode())
+    elif not (DIRECTORY / "original").exists():  # the directory was unmounted
+        _put("original", f"{DEFAULT_HELPER}\n".encode())
     _put("sh", SHELL.read_bytes())
     _put("mirror", Path(handler).read_bytes())
     _put(_program().name, SCRIPT.format(directory=DIRECTORY, run=names.RUN).encode())

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -140,3 +141,10 @@ def test_other_calls_reach_the_former_helper(host, from_kernel):
     assert from_kernel("local-io-error", "minor-740") == 4
     assert not host.reset.exists()
     assert not helper.present_objection()
+
+
+@pytest.mark.usefixtures("from_kernel")
+def test_a_lost_directory_is_made_again_with_the_default_helper(host: Host) -> None:
+    shutil.rmtree(resident.DIRECTORY)
+    resident.install(str(host.root / "hook"))
+    assert (resident.DIRECTORY / "original").read_text() == "/sbin/drbdadm\n"
