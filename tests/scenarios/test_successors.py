@@ -80,8 +80,8 @@ def test_a_removed_standby_counts_until_another_has_its_rows(catching_up: list[s
     assert promoted or "confirmed rows may exist only on" in told
 
 
-@pytest.mark.parametrize(("stream", "promoted"), [("pg_receivewal", True), ("n3", False)])
-def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch: pytest.MonkeyPatch, stream: str, promoted: bool) -> None:
+@pytest.mark.parametrize(("stream", "gap_s", "promoted"), [("pg_receivewal", 0, True), ("n3", 0, False), ("n3", 20, False)])
+def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s, promoted):
     """n4 has no database. A backup streams for ever, and the server of a removed node may."""
     reported = Databases._server
 
@@ -94,5 +94,8 @@ def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch: pytest.MonkeyP
     teller.play(["nodes 4 replication=on,on,on,off database postgresql commits=1", "vms watchdog=off agents boots=never"])
     teller.play(["boot", "advance 20s", "fault server-cut n4", "kill n3", "advance 3s", "remove n1 n3", "advance 60s"])
     assert listed(teller) == [1, 2, 4]
-    teller.play(["kill n1", "advance 40s"])
+    with monkeypatch.context() as gap:
+        gap.setattr(Databases, "_server", reported)
+        teller.play([f"advance {gap_s}s"])
+    teller.play(["advance 10s", "kill n1", "advance 40s"])
     assert teller.w.machines[2].primary is promoted

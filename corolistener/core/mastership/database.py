@@ -119,7 +119,7 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     previous = state.previous if state.previous.history == me.history else Server()
     others = [each for each in replicas.servers(s) if each.node != s.me]
     received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
-    removed = set(old.standbys) - {s.me, *(each.node for each in others)}
+    removed = _removed_standbys(s, me, others)
     idle = _idle_nodes(s, me, others, removed)
     # An idle node is out once other standbys have all that it may have confirmed.
     covered = previous.position > 0 and sum(each >= previous.position for each in received) >= me.sync
@@ -133,13 +133,21 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     state.previous, state.idle = me, idle
 
 
+def _removed_standbys(s: MastershipScope, me: Server, others: list[Server]) -> set[int]:
+    """Return the former standbys that the record still has, or that stream again."""
+    returned = {node for node, name in s.databases.names.items() if name in _unlisted_streams(me, others)}
+    return {*replicas.lineage(s).standbys, *returned} - {s.me, *(each.node for each in others)}
+
+
 def _idle_nodes(s: MastershipScope, me: Server, others: list[Server], removed: set[int]) -> frozenset[int]:
     """Return the nodes that confirm no commits now. A `removed` one may stream on, as after `node edit --replication off`."""
     idle = frozenset(each.node for each in others if _idle(s, each, me))
-    listed = {each.node: each.name[:63] for each in others}
-    s.databases.names.update(listed)
-    unlisted = {each.name for each in me.streams} - set(listed.values())
-    return idle | {node for node in removed if not _may_stream(s, node, unlisted)}
+    s.databases.names.update({each.node: each.name[:63] for each in others})
+    return idle | {node for node in removed if not _may_stream(s, node, _unlisted_streams(me, others))}
+
+
+def _unlisted_streams(me: Server, others: list[Server]) -> set[str]:
+    return {each.name for each in me.streams} - {each.name[:63] for each in others}
 
 
 def _may_stream(s: MastershipScope, node: int, streams: set[str]) -> bool:
