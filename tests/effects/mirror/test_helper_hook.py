@@ -96,7 +96,7 @@ def test_a_failure_during_a_resync_is_noted(host):
 
 
 def test_the_host_is_reset_only_if_nothing_ends_the_connection(host):
-    host.program("drbdadm", ":")
+    host.program("drbdadm", 'while kill -0 "$PPID"; do /bin/sleep 0.1; done')
     (host.root / "sleep").symlink_to("/bin/true")
     host.program("ss", 'echo "7400: cs:NetworkFailure" >drbd')
     assert host.link_after_failure("Connected") == "NetworkFailure"
@@ -104,6 +104,13 @@ def test_the_host_is_reset_only_if_nothing_ends_the_connection(host):
     host.program("ss", ":")
     host.link_after_failure("Connected")
     assert host.reset.read_text() == "b\n"
+
+
+def test_a_host_that_listens_is_reset_if_the_disconnect_cannot_run(host):
+    host.program("drbdadm", "echo $$ >pid; exit 127")
+    host.program("sleep", 'until read -r pid <pid && ! kill -0 "$pid"; do :; done')
+    host.link_after_failure("WFConnection")
+    assert host.reset.exists()
 
 
 @pytest.fixture
