@@ -64,12 +64,12 @@ class Call:
         self.device.files.permit = ""
 
     def _make(self) -> None:
+        self._use_disk()
         serial = self.row.side(self.node).serial
         if self.device.volume is not None and self.device.volume.serial == serial:
             return
         if self.device.attached or not self.device.primary:
             self._down()
-        self._use_disk()
         self.device.volume = Volume(serial, self.row.size, self.row.size)
 
     def _extend(self) -> None:

@@ -6,8 +6,9 @@ from dataclasses import dataclass, replace
 from functools import lru_cache, partial
 
 from corolistener.core.mirrors import trust
-from corolistener.core.model.mirrors import DIRECTORY, CopyState, Disk, Link, MirrorHost
+from corolistener.core.model.mirrors import ATTACHED, DIRECTORY, CopyState, Disk, Link, MirrorHost
 from corolistener.core.model.needs import mirrors_of
+from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
 from corolistener.engine.ports import Finish
@@ -22,6 +23,7 @@ from corolistener.sim.world.storage import FAILURES, Path
 from corolistener.sim.world.users import Users
 
 GROUP_SIZE = 1 << 40
+NO_GROUP = "there is no volume group vg0"
 STEP_MS = (50, 5, 400)
 PERMIT_MS = (2, 1, 50)
 ZEROS_MS = (1000, 100, 3000)
@@ -57,6 +59,7 @@ class Mirrors:
     """All mirrors, by id.
 
     `cuts` counts the faults of each host's link. `idle`: hosts whose guests do not write. `shown`: each daemon's last listing.
+    `informed`: the daemons to which LVM has shown the volumes. It finds no group on a dead disk.
     """
 
     def __init__(self, world: Nodes, options: VmOptions, paths: Mapping[NodeId, Path], users: Users) -> None:
@@ -73,6 +76,7 @@ class Mirrors:
         self.writers: dict[tuple[Instance, Resource], Writer] = {}
         self.overrides: list[Override] = []
         self.shown: dict[Daemon, MirrorsSeen] = {}
+        self.informed: set[Daemon] = set()
         self.posted_at: dict[Daemon, int] = {}
         self.deletions: Counter[tuple[NodeId, str]] = Counter()
         if self.hypervisors:
@@ -82,6 +86,11 @@ class Mirrors:
     def named(self, name: str) -> Resource | None:
         """Return the newest mirror of this name."""
         return next((each for each in reversed(self.resources.values()) if each.name == name), None)
+
+    def user_of(self, node: NodeId, mirror: str) -> str:
+        """Return a VM whose definition on this host names the mirror, or ''."""
+        defined = self.hypervisors[node].defined
+        return next((name for name, vm in self.users.vms.items() if name in defined and mirror in mirrors_of(vm)), "")
 
     def has_lost_disk(self, node: NodeId) -> bool:
         """Return whether the host's disk is broken, or a primary there has neither a good copy nor a peer."""
@@ -141,6 +150,10 @@ class Mirrors:
         volume = resource.devices[staying].volume
         if volume is not None:
             self.overrides.append(Override(self.world.requests, resource, resource.acknowledged & ~volume.data))
+
+    def is_refused(self, override: Override) -> bool:
+        answers = (what for _, _, what in self.world.told if isinstance(what, Answer))
+        return any(each.request == override.request and each.code == "refused" for each in answers)
 
     def recover(self, without: tuple[NodeId, ...]) -> None:
         for resource in self.resources.values():
@@ -208,8 +221,13 @@ class Mirrors:
         devices = ((key, each.devices[node]) for key, each in self.resources.items())
         copies = tuple(self._state(key, each) for key, each in devices if each.volume is not None or each.files.permit == key)
         self._mark(node, copies)
+        why = NO_GROUP if self.hardware.disks.get(node) == "fails" and daemon not in self.informed else ""
+        if why:
+            copies = tuple(each if each.disk in ATTACHED else replace(each, serial=0, volume_size=0) for each in copies)
+        else:
+            self.informed.add(daemon)
         free = GROUP_SIZE - sum(each.volume_size for each in copies)
-        listing = MirrorsSeen(MirrorHost("vg0", f"172.31.224.{node}", free), copies)
+        listing = MirrorsSeen(MirrorHost("vg0", f"172.31.224.{node}", free, why=why), copies)
         if listing != self.shown.get(daemon):
             self.shown[daemon] = listing
             self._post(daemon, partial(daemon.take, listing))
@@ -280,9 +298,8 @@ class Mirrors:
         if row.id not in self.resources:
             self.resources[row.id] = Resource(row.name, self.hypervisors, self.hardware)
         opened = any(row.name in mirrors_of(each.vm) for each in hypervisor.instances.values())
-        naming = (name for name, vm in self.users.vms.items() if name in hypervisor.defined and row.name in mirrors_of(vm))
         try:
-            Call(self.resources[row.id], node, row, opened, next(naming, "")).carry_out(action.step)
+            Call(self.resources[row.id], node, row, opened, self.user_of(node, row.name)).carry_out(action.step)
         except Waits:
             return None
         except Refused as error:

@@ -11,7 +11,6 @@ from collections.abc import Collection
 
 from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import WHOLE, Mirror, MirrorStage
-from corolistener.core.protocol.actions import Answer
 from corolistener.core.state import State
 from corolistener.ids import NodeId
 from corolistener.sim.checkers.rule import Records, VmRule
@@ -38,13 +37,9 @@ class MirrorChecker(VmRule):
         """Return how many acknowledged writes this data lacks."""
         missing = resource.acknowledged & ~data
         for each in self.vm_world.mirrors.overrides:
-            if each.resource is resource and missing & each.writes and not self._is_refused(each.request):
+            if each.resource is resource and missing & each.writes and not self.vm_world.mirrors.is_refused(each):
                 missing &= ~each.writes
         return missing.bit_count()
-
-    def _is_refused(self, request: int) -> bool:
-        answers = (what for _, _, what in self.world.told if isinstance(what, Answer))
-        return any(each.request == request and each.code == "refused" for each in answers)
 
     def _wrong_data(self, node: NodeId, instance: Instance, resource: Resource) -> str | None:
         data = resource.read(node)
