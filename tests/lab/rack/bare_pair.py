@@ -115,6 +115,9 @@ class BarePair(Rack):
             node.options = [f"ubd1={node.directory}/data", "mem=512M"]
             node.power_up()
         on_all(self.nodes, Computer.await_up)
+        self._start_hosts()
+
+    def _start_hosts(self) -> None:
         on_all(self.nodes, lambda node: node.sh("vgcreate vg0 /dev/ubdb; sync"))
         self.hosts = [Host(node, me) for node, me in zip(self.nodes, (7, 3), strict=True)]
         on_all(self.hosts, Host.start)

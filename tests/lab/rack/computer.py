@@ -129,6 +129,11 @@ class Computer:
     def _connection(self, port: int) -> list[str]:
         return ["nsenter", "-t", str(self.lab.bridge.pid), "-n", "busybox", "nc", self.address(CONTROL), str(port)]
 
+    def connect(self, port: int) -> subprocess.Popen[bytes]:
+        """Return a process whose standard input and output are a connection to this port."""
+        pipe = subprocess.PIPE
+        return subprocess.Popen(self._connection(port), bufsize=0, stdin=pipe, stdout=pipe, stderr=subprocess.DEVNULL)
+
     def shell(self) -> list[str]:
         """Return the command line of a root shell on it, which reads its commands from standard input."""
         return self._connection(SHELL_PORT)

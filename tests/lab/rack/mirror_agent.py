@@ -14,8 +14,7 @@ from corolistener.effects.mirror.steps import Site
 from corolistener.errors import EffectError
 
 
-async def main(me: str, cidr: str, port: str, handler: str) -> None:
-    listings = []
+def effect_of(me, cidr, handler, post):
     site = Site(
         me=int(me),
         group="vg0",
@@ -25,18 +24,24 @@ async def main(me: str, cidr: str, port: str, handler: str) -> None:
         users=lambda paths: [],
         grown=lambda paths, size: None,
     )
-    effect = MirrorEffect(site, listings.append, print)
+    return MirrorEffect(site, post, print)
 
-    async def perform(action):
-        try:
-            return await effect.perform(action)
-        except EffectError as error:
-            return Outcome(Result.FAILED, error.why)
+
+async def outcome_of(effect, action):
+    try:
+        return await effect.perform(action)
+    except EffectError as error:
+        return Outcome(Result.FAILED, error.why)
+
+
+async def main(me: str, cidr: str, port: str, handler: str) -> None:
+    listings = []
+    effect = effect_of(me, cidr, handler, listings.append)
 
     async def serve(reader, writer):
         try:
             actions = pickle.loads(bytes.fromhex((await reader.readline()).decode()))
-            outcomes = await asyncio.gather(*map(perform, actions))
+            outcomes = await asyncio.gather(*(outcome_of(effect, each) for each in actions))
             writer.write(pickle.dumps((outcomes, listings[-1], len(listings))).hex().encode())
         finally:
             writer.close()
