@@ -4,7 +4,6 @@ import pytest
 
 from corolistener.core.fencing import drill_results
 from corolistener.core.model.databases import Server, Stream
-from corolistener.core.model.edits import AddNode
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
@@ -40,14 +39,11 @@ def test_a_new_node_gets_no_id_that_a_vm_names(rule: str, node: int) -> None:
     assert listed(teller) == [1, 2, node]
 
 
-def test_a_vm_that_waits_for_a_removed_node_goes_to_its_successor_only_on_request() -> None:
+def test_a_vm_that_waits_for_a_removed_node_does_not_keep_its_successor_out() -> None:
     teller = Teller()
     teller.play(["nodes 2 device=1", "vms watchdog=10s boots=never", "boot", "advance 15s", "vm create a on n2 nodes=n2"])
     teller.play(["advance 3s", "kill n2", "advance 60s", "remove n1 n2", "advance 15s"])
-    assert "node add --id 2" in "".join(teller.play(["add n1 10.0.0.9", "advance 5s"]))
-    assert listed(teller) == [1]
-    teller.w.ask(NodeId(1), AddNode("10.0.0.9", NodeId(2)))
-    teller.play(["advance 5s"])
+    teller.play(["add n1 10.0.0.9", "advance 5s"])
     assert listed(teller) == [1, 2]
 
 
@@ -64,7 +60,7 @@ def test_a_node_that_is_unlisted_for_a_new_address_keeps_its_failed_drill(stoppe
     assert 3 in teller.vm_world.newest().maintenance
 
     teller.play(["push n1 without=n3", "advance 5s", "add n1 10.0.0.9", "advance 5s"])
-    assert 3 not in listed(teller)
+    assert listed(teller) == [1, 2, 3 if stopped_vm else 4]
 
 
 @pytest.mark.parametrize(("catching_up", "promoted"), [([], False), (["fault-ends server-cut n2", "advance 20s"], True)])

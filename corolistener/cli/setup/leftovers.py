@@ -21,4 +21,4 @@ def tell(config: str | None, node: int, name: str) -> None:
         preferring = {vm["name"] for vm in vms for each in vm.get("prefer", ()) if each["node"] == node}
         if bound := sorted(allowing | preferring):
             rules = f"the --nodes or --prefer of {vm_text.enumerated(bound)}"
-            complain(f"{rules} still name the id {node}, so new nodes get other ids: see `corolistener vm set --help`")
+            complain(f"{rules} would apply to a new node with the id {node}: see `corolistener vm set --help`")

@@ -14,4 +14,4 @@ def test_an_own_agent_and_the_rules_of_vms_are_named(root, capsys):
         leftovers.tell(str(own), 2, "n2")
     agent, rules = capsys.readouterr().err.splitlines()
     assert "a fence agent still names n2" in agent
-    assert "of a still name the id 2" in rules
+    assert "of a would apply to a new node with the id 2" in rules
