@@ -12,6 +12,7 @@ from corolistener.core.model.reports import Pause
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import Result
 from corolistener.core.protocol.requests import PolicyRequest
+from corolistener.engine import arrival
 from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.machine.instances import with_disks
 from corolistener.sim.world import by_hand, outside, user_migrations
@@ -216,8 +217,8 @@ class Site:
         job = user_migrations.begin(self.vms, VM, self.cluster.other, ended)
         if job is None:
             raise Impossible
-        self._later(2 * user_migrations.WAIT_MS, lambda: None)
-        self.room.advance(TICK_MS)
+        self._later(arrival.REPORT_MS + 2 * arrival.FRESH_MS, lambda: None)
+        self.room.advance(arrival.FRESH_MS + TICK_MS)  # the next command meets the move
 
     def _libvirt_allows(self, verb: str, guest: Guest) -> bool:
         instance = self.room.instances(guest.host)[VM]

@@ -1,42 +1,29 @@
-"""Keeps libvirt's hook waiting on the target of a user's migration, until the cluster follows it (safety rule 53)."""
+"""Keeps libvirt's hook waiting on the target of a migration, and carries out the steps of engine/arrival."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
 
 from corolistener.answers.vms import MayStart
-from corolistener.core.model.migration import moves
-from corolistener.core.protocol import commands
 from corolistener.core.protocol.requests import MoveRequest
-from corolistener.core.vms.user_moves import Incoming
 from corolistener.daemon.node.node import Node
 from corolistener.daemon.process.waiting import until
+from corolistener.engine.arrival import Announce, AskMaster, CheckStart, Define, Step, Steps, Wait
 from corolistener.errors import EffectError, RequestRefused
 
 Ask = Callable[[MoveRequest], Awaitable[None]]
-FRESH_S = 1.5
-"""The time in which the source notices a new job, and this node clears what an earlier attempt has left."""
-REPORT_S = 20.0
-CONSENT_S = 40.0
-"""The source waits up to 30 s for the volumes and mirrors of the target."""
 
 
-class Arrival:
-    """One question of the hook. The methods return a refusal, or ''.
+class WaitingHook:
+    """One question of the hook. `ask` sends a request to the master, and raises RequestRefused."""
 
-    `reason` returns why the VM must not arrive now. `ordered` answers for a migration of the cluster's own.
-    """
-
-    def __init__(
-        self, node: Node, incoming: Incoming, reason: Callable[[], str], ordered: Callable[[], Awaitable[MayStart]]
-    ) -> None:
+    def __init__(self, node: Node, ask: Ask, may_start: Callable[[], Awaitable[MayStart]]) -> None:
         self._node = node
-        self._incoming = incoming
-        self._reason = reason
-        self._ordered = ordered
+        self._ask = ask
+        self._may_start = may_start
 
-    async def answer(self, operation: str, ask: Ask, alive: Callable[[], None]) -> str:
-        """`alive` is called each second, to keep the hook waiting."""
-        work = asyncio.ensure_future(self._begin(ask) if operation == "migrate" else self._prepare())
+    async def answer(self, steps: Steps, alive: Callable[[], None]) -> str:
+        """Return a refusal, or ''. `alive` is called each second, to keep the hook waiting."""
+        work = asyncio.ensure_future(self._run(steps))
         try:
             while not work.done():
                 alive()
@@ -45,54 +32,30 @@ class Arrival:
         finally:
             work.cancel()
 
-    async def _begin(self, ask: Ask) -> str:
-        """Answer the operation `migrate`. A migration of the cluster's looks like a user's until its row is here."""
-        incoming = self._incoming
-        if incoming.is_users():
-            await until(self._node.stepped, lambda: not incoming.awaited(), REPORT_S)
-            await asyncio.sleep(FRESH_S)
+    async def _run(self, steps: Steps) -> str:
         try:
-            if incoming.is_users():
-                return await self._follow(ask)
-            if why := (await self._ordered())["why"]:
-                return why
-            if incoming.has_former_name():
-                await self._define(transient=False)
+            step = next(steps)
+            while True:
+                step = steps.send(await self._carry_out(step))
+        except StopIteration as end:
+            return str(end.value)
+
+    async def _carry_out(self, step: Step) -> str:
+        node = self._node
+        try:
+            match step:
+                case Wait(most_ms, condition):
+                    await until(node.stepped, condition, most_ms / 1000)
+                case AskMaster(move):
+                    await self._ask(move)
+                case CheckStart():
+                    return (await self._may_start())["why"]
+                case Define(vm, transient):
+                    await node.vms.expect(vm, transient)
+                case Announce(created):
+                    node.take([created])
+                    if node.vms.hypervisor is not None:
+                        node.vms.hypervisor.landed(created.name)  # libvirt answers that read only after the hook
         except (RequestRefused, EffectError) as error:
             return error.why
         return ""
-
-    async def _follow(self, ask: Ask) -> str:
-        incoming = self._incoming
-        row = incoming.row
-        job = incoming.job
-        assert row is not None
-        if why := incoming.refusal():
-            return f"{why}; `{commands.about_vm('migrate --to NODE', row.vm.name)}` moves it"
-        if job is None or incoming.awaited():
-            return f"{incoming.awaited()}; try again"
-        await ask(MoveRequest(incoming.name, self._node.config.me, job=job.id))
-        await until(self._node.stepped, lambda: not self._reason() or incoming.has_failed(job.id), CONSENT_S)
-        if moves.job_of(incoming.row) != job.id:
-            return "the cluster has not recorded this migration; try again"
-        if why := self._reason():
-            return why
-        await self._define(job.transient)
-        return ""
-
-    async def _prepare(self) -> str:
-        """Answer the operation `prepare` of a user's move."""
-        await until(self._node.stepped, lambda: not self._reason(), FRESH_S)
-        if why := self._reason():
-            return why
-        if not self._incoming.is_followed():
-            return "its move has ended; try again"
-        self._node.take([self._incoming.created()])
-        if self._node.vms.hypervisor is not None:
-            self._node.vms.hypervisor.landed(self._incoming.name)  # libvirt answers that read only after the hook
-        return ""
-
-    async def _define(self, transient: bool) -> None:
-        row = self._incoming.row
-        if row is not None:
-            await self._node.vms.expect(row.vm, transient)

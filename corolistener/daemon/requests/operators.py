@@ -64,12 +64,13 @@ from corolistener.daemon.node.start_guard import Guarded
 from corolistener.daemon.process.clock import now
 from corolistener.daemon.process.waiting import until
 from corolistener.daemon.requests.changes import answer_to_change, retiring_agents
-from corolistener.daemon.requests.incoming import Arrival
+from corolistener.daemon.requests.incoming import WaitingHook
 from corolistener.daemon.requests.joins import NODES_MOST, Newcomers
 from corolistener.daemon.requests.starts import Starts
 from corolistener.effects.peer.links import signs_of_life
 from corolistener.effects.peer.pull_server import PullServer
 from corolistener.effects.xapi.xhad_conf import XapiError
+from corolistener.engine.arrival import Arrival
 from corolistener.errors import RequestRefused
 from corolistener.ids import VmName
 from corolistener.wire import listing
@@ -192,8 +193,10 @@ class Operators:
             await self._ask(lambda number: RequestMade(number, move, f"libvirt, as {self._by(request)}"), lambda _: None)
 
         alive = partial(request.progress, {"code": "waiting"})
-        ordered = partial(self._starts.answer, request, incoming.name, uuid, sharing)
-        return await Arrival(self.node, incoming, reason, ordered).answer(request.args["operation"], ask, alive)
+        may_start = partial(self._starts.answer, request, incoming.name, uuid, sharing)
+        arrival = Arrival(self.node.config.me, incoming, reason)
+        steps = arrival.migrate() if request.args["operation"] == "migrate" else arrival.prepare()
+        return await WaitingHook(self.node, ask, may_start).answer(steps, alive)
 
     @verb("xapi")
     async def _xapi(self, request: Request) -> XapiReply:

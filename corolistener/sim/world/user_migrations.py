@@ -1,22 +1,23 @@
-"""A user's `virsh migrate`, with libvirt's hook on its target (daemon/requests/incoming)."""
+"""A user's `virsh migrate`, with libvirt's hook on its target (engine/arrival)."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Generator, Iterator
 
-from corolistener.core.model.migration import moves
 from corolistener.core.model.migration.belongings import copy_of
+from corolistener.core.protocol import actions
 from corolistener.core.protocol.actions import MigrateVm, Until
-from corolistener.core.protocol.events import Outcome
+from corolistener.core.protocol.events import InstanceChanged, Outcome
 from corolistener.core.protocol.reasons import Reason
 from corolistener.core.protocol.requests import MoveRequest
 from corolistener.core.vms.user_moves import Incoming
+from corolistener.engine.arrival import Announce, Arrival, AskMaster, CheckStart, Define, Step, Steps, Wait
 from corolistener.ids import Instant, NodeId, Ticket, VmName
 from corolistener.sim.machine import vm_jobs
 from corolistener.sim.machine.vm_jobs import Answer, Job
 from corolistener.sim.world.vms import VmWorld
 
 LOOK_MS = 100
-WAIT_MS = 12_000
-"""Shorter than the hook's limits. A refusal by the master ends no wait here."""
+Delays = Generator[int, None, str]
+"""Yields the times that pass, and returns a refusal or ''."""
 
 
 def begin(vm_world: VmWorld, name: VmName, to: NodeId, answer: Answer = lambda _: None) -> Job | None:
@@ -61,6 +62,7 @@ class UserMigration:
 
         self.job = Job(action, ended, begun=True, users=str(self.world.heap.now))
         self.source.begin_migration(self.job)
+        self._created: InstanceChanged | None = None
         self._steps = self._hook()
 
     def proceed(self) -> None:
@@ -74,29 +76,54 @@ class UserMigration:
 
     def _hook(self) -> Iterator[int]:
         """Yield the times that pass."""
-        incoming = self.incoming
-        yield from _while(incoming.awaited)
-        job = incoming.job
-        if incoming.refusal() or incoming.awaited() or job is None:
+        arrival = Arrival(self.to, self.incoming, self._reason)
+        if (yield from self._run(arrival.migrate())):
             return
-        self.vm_world.request(self.to, MoveRequest(self.name, self.to, job=job.id))
-        yield from _while(lambda: self._reason() and not incoming.has_failed(job.id))
-        if moves.job_of(incoming.row) != job.id or self._reason() or not self.target.answers:
-            return
-        self.target.define(self.name, self.uuid)
         yield self.world.chance.vary(*vm_jobs.PREPARE_MS)
-        if incoming.is_followed() and not self._reason():
-            self.source.admit_migration(self.job)
-        if self.job.arrives:
-            self.daemon.take(incoming.created())
+        if not (yield from self._run(arrival.prepare())):
+            self._admit()
+
+    def _run(self, steps: Steps) -> Delays:
+        try:
+            step = next(steps)
+            while True:
+                step = steps.send((yield from self._carry_out(step)))
+        except StopIteration as end:
+            return str(end.value)
+
+    def _carry_out(self, step: Step) -> Delays:
+        match step:
+            case Wait(most_ms, condition):
+                deadline = self.world.heap.now + most_ms
+                while not condition() and self.world.heap.now < deadline:
+                    yield LOOK_MS
+            case AskMaster(move):
+                return (yield from self._ask(move))
+            case CheckStart():
+                return self._reason()
+            case Define(vm):
+                if not self.target.answers:
+                    return "libvirt does not answer"
+                self.target.define(vm.name, vm.uuid)
+            case Announce(created):
+                self._created = created
+        return ""
+
+    def _ask(self, move: MoveRequest) -> Delays:
+        earlier = len(self.world.told)
+        number = self.vm_world.request(self.to, move)
+        while True:
+            for _, _, what in self.world.told[earlier:]:
+                if isinstance(what, actions.Answer) and what.request == number and what.done:
+                    return "" if what.code == "ok" else what.code
+            yield LOOK_MS
+
+    def _admit(self) -> None:
+        """Create the instance, and only then report it: the simulated libvirt has none during the hook."""
+        self.source.admit_migration(self.job)
+        if self.job.arrives and self._created is not None:
+            self.daemon.take(self._created)
 
     def _reason(self) -> str:
         now = self.world.clock(self.to)
         return self.daemon.pump.core.reason_not_to_start(self.name, now, self.uuid, followed=self.incoming.is_followed())
-
-
-def _while(condition: Callable[[], object]) -> Iterator[int]:
-    for _ in range(WAIT_MS // LOOK_MS):
-        if not condition():
-            return
-        yield LOOK_MS

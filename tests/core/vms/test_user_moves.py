@@ -18,7 +18,7 @@ BEGIN = ("nodes 3", "vms progress", "boot", "settle", "vm create a on n2", "sett
 class HalfWay:
     def __init__(self):
         self.teller = Teller()
-        self.teller.play([*BEGIN, "fault user-migrates n3 a", "advance 500ms"])
+        self.teller.play([*BEGIN, "fault user-migrates n3 a", "advance 2s"])
         self.daemon = self.teller.w.daemons[3]
         self.state = self.daemon.pump.core.state
         self.uuid = self.state.replica.ledger.placements["a"].vm.uuid

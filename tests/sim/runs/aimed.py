@@ -10,6 +10,7 @@ from random import Random
 from typing import NamedTuple
 
 from corolistener.core.model.config import DiskConfig, Serving
+from corolistener.engine.arrival import FRESH_MS
 from corolistener.ids import NodeId
 from corolistener.sim.corosync.votequorum import QuorumOptions
 from corolistener.sim.faults.disk import DISK_FAULTS
@@ -150,13 +151,14 @@ def _virsh(aim: Aim) -> Iterator[Entry]:
 
 def _virsh_on_mirrors(aim: Aim) -> Iterator[Entry]:
     """The events of mirrors begin during a user's migration."""
-    yield Entry(aimed_mirror.BEGIN_MS - aim.dice.randint(0, 2000), "user-migrates", "n2", ("v1",))
+    yield Entry(aimed_mirror.BEGIN_MS - FRESH_MS - aim.dice.randint(0, 2000), "user-migrates", "n2", ("v1",))
     for entry in aimed_mirror.entries(aim.dice, aim.nodes):
         yield _by_virsh(entry, aim.dice.choice(aimed_mirror.HOSTS)) if entry.fault == "operator-moves" else entry
 
 
 def _by_virsh(move: Entry, to: str) -> Entry:
-    return replace(move, fault="user-migrates", target=to, words=move.words[:1])
+    """The user begins earlier, because the hook waits before it asks for the move."""
+    return replace(move, at=move.at - FRESH_MS, fault="user-migrates", target=to, words=move.words[:1])
 
 
 def _outside(aim: Aim) -> Iterator[Entry]:

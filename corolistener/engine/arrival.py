@@ -1,0 +1,117 @@
+"""Decides what libvirt's hook waits for on the target of a migration, and what it answers (safety rule 53).
+
+An answer is a generator. It yields steps, and returns a refusal or ''. The daemon and the simulator carry out each step, and
+send back why it has failed, or ''.
+"""
+
+from collections.abc import Callable, Generator
+from dataclasses import dataclass
+
+from corolistener.core.model.migration import moves
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol import commands
+from corolistener.core.protocol.events import InstanceChanged
+from corolistener.core.protocol.requests import MoveRequest
+from corolistener.core.vms.user_moves import Incoming
+from corolistener.ids import NodeId
+
+FRESH_MS = 1500
+"""The time in which the source notices a new job, and this node clears what an earlier attempt has left."""
+REPORT_MS = 20_000
+CONSENT_MS = 40_000
+"""The source waits up to 30 s for the volumes and mirrors of the target."""
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """Wait until the condition is true, or the time is over. Neither is a failure."""
+
+    most_ms: int
+    until: Callable[[], bool] = lambda: False
+
+
+@dataclass(frozen=True, slots=True)
+class AskMaster:
+    """Send the request, and wait for its answer."""
+
+    move: MoveRequest
+
+
+@dataclass(frozen=True, slots=True)
+class CheckStart:
+    """Ask whether the VM may start here. That is enough for a migration of the cluster's own."""
+
+
+@dataclass(frozen=True, slots=True)
+class Define:
+    """Define the VM in libvirt."""
+
+    vm: Vm
+    transient: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Announce:
+    """Report the new instance to the core. No other event may come between the last check and this one."""
+
+    created: InstanceChanged
+
+
+Step = Wait | AskMaster | CheckStart | Define | Announce
+Steps = Generator[Step, str, str]
+
+
+class Arrival:
+    """The hook's questions about one VM on the node `me`. `reason` returns why the VM must not arrive now, or ''."""
+
+    def __init__(self, me: NodeId, incoming: Incoming, reason: Callable[[], str]) -> None:
+        self._me = me
+        self._incoming = incoming
+        self._reason = reason
+
+    def migrate(self) -> Steps:
+        """Answer the operation `migrate`. A migration of the cluster's looks like a user's until its row is here."""
+        incoming = self._incoming
+        if incoming.is_users():
+            yield Wait(REPORT_MS, lambda: not incoming.awaited())
+            yield Wait(FRESH_MS)
+        if incoming.is_users():
+            return (yield from self._follow())
+        if why := (yield CheckStart()):
+            return why
+        if incoming.has_former_name():
+            return (yield from self._define(transient=False))
+        return ""
+
+    def prepare(self) -> Steps:
+        """Answer the operation `prepare` of a user's move."""
+        yield Wait(FRESH_MS, lambda: not self._reason())
+        if why := self._reason():
+            return why
+        if not self._incoming.is_followed():
+            return "its move has ended; try again"
+        return (yield Announce(self._incoming.created()))
+
+    def _follow(self) -> Steps:
+        incoming = self._incoming
+        row = incoming.row
+        job = incoming.job
+        assert row is not None
+        if why := incoming.refusal():
+            return f"{why}; `{commands.about_vm('migrate --to NODE', row.vm.name)}` moves it"
+        if job is None or incoming.awaited():
+            return f"{incoming.awaited()}; try again"
+        if why := (yield AskMaster(MoveRequest(incoming.name, self._me, job=job.id))):
+            return why
+        yield Wait(CONSENT_MS, lambda: not self._reason() or incoming.has_failed(job.id))
+        if moves.job_of(incoming.row) != job.id:
+            return "the cluster has not recorded this migration; try again"
+        if why := self._reason():
+            return why
+        return (yield from self._define(job.transient))
+
+    def _define(self, transient: bool) -> Steps:
+        row = self._incoming.row
+        if row is None:
+            return ""
+        return (yield Define(row.vm, transient))

@@ -1,0 +1,181 @@
+"""What the daemon of n2 answers to libvirt's hook about a migration from n1. The core and libvirt are stand-ins."""
+
+import asyncio
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from corolistener.core.model.migration import moves
+from corolistener.core.model.reports import OutgoingJob
+from corolistener.core.model.rows import Placed
+from corolistener.core.model.vm import Vm
+from corolistener.core.protocol.events import InstanceChanged
+from corolistener.daemon.control.verbs import VERBS
+from corolistener.daemon.requests import starts
+from corolistener.daemon.requests.operators import Operators
+from corolistener.engine import arrival
+from corolistener.errors import EffectError
+
+ROW = Placed(Vm("web", 1), 1)
+MOVING = moves.with_job(replace(ROW, to=2), "job")
+CREATED = InstanceChanged("web", None)
+
+
+class Target:
+    """Stands for the node. The master records a move at once, and the source consents a little later."""
+
+    def __init__(self):
+        self.obstacle = "it belongs on n1"
+        self.obstacle_later = ""
+        self.recorded = MOVING
+        self.master_says = "ok"
+        self.libvirt_says = ""
+        self.moves = []
+        self.defined = []
+        self.reported = []
+        self.reread = []
+        self.progress = []
+        self.stepped = []
+        self.config = SimpleNamespace(me=2, vms=SimpleNamespace(activation=False))
+        self.vms = SimpleNamespace(expect=self.expect, hypervisor=SimpleNamespace(landed=self.reread.append))
+        self.incoming = SimpleNamespace(
+            name="web",
+            row=ROW,
+            job=OutgoingJob("job"),
+            is_users=lambda: True,
+            is_followed=lambda: self.incoming.row == MOVING,
+            has_former_name=lambda: False,
+            has_failed=lambda job: False,
+            refusal=lambda: "",
+            awaited=lambda: "",
+            created=lambda: CREATED,
+        )
+        self.core = SimpleNamespace(
+            incoming=lambda *_: self.incoming,
+            reason_not_to_start=self.reason_not_to_start,
+            overcommits=lambda *_: "",
+            claimed=lambda *_: False,
+            promotes=lambda _: False,
+            placements=lambda: (0, {}),
+            files=lambda: SimpleNamespace(nodes=()),
+        )
+
+    def reason_not_to_start(self, *facts):
+        return "db has its disk" if ("db",) in facts else self.obstacle
+
+    async def expect(self, vm, transient):
+        if self.libvirt_says:
+            raise EffectError("expect", self.libvirt_says)
+        self.defined.append((vm.name, transient))
+
+    def take(self, events):
+        [event] = events
+        if event is CREATED:
+            self.reported.append(event)
+            return
+        self.moves.append((event.body.to, event.body.job))
+        self.incoming.row = self.recorded
+        self.answered(SimpleNamespace(request=event.request, done=True, code=self.master_says, fields=()))
+        asyncio.get_running_loop().call_soon(setattr, self, "obstacle", self.obstacle_later)
+
+    def refusal(self, operation, uid=0, sharing=(), meanwhile=lambda: None):
+        """`meanwhile` is called when the daemon first waits."""
+        operators = Operators(self, None)
+        operators.guarded = SimpleNamespace(asked=lambda _: None, sharing=lambda _: sharing)
+        session = SimpleNamespace(peer=SimpleNamespace(uid=uid))
+        request = SimpleNamespace(args={"vm": "web", "operation": operation}, session=session, progress=self.progress.append)
+
+        async def ask():
+            question = asyncio.create_task(VERBS["may-start"].method(operators, request))
+            while not (self.stepped or question.done()):  # noqa: ASYNC110 - nothing announces a wait
+                await asyncio.sleep(0)
+            meanwhile()
+            return await question
+
+        answer = asyncio.run(ask())
+        assert answer["may"] is (not answer["why"])
+        return answer["why"]
+
+
+@pytest.fixture
+def target(monkeypatch):
+    for name in ("FRESH_MS", "REPORT_MS", "CONSENT_MS"):
+        monkeypatch.setattr(arrival, name, 5)
+    monkeypatch.setattr(starts, "MAY_S", 0.005)
+    return Target()
+
+
+@pytest.mark.parametrize("transient", [False, True])
+def test_a_migration_is_recorded_defined_and_reported(target, transient):
+    target.incoming.job = OutgoingJob("job", transient=transient)
+    assert not target.refusal("migrate")
+    assert target.moves == [(2, "job")]
+    assert target.defined == [("web", transient)]
+    assert target.progress
+    assert not target.refusal("prepare")
+    assert target.reported == [CREATED]
+    assert target.reread == ["web"]
+
+
+@pytest.mark.parametrize("question", ["refusal", "awaited"])
+def test_the_master_is_not_asked_in_spite_of_an_obstacle(target, question):
+    setattr(target.incoming, question, lambda: "an obstacle")
+    assert target.refusal("migrate").startswith("an obstacle; ")
+    assert not target.moves
+
+
+@pytest.mark.parametrize("party", ["master_says", "obstacle_later", "libvirt_says"])
+def test_each_refusal_reaches_the_hook(target, party):
+    setattr(target, party, "no")
+    assert target.refusal("migrate") == "no"
+    assert not target.defined
+
+
+def test_the_move_of_another_job_admits_nothing(target):
+    target.recorded = moves.with_job(MOVING, "another")
+    assert "has not recorded" in target.refusal("migrate")
+
+
+def test_an_ended_job_is_not_taken_for_the_new_one(target):
+    target.incoming.job = OutgoingJob("ended")
+    assert not target.refusal("migrate", meanwhile=lambda: setattr(target.incoming, "job", OutgoingJob("job")))
+
+
+def test_only_root_moves_a_vm(target):
+    assert target.refusal("migrate", uid=1000) == "it belongs on n1"
+    assert not target.moves
+
+
+@pytest.mark.parametrize("operation", ["migrate", "prepare", "restore"])
+def test_no_vm_comes_with_the_disk_of_another(target, operation):
+    assert target.refusal(operation, sharing=("db",)) == "db has its disk"
+
+
+def test_a_refusal_at_prepare_stays_one(target):
+    target.incoming.row = MOVING
+    target.obstacle = "this node has no lease"
+    assert target.refusal("prepare") == "this node has no lease"
+    assert not target.reported
+
+
+def test_a_move_that_ends_during_prepare_admits_nothing(target):
+    def end():
+        target.incoming.row = ROW
+        target.obstacle = ""
+
+    target.incoming.row = MOVING
+    assert "has ended" in target.refusal("prepare", meanwhile=end)
+    assert not target.reported
+
+
+def test_a_migration_of_the_cluster_is_judged_like_a_start(target):
+    target.incoming.is_users = lambda: False
+    assert target.refusal("migrate") == "it belongs on n1"
+    target.obstacle = ""
+    assert not target.refusal("migrate")
+    assert not target.defined
+    target.incoming.has_former_name = lambda: True
+    assert not target.refusal("migrate")
+    assert target.defined == [("web", False)]
+    assert not target.moves
