@@ -9,8 +9,8 @@
         one.migrate("web", two)
         cluster.add_vm("db", cluster.node(1))  # image, definition on every node, start on one
 
-libvirtd is a unit of the node like corosync. A QEMU process is not its child: it survives the end of libvirtd and dies with the
-node's power. virtlogd is not needed, because QEMU's output goes to a file.
+libvirtd and virtlogd are units of the node like corosync. A QEMU process is not their child: it survives the end of libvirtd
+and dies with the node's power. differences.toml explains each setting that is not Debian's.
 
 QEMU runs as the user that LAB_QEMU_USER names, by default as root. All tests use libvirt's own user (tests/conftest.py).
 libvirt gives it the disks. Only a file that libvirt does not know must be given to that user: `give`.
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from lab.node import Node
 
 UNIT = "libvirtd"
-PROGRAMS = ("libvirtd", "virsh", "qemu-system-x86_64")
+PROGRAMS = ("libvirtd", "virtlogd", "virsh", "qemu-system-x86_64")
 MONITORS = "/run/vm"  # on every node: NAME.qmp, the monitor through which the witness asks a QEMU for its state
 MEMORY_MIB = 16
 NAMESPACE = uuid.UUID("5e0f6c2c-8d52-4f0a-9d1e-2b7c6a1f4e30")
@@ -53,18 +53,13 @@ host_uuid = "{uuid}"
 listen_tls = 0
 listen_tcp = 1
 auth_tcp = "none"
-auth_unix_ro = "none"
-auth_unix_rw = "none"
 """
-# The node has its own namespaces, so QEMU gets no others. No owner is remembered, as on NFS, which lacks the attributes.
 QEMU_CONF = """\
 user = "root"
 group = "root"
 security_driver = "none"
-namespaces = []
 cgroup_controllers = []
 remember_owner = 0
-stdio_handler = "file"
 """
 # Debian opens /dev/kvm to QEMU's user; this machine may not. libvirt probes QEMU with privileges, and discards the result if
 # that user lacks KVM. It would then probe again in every call, for up to minutes.
@@ -218,12 +213,19 @@ class Hypervisor:
         self.node.path(MONITORS).mkdir(exist_ok=True)
         give(self.node.path(MONITORS))
         self.node.run(["sh", "-c", OPEN_KVM], check=False)
+        self._start_virtlogd()
         environment = {"LIBVIRT_DRIVER_DIR": DRIVERS}
         self.supervised = supervised
         restart = "always" if supervised else "no"
         self.node.start(UNIT, ["libvirtd", "--listen"], restart=restart, burst=1000, env=environment)
         if wait:
             self.await_answer()
+
+    def _start_virtlogd(self) -> None:
+        """virtlogd outlives libvirtd, because it holds the pipes of the running VMs."""
+        if self.node.pid("virtlogd") is None:
+            self.node.start("virtlogd", ["virtlogd"])
+            wait_for(self.node.path("/run/libvirt/virtlogd-sock").exists, f"virtlogd on {self.node.name} has its socket")
 
     def await_answer(self, limit: float = LIMIT_S) -> None:
         """Wait until libvirtd answers. Raise LabError if it has ended instead."""

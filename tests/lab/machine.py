@@ -34,6 +34,7 @@ VOLATILE = ("run", "tmp")
 # Arguments: directory, host name, then directories that must stay visible although a private one hides them.
 # `cat` ends when the other end of its stdin is closed, that is when its owner dies. The machine dies with it.
 # SIGCHLD is ignored across exec, so the kernel reaps the machine's orphans.
+# As under systemd, later mounts reach the namespaces of QEMU. unshare has already cut them off from the real machine.
 BOOT = """
 set -e
 read -r pid rest </proc/self/stat
@@ -53,6 +54,7 @@ mount --bind boot_id /proc/sys/kernel/random/boot_id
 mount -t sysfs -o ro sysfs /sys
 for dog in /dev/watchdog*; do if [ -e "$dog" ]; then mount --bind /dev/null "$dog"; fi; done
 mount --rbind run /run
+if [ -e /var/lib/shared ]; then mount --make-rshared /; fi
 """
 HOLD = """
 echo "$pid"

@@ -17,6 +17,7 @@ OWN_DEV = """
 mkdir /run/dev; mount -t tmpfs dev /run/dev; cd /run/dev
 for each in null zero full random urandom tty ptmx fd stdin stdout stderr kvm; do cp -a /dev/$each . || true; done
 for each in shm pts; do mkdir $each; mount --rbind /dev/$each $each; done
+umount --lazy /dev # or libvirt would look for the hidden mounts
 mount --rbind /run/dev /dev
 """
 LINKS = f"""#!/bin/sh

@@ -60,6 +60,16 @@ def gone(pid: int) -> bool:
 # -- one node
 
 
+def test_qemu_has_a_private_dev_and_sees_later_mounts(pair):
+    node = pair.node(1)
+    pair.add_vm("db", node)
+    root = Path(f"/proc/{node.hypervisor.processes()['db']}/root")
+    assert (root / "dev").stat().st_dev != Path("/dev").stat().st_dev
+    node.run(["sh", "-ec", "mkdir /run/late; mount -t tmpfs late /run/late; touch /run/late/file"])
+    assert (root / "run/late/file").exists()
+    assert not node.path("/run/late/file").exists(), "the mount has reached the real machine"
+
+
 def test_a_vm_executes_stands_still_and_turns_itself_off(make_cluster):
     cluster = make_cluster(nodes=1, corosync=False, hypervisor=True)
     node = cluster.node(1)
