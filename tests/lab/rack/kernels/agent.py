@@ -20,6 +20,8 @@ from corolistener.effects.mirror import names, run_files
 
 BLOCK = 4096
 LOOK_S = 0.2
+TRAIL = range(4 << 20, 16 << 20, BLOCK)
+"""After each write, a guest also writes one of these blocks. A paused resync would end when all of its blocks are overwritten."""
 
 
 def send(message):
@@ -57,7 +59,9 @@ def guest(stream, path, offsets):
 
     def write(place, number):
         block[:] = number.to_bytes(BLOCK, "little")
-        return os.pwritev(device, [block], offsets[place])
+        send(os.pwritev(device, [block], offsets[place]))
+        with contextlib.suppress(OSError):
+            os.pwritev(device, [block], TRAIL[number.bit_length() % len(TRAIL)])
 
     while True:
         if device is None:
@@ -70,7 +74,7 @@ def guest(stream, path, offsets):
             elif request is None:
                 send([read(each) for each in offsets])
             else:
-                send(write(*request))
+                write(*request)
         except OSError:
             send(None)
 
@@ -85,7 +89,7 @@ def devices():
         minor = names.minor(record.slot)
         if str(minor) in lines:
             size = 512 * int(Path(f"/sys/block/drbd{minor}/size").read_text())
-            permit = names.permit(record.name).exists()
+            permit = record.id in run_files.permits()
             found[record.id] = (minor, lines[str(minor)], size, permit, run_files.is_published(record.name))
     return found
 

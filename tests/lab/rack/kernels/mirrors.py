@@ -233,6 +233,7 @@ class RealMirrors(Mirrors):
         def resume():
             if self._paused.pop(device, None) and self._runs(device.node):
                 kernel.begin(f"drbdsetup resume-sync {minor}")
+                self._changed = time.monotonic()
 
         if device.good and device.link is Link.WAITING and device not in self._paused:
             self._paused[device] = "waits"

@@ -17,6 +17,8 @@ ROUNDS = 3
 EVENTS_MOST = 6
 PAUSES_S = (0, 1, 3, 8, 8, 8, 25)
 """The longest outlasts a failover."""
+HEALING_PAUSES_S = (1, 10, 10)
+"""DRBD connects again within the longer one."""
 FAULTS = ("port-down", "power-off", "mirror-disk-fails", "mirror-idle", "daemon-killed")
 """A fault that lasts already is ended instead."""
 KINDS = (*FAULTS, "cables", "dies-alone", "bad-sector", "move", "repair", "discard", "grow", "renew")
@@ -71,10 +73,11 @@ class Run:
             else:
                 self._event()
             self._pause()
-        while self.lasting:
-            self._end()
-            self._pause()
-        self.say("heal-everything")
+        for end in sorted(self.lasting, key=lambda each: "disk-fails" in each):  # a disk takes longest to mend
+            self.say(end)
+            self._wait(self.dice.choice(HEALING_PAUSES_S))
+        self.lasting.clear()
+        self.say("mirrors", "heal-everything")
         self._provide()
 
     def _renew_during(self, fault):

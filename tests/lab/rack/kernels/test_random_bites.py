@@ -54,4 +54,4 @@ def test_a_permit_that_outlives_its_mirror(monkeypatch):
 
 def test_a_dead_disk_that_meets_the_stale_copy():
     with SabotagedPair("a failed disk calls no handler") as pair:
-        assert_a_write_is_lost(pair, (0, 16, 10))
+        assert_a_write_is_lost(pair, (8, 0, 26))
