@@ -1,0 +1,195 @@
+"""Live migrations that break at a chosen message. Each node has its own device for the disk, so no lock reaches another node.
+
+Only the guest judges: it must always read what it has written, and must write again after the repair.
+"""
+
+import contextlib
+import math
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+from corolistener.client import ClientError, connect_to_read
+from corolistener.wire.control.frames import RUN_DIRECTORY
+from lab import guest
+from lab.agents import Manner, agent
+from lab.cluster import Cluster
+from lab.disk import SharedDisk
+from lab.hypervisor import domain_xml
+from lab.machine import CHECKOUT, LabError, poll
+from lab.node import Node, daemon_argv
+from lab.vm_stories import Vms, vms
+from lab.vms import breaker, proofreader
+from lab.vms.test_last_answer import URI
+from lab.vms.test_user_migrations import FENCING, TIMERS, await_label
+from lab.waiting import wait_for
+
+LUN = "/dev/shm/lun"
+LOCAL_URI = f"qemu:///system?socket={breaker.SOCKET}"
+PEER_CALLS = ("source-perform", "target-prepare", "target-finish")
+CALLS = {"cluster": PEER_CALLS, "p2p": PEER_CALLS, "virsh": ("source-begin", *PEER_CALLS, "source-confirm")}
+MEMORY = ("memory-middle", "memory-end", "memory-receipt")
+FAULTS = ("reset", "stall", "source-cable", "target-cable")
+LAST_POINTS = ("memory-end", "memory-receipt", "target-finish-call", "target-finish-answer")
+UNFENCED_S = 40
+"""At LAST_POINTS, the target also stays cut off and unfenced until libvirt's keepalives have given it up."""
+PER_SEED = 4
+STALL_S = (1, 6)
+CABLE_S = 20
+"""A cable returns after this time, or when the fence agent switches its node on again."""
+LIMIT_S = 180
+
+
+class Break(NamedTuple):
+    """Who migrates, the point of lab/vms/breaker, and the fault there."""
+
+    by: str
+    point: str
+    fault: str
+
+
+def points(by: str) -> list[str]:
+    return [*(f"{call}-{way}" for call in CALLS[by] for way in ("call", "answer")), *MEMORY]
+
+
+BREAKS = [Break(by, point, fault) for by in CALLS for point in points(by) for fault in FAULTS]
+BREAKS += [Break(by, point, "target-unfenced") for by in CALLS for point in LAST_POINTS]
+ROUND = math.ceil(len(BREAKS) / PER_SEED)
+"""This many seeds play each break once. The next round has another order."""
+
+
+def drawn(seed: int) -> list[Break]:
+    number, place = divmod(seed, ROUND)
+    return Random(number).sample(BREAKS, len(BREAKS))[place::ROUND]
+
+
+class Run:
+    """The migrations of `web` in one cluster. The seed chooses the nodes, and the length of each stall."""
+
+    def __init__(self, made: Vms, disk: Path, seed: int) -> None:
+        self.made = made
+        self.disk = disk
+        self.random = Random(seed)
+
+    def start_vm(self) -> None:
+        node = self.random.choice(self.made.on)
+        xml = domain_xml("web", LUN).replace("type='file'", "type='block'").replace("source file", "source dev")
+        node.hypervisor.define("web", xml.replace("type='raw'", "type='raw' cache='none'"))
+        node.hypervisor.virsh("start", "web")
+        self.made.cared_for("web")
+        self.host = self._settle()
+
+    def play(self, wanted: Break) -> None:
+        """Break one migration, repair everything, and print the ending."""
+        source = self.host
+        target = self.random.choice(self.made.cluster.others(source))
+        starts = guest.counts(self.disk).starts
+        print(*wanted, f"from {source.name} to {target.name}", end=": ", flush=True)
+        relay = source if wanted.point.startswith("source") else target
+        relay.path(breaker.ORDERS / wanted.point).touch()
+        reached = relay.path(breaker.REACHED)
+        client = source.popen(_command(wanted.by, target), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        self._await(lambda: reached.exists() or client.poll(), "the migration reaches the point", 0.01)
+        assert reached.exists(), f"the migration has failed before the point: {client.communicate()[0]}"
+        if wanted.fault == "source-cable":
+            self._pull_cable(source, reached)
+        elif wanted.fault == "target-cable":
+            self._pull_cable(target, reached)
+        elif wanted.fault == "target-unfenced":
+            self._pull_cable(target, reached, UNFENCED_S)
+        else:
+            if wanted.fault == "stall":
+                time.sleep(self.random.uniform(*STALL_S))
+            reached.write_text(breaker.RESET)
+        self._await(lambda: client.poll() is not None, "the client has ended")
+        client.communicate()
+        self.host = self._settle()
+        print(f"on {self.host.name}, boots: {guest.counts(self.disk).starts - starts}", flush=True)
+
+    def _pull_cable(self, node: Node, reached: Path, unfenced_s: float = 0) -> None:
+        """The node keeps its disk. A call that the relay holds has already crossed the cable, and an answer has not."""
+        boot_id = node.boot_id
+        self.made.power.manner[node.nodeid] = Manner.FAILS
+        node.cut(carrier=True)
+        reached.write_text(breaker.PASS)
+        time.sleep(unfenced_s)
+        self.made.power.manner.clear()
+        if not poll(lambda: node.boot_id != boot_id, CABLE_S):
+            with contextlib.suppress(LabError):  # the node has just lost its power, and its port with it
+                node.heal()
+
+    def _settle(self) -> Node:
+        """Wait until the VM can migrate again, and its guest has read and written. Return its node."""
+        self._await(self._only_host, "the cluster is whole, and has one instance of the VM")
+        count = guest.counts(self.disk).count
+        self._await(lambda: guest.counts(self.disk).count > count + 2, "the guest writes")
+        host = wait_for(self._only_host, "the VM has a node")
+        await_label(host, "web")
+        return host
+
+    def _only_host(self) -> Node | None:
+        nodes = self.made.cluster.nodes
+        hosts = [node for node in nodes if node.hypervisor.processes()]
+        if len(hosts) == 1 and all(_sees_rest(node, hosts[0]) and self.made.capable(node) for node in nodes):
+            return hosts[0]
+        return None
+
+    def _await(self, condition: Callable[[], object], what: str, every_s: float = 0.2) -> None:
+        """Wait, but fail as soon as the guest complains."""
+
+        def holds() -> object:
+            result = condition()
+            complaint = proofreader.complaint(self.disk)
+            assert not complaint, complaint
+            return result
+
+        wait_for(holds, what, LIMIT_S, every_s)
+
+
+def _command(by: str, target: Node) -> list[str]:
+    if by == "cluster":
+        return daemon_argv("vm", "migrate", "web", "--to", target.name, "--no-wait")
+    options = ["--p2p"] if by == "p2p" else []
+    where = [URI.format(address=target.address), f"tcp://{target.address}"]
+    return ["virsh", "-c", LOCAL_URI, "migrate", "--live", *options, "web", *where]
+
+
+def _sees_rest(node: Node, host: Node) -> bool:
+    """Return whether the node's daemon sees the VM at rest on `host`, and room on all nodes."""
+    try:
+        with connect_to_read(str(node.path(RUN_DIRECTORY))) as daemon:
+            answer = daemon.request("vms")
+    except ClientError:
+        return False
+    rows = [(vm["state"], vm["node"], vm["to"]) for vm in answer["vms"]]
+    return rows == [("running", host.nodeid, None)] and all(each["takes"] and each["memory_mib"] for each in answer["nodes"])
+
+
+@contextlib.contextmanager
+def running(directory: Path, seed: int, product: Path | None = None) -> Iterator[Run]:
+    """Provide three nodes with the VM. The daemons run the code in `product`, by default the checkout's."""
+
+    def boot(node: Node) -> None:
+        node.run(["cp", "-a", disk.device(node), LUN])
+        node.start("breaker", [sys.executable, "-m", breaker.__name__], env={"PYTHONPATH": str(CHECKOUT / "tests")})
+        wait_for(node.path(breaker.ORDERS).exists, f"the relay on {node.name} listens")
+
+    def furnish(cluster: Cluster) -> None:
+        for node in cluster.nodes:
+            node.at_boot.append(boot)
+
+    settings = {"uri": LOCAL_URI, "migrate_uri": URI, "shared_storage": [LUN]}
+    fencing = FENCING | {"agent": [agent(1, 2, 3, then="on")]}
+    with (
+        SharedDisk(directory, faults=False) as disk,
+        vms(verdict=False, timers=TIMERS, fencing=fencing, vms=settings, before=furnish, release=product) as made,
+    ):
+        made.witness.stop()
+        disk.put(0, proofreader.image())
+        run = Run(made, disk.file, seed)
+        run.start_vm()
+        yield run
