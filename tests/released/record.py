@@ -65,6 +65,8 @@ def record_node(source: Path, target: Path) -> None:
 
 def tidy(target: Path) -> None:
     """Make the files small, and take this checkout's path out of them. Its replacement is as long, for SQLite's pages."""
+    for reserve in target.glob("state/ledger.reserve"):
+        reserve.write_bytes(b"")  # test_stored.py fills in the zeros
     for database in (*target.glob("state/*.sqlite"), *target.glob("state/*.db")):
         with closing(sqlite3.connect(database)) as db:
             db.execute("VACUUM")

@@ -30,12 +30,17 @@ from corolistener.effects.store.upgrade import upgrade_file
 from corolistener.host.corosync_conf import Undone, Versions
 from corolistener.settings import last_good
 
+RESERVE_BYTES = 4 << 20
+"""The releases wrote this many zeros. The recorded files are empty, and only show which releases had a reserve."""
+
 
 @pytest.fixture
 def copy(recorded, tmp_path):
     """The recorded file or directory, where the test may change it."""
     (shutil.copytree if recorded.is_dir() else shutil.copy)(recorded, tmp_path / recorded.name)
     (tmp_path / recorded.name).chmod(0o700)
+    for reserve in tmp_path.glob("state/ledger.reserve"):
+        reserve.write_bytes(bytes(RESERVE_BYTES))
     return tmp_path / recorded.name
 
 
