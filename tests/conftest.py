@@ -22,7 +22,7 @@ from hypothesis.internal.conjecture import providers
 
 sys.path.insert(0, str(Path(__file__).resolve().parent))
 
-pytest_plugins = ["alone", "soak.plugin"]
+pytest_plugins = ["alone", "privileged", "soak.plugin"]
 
 OF_THE_CALLER = (
     "LC_", "LANGUAGE", "COLUMNS", "LINES", "NO_COLOR",

@@ -14,6 +14,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any, TypeVar
 
+import privileged
 import pytest
 
 from corolistener.core.model.config import CloudAddress
@@ -64,6 +65,7 @@ def in_thread(work: Callable[[], T]) -> T:
 
 def in_mounts_of_its_own(work: Callable[[], T], *empty: str) -> T:
     """Run a function in a temporary mount namespace, in which the directories listed in `empty` appear empty."""
+    privileged.require()
 
     def inside() -> T:
         assert libc.unshare(CLONE_NEWNS) == 0, os.strerror(ctypes.get_errno())
@@ -193,8 +195,7 @@ class Segment:
 @pytest.fixture
 def station() -> Iterator[Callable[[], Station]]:
     """Return a function that creates network namespaces (`Station`) for one test."""
-    if os.geteuid() != 0:
-        pytest.skip("needs root to make network namespaces")
+    privileged.require()
     made: list[Station] = []
 
     def make() -> Station:

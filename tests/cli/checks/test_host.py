@@ -14,7 +14,6 @@ from corolistener.settings.schema import Cluster, Settings
 
 from .test_check import found
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root: mounts")
 SHIPPED = (Path(__file__).parents[3] / "conf/corolistener.service").read_text()
 AFTER = " ".join(line.partition("=")[2] for line in SHIPPED.splitlines() if line.startswith("After="))
 WANTS = " ".join(line.partition("=")[2] for line in SHIPPED.splitlines() if line.startswith("Wants="))
@@ -28,7 +27,7 @@ def room(path: Path) -> tuple[str, str]:
     return finding.level, finding.text
 
 
-@needs_root
+@pytest.mark.privileged
 def test_room(tmp_path: Path) -> None:
     def scene() -> None:
         mount_small(tmp_path, 100 << 20)
@@ -56,7 +55,7 @@ def replaceable(path: Path) -> list[Finding]:
     return list(host.replaceable(found(Settings(cluster=Cluster(corosync_conf=str(path))))))
 
 
-@needs_root
+@pytest.mark.privileged
 def test_a_file_that_is_a_mount_cannot_be_replaced(tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"
     path.touch()
@@ -70,7 +69,7 @@ def test_a_file_that_is_a_mount_cannot_be_replaced(tmp_path: Path) -> None:
     in_mounts_of_its_own(scene)
 
 
-@needs_root
+@pytest.mark.privileged
 def test_a_file_that_is_protected(tmp_path: Path) -> None:
     path = tmp_path / "corosync.conf"
     path.touch()

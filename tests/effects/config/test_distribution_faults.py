@@ -27,7 +27,6 @@ from effects.conftest import in_mounts_of_its_own
 ME = NodeId(2)
 OLD, NEW = conf(5), conf(6, more="# new\n" * 100)
 STEPS_MOST = 500
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount small and read-only disks")
 
 Work = Callable[[Versions], object]
 
@@ -150,7 +149,7 @@ def test_a_file_that_is_there_already_is_synced(tmp_path: Path) -> None:
     assert [call for call in calls_of(lambda: install(versions)) if call in ("write", "fsync")] == ["fsync", "fsync"]
 
 
-@needs_root
+@pytest.mark.privileged
 @pytest.mark.parametrize(("free", "kept"), [(8 << 10, False), (12 << 10, True)])
 def test_a_full_disk_keeps_the_old_file(tmp_path: Path, free: int, kept: bool) -> None:
     """Disk sizes are in pages of 4 KiB.
@@ -171,7 +170,7 @@ def test_a_full_disk_keeps_the_old_file(tmp_path: Path, free: int, kept: bool) -
     in_mounts_of_its_own(full)
 
 
-@needs_root
+@pytest.mark.privileged
 def test_a_read_only_directory_keeps_the_old_file(tmp_path: Path) -> None:
     def read_only() -> None:
         versions = fresh(tmp_path)

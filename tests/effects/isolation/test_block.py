@@ -1,12 +1,11 @@
 """The block in a real kernel, between two network namespaces."""
 
-import os
 import subprocess
 import sys
 
 import pytest
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.privileged
 
 PRELUDE = """
 import ctypes, os, pytest, select, socket, subprocess, time

@@ -13,8 +13,6 @@ from corolistener.wire.pull import Key
 from effects.conffiles import conf, make_read_only, mount_small, names
 from effects.conftest import in_mounts_of_its_own
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount small and read-only disks")
-
 
 def written(path: Path, key: bytes, mode: int = 0o400) -> Path:
     path.write_bytes(key)
@@ -108,7 +106,7 @@ def test_a_key_of_an_unknown_name_goes_nowhere(tmp_path: Path) -> None:
     assert names(tmp_path) == []
 
 
-@needs_root
+@pytest.mark.privileged
 @pytest.mark.parametrize("disk", [lambda path: mount_small(path, 4096), make_read_only])
 def test_a_disk_that_takes_no_key_leaves_the_present_one(tmp_path: Path, disk: Callable[[Path], None]) -> None:
     def scene() -> None:

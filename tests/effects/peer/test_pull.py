@@ -1,7 +1,6 @@
 """Tests which file `config pull` installs, from which node it comes, and that an attacker cannot influence the choice."""
 
 import asyncio
-import os
 import socket
 import threading
 from pathlib import Path
@@ -20,7 +19,6 @@ from effects.conffiles import conf, mount_small, names
 from effects.conftest import in_mounts_of_its_own
 from effects.pullers import KEY, OTHER_KEY, Asking, Stranger, address, greeted, request, text
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small disk")
 AUTHKEY = wire.Key("authkey", b"c" * 128)
 
 
@@ -335,7 +333,7 @@ def test_a_resolver_that_hangs_holds_up_nobody(asking: Asking, monkeypatch: pyte
     assert (result.result, result.failures) == (Pulled.UNANSWERED, (("n2.example", "no answer in time"),))
 
 
-@needs_root
+@pytest.mark.privileged
 def test_a_full_disk_is_the_world_s_and_the_file_stays(tmp_path: Path) -> None:
     def full() -> None:
         mount_small(tmp_path, 16 << 10)

@@ -1,7 +1,6 @@
 """`config pull --from`: a new node, and nodes of other clusters."""
 
 import asyncio
-import os
 from pathlib import Path
 
 import pytest
@@ -15,7 +14,6 @@ from corolistener.wire import pull as wire
 from effects.conffiles import conf, names
 from effects.pullers import KEY, Asking, address, text
 
-needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root to mount a small disk")
 AUTHKEY = wire.Key("authkey", b"c" * 128)
 
 

@@ -1,12 +1,12 @@
 """The test of a storage on real mounts and devices, and the names under which a block device belongs to a storage."""
 
 import asyncio
-import os
 import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+import privileged
 import pytest
 from lab import disk
 
@@ -23,8 +23,7 @@ class Node:
 
 @pytest.fixture
 def share(tmp_path: Path) -> Iterator[Path]:
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
+    privileged.require()
     (share := tmp_path / "the share").mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "share", share], check=True)
     (share / "web.img").write_bytes(bytes(8192))

@@ -18,8 +18,6 @@ from corolistener.host.mounts import tables
 from corolistener.host.nfs.stats import granted
 from corolistener.host.storage_probe import Probe, mount_of
 
-as_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-
 
 def mount(source, point):
     os.makedirs(point, exist_ok=True)
@@ -31,7 +29,7 @@ def with_an_empty_mnt(work):
         in_mounts_of_its_own(work, "/mnt")
 
 
-@as_root
+@pytest.mark.privileged
 @given(file_names, file_names, st.just("") | file_names)
 @example("a\xa0b", "c\rd", "")
 @example("-", "-", "-")
@@ -54,7 +52,7 @@ def test_any_share_is_missed_and_found_beside_any_other_mount(name, other, sourc
     with_an_empty_mnt(work)
 
 
-@as_root
+@pytest.mark.privileged
 @given(st.lists(st.sampled_from(["/mnt/a", "/mnt/a/b", "/mnt/a/b/c", "/mnt/a/bc"]), max_size=6))
 def test_of_mounts_that_cover_each_other_the_kernels_choice_is_found(points):
     def work():

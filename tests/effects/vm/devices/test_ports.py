@@ -31,7 +31,8 @@ XML = """<domain><devices>
 </devices></domain>"""
 
 
-@pytest.mark.skipif(os.geteuid() != 0 or not os.path.exists("/dev/net/tun"), reason="needs root and /dev/net/tun")
+@pytest.mark.privileged
+@pytest.mark.skipif(not os.path.exists("/dev/net/tun"), reason="needs /dev/net/tun")
 @pytest.mark.parametrize(
     ("change", "plain", "said"),
     [
