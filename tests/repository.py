@@ -11,6 +11,8 @@ TOP = Path(__file__).resolve().parent.parent
 SOURCE = "corolistener/__init__.py"
 RESULTS = "tests/soak/results/unit.txt"
 FILES = (
+    ".ci/run",
+    "scripts/privileged",
     "scripts/release",
     "scripts/setup",
     "scripts/test",
@@ -27,7 +29,10 @@ micromamba() {{ :; }}
 part_unit() {{ setup && {sys.executable} -m pytest -v -ra --rootdir=. tests/unit "$@"; }}
 part_gate() {{ part_unit; }}
 part_package() {{ set -e; ${{PACKAGE:-}}; echo built; }}
-part_recipe() {{ :; }}
+part_nodes() {{ part_unit; }}
+part_lint() {{ ${{LINT:-}}; }}
+part_pure() {{ ${{PURE:-}}; }}
+for part in types stories scenarios wheel lab recipe faults upgrades oldest; do eval "part_$part() {{ :; }}"; done
 part_sequences() {{ eval "${{SEQUENCES:-}}"; }}
 """
 TEST = """
@@ -53,6 +58,7 @@ class Repository:
             shutil.copy2(TOP / name, path / name)
         shutil.copytree(TOP / "tests/soak", path / "tests/soak", ignore=shutil.ignore_patterns("results"))
         self.write("scripts/setup", '#!/bin/sh\nexit "${SETUP:-0}"\n')
+        self.write("scripts/privileged", '#!/bin/sh\necho "$UNABLE"\n[ -z "$UNABLE" ]\n')
         self.write(SOURCE, '__version__ = "0.1.1.dev0"\n')
         self.write("CHANGELOG.md", "## Unreleased\n\n- New.\n\n## 0.1.0\n\n- Old.\n")
         script = self.read("scripts/test").replace("\nmode=parts", PARTS + "mode=parts")
@@ -68,7 +74,7 @@ class Repository:
         """Run a program there, without the settings of the user and of an outer repository."""
         who = {f"GIT_{role}_{key}": "test@example.org" for role in ("AUTHOR", "COMMITTER") for key in ("NAME", "EMAIL")}
         clean = {name: value for name, value in os.environ.items() if not name.startswith(("GIT_", "PYTEST_"))}
-        env = {**clean, **who, **variables, "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull}
+        env = {**clean, **who, "CI": "", **variables, "GIT_CONFIG_GLOBAL": os.devnull, "GIT_CONFIG_SYSTEM": os.devnull}
         return subprocess.run(words, cwd=self.path, env=env, capture_output=True, text=True, timeout=60, check=False)
 
     def git(self, *words: str) -> str:

@@ -57,7 +57,7 @@ def live(world: World, *heartbeats_ms: int) -> None:
     world.pass_time(6000 + min(max(heartbeats_ms), 10 * min(heartbeats_ms), 15_000))
 
 
-@pytest.mark.parametrize("seed", few(SEEDS, 4))
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_a_healthy_cluster_stays_unharmed(seed: int, tmp_path: Path) -> None:
     dice, (count, words) = Random(seed), list(CLUSTERS.values())[seed % len(CLUSTERS)]
     sync_ms = SYNC_MS if "arbiter" in words else 0

@@ -3,13 +3,14 @@
 import zlib
 
 import pytest
+from gate import few
 from sequences import daemons, events, judge, memory, play, releases, sides
 
 from corolistener import __version__
 
 DIVIDED_BY = 6
 SLICE = 2000
-"""The gate plays one of this many sequences."""
+"""A slice has one of this many sequences."""
 DAEMON_SHARE = 11
 """Of the sequences of three events that have a daemon event, the soak plays one of this many."""
 READMES = "pair-isolating"
@@ -72,7 +73,7 @@ def wrong(endings):
     return {str(sequence): ending.wrong for sequence, ending in endings.items() if ending.wrong}
 
 
-@pytest.mark.parametrize("text", ONCE_WRONG)
+@pytest.mark.parametrize("text", few(ONCE_WRONG, 5))
 def test_a_sequence_that_once_ended_badly(text):
     _, ending = play.told(events.read(text), DIVIDED_BY)
     assert not ending.wrong
@@ -94,7 +95,7 @@ def test_daemons_alone_cost_nothing(text):
     assert not any(ending)
 
 
-@pytest.mark.parametrize("cluster", events.CLUSTERS)
+@pytest.mark.parametrize("cluster", few(events.CLUSTERS))
 def test_a_slice(cluster):
     chosen = [each for each in soaked(cluster) if events.checksum(each) % SLICE == 0]
     endings = play.endings(chosen, DIVIDED_BY)

@@ -7,7 +7,7 @@ from sim.runs.large import opened, opens_within, started
 from corolistener.core.protocol.log_codes import Note, NoteCode
 
 
-@pytest.mark.parametrize("vms", few((40, 4_200, 10_000), 2))
+@pytest.mark.parametrize("vms", few((40, 4_200, 10_000)))
 def test_opens_where_one_node_was_away(vms: int) -> None:
     world = started(vms)
     assert opens_within(world) is not None

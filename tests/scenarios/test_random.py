@@ -12,7 +12,7 @@ from gate import few
 from .runs import passes, usual
 
 ALWAYS = (600088, 600181, 2980212322, *usual(48))
-SEEDS = few(ALWAYS, 9)
+SEEDS = few(ALWAYS, 4)
 
 
 @pytest.mark.parametrize("seed", SEEDS)

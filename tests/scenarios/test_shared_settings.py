@@ -15,7 +15,7 @@ FAULTS = ("kill {}", "power {}", "daemon-kill {}", "daemon-start {}", "cut {}", 
 CERTAIN = ("refused", "conflict", "no-master")
 
 
-@pytest.mark.parametrize("seed", few(range(6), 2))
+@pytest.mark.parametrize("seed", few(range(6)))
 def test_a_change_applies_to_all_nodes_or_to_none(seed):
     dice, teller = Random(seed), Teller()
     teller.play([f"nodes {dice.choice((3, 4, 5))} seed={seed}", "boot", "settle"])

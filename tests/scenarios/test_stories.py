@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from gate import SLOW_STORIES
 
 from corolistener.sim.runs import script
 
@@ -10,7 +11,12 @@ HERE = Path(__file__).parent
 STORIES = sorted(HERE.glob("*/*.txt"))
 
 
-@pytest.mark.parametrize("path", STORIES, ids=lambda path: f"{path.parent.name}/{path.stem}")
+def parameter(path):
+    name = f"{path.parent.name}/{path.stem}"
+    return pytest.param(path, id=name, marks=pytest.mark.long if name in SLOW_STORIES else ())
+
+
+@pytest.mark.parametrize("path", [parameter(path) for path in STORIES])
 def test_story(path: Path, request: pytest.FixtureRequest) -> None:
     text = path.read_text()
     now = script.told(script.parse(text))

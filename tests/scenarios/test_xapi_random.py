@@ -30,7 +30,7 @@ def commands(seed):
     yield from ("advance 15s", "xapi stop", "advance 16s", "xapi start", "advance 20s")
 
 
-@pytest.mark.parametrize("seed", few(SEEDS, 2))
+@pytest.mark.parametrize("seed", few(SEEDS))
 def test_random_calls_and_faults(seed):
     teller = Teller()
     teller.play(list(commands(seed)))

@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from released.trees import RELEASES, numbered_releases, tree
+from released.trees import RELEASES, last_release, numbered_releases, tree
 
 from lab.machine import CHECKOUT, SHARED
 from lab.node import Node
@@ -15,6 +15,7 @@ from lab.waiting import wait_for
 
 FIRST, SECOND = "fcaa2b9", "8fce17c4"
 ROLLING = [FIRST, *numbered_releases()[-2:]]
+IN_GATE = (FIRST, last_release())
 
 
 def built(commit: str) -> Path:
@@ -61,7 +62,10 @@ def listed(node: Node) -> dict[str, int]:
 @pytest.mark.parametrize(
     ("previous", "lost"),
     [
-        *(pytest.param(each, 3, id=f"{each}-old-master") for each in RELEASES),
+        *(
+            pytest.param(each, 3, id=f"{each}-old-master", marks=() if each in IN_GATE else pytest.mark.long)
+            for each in RELEASES
+        ),
         *(pytest.param(each, 1, id=f"{each}-new-master", marks=pytest.mark.long) for each in ROLLING),
     ],
     indirect=["previous"],
