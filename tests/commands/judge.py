@@ -3,6 +3,8 @@
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from sequences.allowed import Allowance
+
 from corolistener.sim.machine.executions import End, Ending
 
 from . import wishes
@@ -93,7 +95,11 @@ def _lie(record: Record, step: Step, machines: Machines) -> str:
     """Return what contradicts the success of a command, or ''."""
     guest = machines.guest()
     if step.name in STOPS:
-        return "" if guest is None or _is_outdated(record, machines) else f"{VM} is {guest.condition}"
+        return (
+            ""
+            if guest is None or Allowance.OUTDATED_LEFT.covers(_is_outdated(record, machines))
+            else f"{VM} is {guest.condition}"
+        )
     if step.name == "drain":
         left = {each.name for each in machines.guests if each.host == record.cluster.home}
         if record.named(*RELEASES):
@@ -129,7 +135,7 @@ def _is_outdated(record: Record, machines: Machines) -> bool:
 def _harms(record: Record) -> Iterator[str]:
     yield from (f"a daemon has failed: {each}" for each in sorted(record.errors))
     for at, host in record.resets:
-        if not _has_failed(record, host) and not _frees_a_move(record, at):
+        if not _has_failed(record, host) and not Allowance.STUCK_MOVE.covers(_frees_a_move(record, at)):
             yield f"n{host} is reset"
     for end in record.ends:
         if end.how in (Ending.CUT, Ending.CLEAN) and not _has_failed(record, end.node) and (why := _unasked(record, end)):
@@ -141,9 +147,8 @@ def _harms(record: Record) -> Iterator[str]:
 
 
 def _has_failed(record: Record, host: int) -> bool:
-    """Return whether a fault or the operator's word has given the host up."""
     causes = record.named("cable-pulled", "keeper-hangs", "fence", "confirm", "recover-without")
-    return host == record.cluster.home and bool(causes)
+    return host == record.cluster.home and Allowance.HOST_GIVEN_UP.covers(causes)
 
 
 def _frees_a_move(record: Record, at: int) -> bool:
@@ -161,9 +166,9 @@ def _unasked(record: Record, end: End) -> str:
     if end.vm != VM:
         return "unasked"
     earlier = [each.at for each in record.ends if each.vm == VM and each.at < end.at and each.node == end.node]
-    if record.guest_crashed and not earlier:
+    if Allowance.GUEST_FAILED.covers(record.guest_crashed) and not earlier:
         return ""
-    if record.named("second-instance") and end.node == record.cluster.other and not earlier:
+    if Allowance.USERS_CAUSE.covers(record.named("second-instance")) and end.node == record.cluster.other and not earlier:
         return ""
     since = max(earlier, default=0)
     orders = [each for each in record.named(*ENDERS, "virsh-shutdown", until=end.at) if each.at >= since]
@@ -177,10 +182,10 @@ def _unasked(record: Record, end: End) -> str:
         return "after the stop was withdrawn"
     if any(each.name.endswith("force") for each in orders):
         return ""
-    if record.named("io-error", "no-space"):
-        return ""  # a guest needs its disk to shut down (vms.md#commands-and-states)
-    if record.named("answer-lost"):
-        return ""  # the guest may run outside the cluster, so it must not run here
+    if Allowance.NO_DISK.covers(record.named("io-error", "no-space")):
+        return ""
+    if Allowance.MAY_RUN_OUTSIDE.covers(record.named("answer-lost")):
+        return ""
     if end.at < orders[0].at + record.shutdown_ms:
         return "before its time"
-    return "" if record.named("deaf-guest") else "although it would have shut down"
+    return "" if Allowance.GUEST_FAILED.covers(record.named("deaf-guest")) else "although it would have shut down"

@@ -1,4 +1,6 @@
-"""What must have become of the VM after the accepted commands. Each doubt that the manual names allows a second result."""
+"""What must have become of the VM after the accepted commands. sim/allowances has the doubts that allow a second result."""
+
+from sequences.allowed import Allowance
 
 from .cases import ENDERS, RELEASES, RESTARTS, STARTS, STOPS, VM
 from .record import ASLEEP, OFF, PAUSED, RUNS, Record, Step
@@ -32,7 +34,7 @@ def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
     if step.name in STOPS:
         return {OFF}
     if step.name in STARTS:
-        return {RUNS, OFF} if user_shuts_down(record, step) else {RUNS}
+        return {RUNS, OFF} if Allowance.USER_SHUTS_DOWN.covers(user_shuts_down(record, step)) else {RUNS}
     if step.name in RESTARTS:
         return {RUNS}
     if step.name == "relocate":
@@ -41,8 +43,8 @@ def _after(record: Record, step: Step, allowed: set[str]) -> set[str]:
         return _left_alone(record, step)
     if step.name in EVENTS:
         return {EVENTS[step.name]}
-    if step.name in ("migrate", "drain", "balance") and ASLEEP in allowed:
-        return allowed | {RUNS}  # the target resumes the guest
+    if step.name in ("migrate", "drain", "balance") and Allowance.WOKEN_BY_MOVE.covers(ASLEEP in allowed):
+        return allowed | {RUNS}
     if step.name.startswith("virsh-") and step.name != "virsh-migrate":
         return _after_virsh(record, step, allowed)
     return allowed
@@ -57,27 +59,27 @@ def _after_virsh(record: Record, step: Step, allowed: set[str]) -> set[str]:
     unseen = _is_unattended(record, guest.host, step.at)
     if step.name == "virsh-suspend":
         overruled = unseen or guest.shuts_down or _in_progress(record, step, *ENDERS, "migrate", "virsh-migrate")
-        return {PAUSED} | allowed if overruled else {PAUSED}
+        return {PAUSED} | allowed if Allowance.PAUSE_OVERRULED.covers(overruled) else {PAUSED}
     if step.name == "virsh-shutdown":
         if not any(each.shuts_down for machines in record.during(step.at, step.at) for each in machines.guests):
             return allowed  # the guest has missed the button
         end = next((each for each in record.ends if each.vm == VM and each.at >= step.at), None)
         unseen = end is not None and _is_unattended(record, end.node, end.at)
-    if unseen and allowed != {OFF}:
-        return {OFF, RUNS}  # safety rule 14
-    if _in_progress(record, step, *RESTARTS, "relocate") or record.guest_crashed:
-        return {OFF, RUNS}  # the cluster waits for this very end
+    if Allowance.END_UNSEEN.covers(unseen) and allowed != {OFF}:
+        return {OFF, RUNS}
+    if Allowance.BOTH_SHUT_DOWN.covers(_in_progress(record, step, *RESTARTS, "relocate") or record.guest_crashed):
+        return {OFF, RUNS}
     return {OFF}
 
 
 def _left_alone(record: Record, step: Step) -> set[str]:
     """Return what becomes of a VM that the cluster no longer manages."""
     guest = step.before.guest()
-    if _in_progress(record, step, *STARTS, *RESTARTS) or record.guest_crashed:
-        return {RUNS, OFF}  # a call to libvirt may be under way
+    if Allowance.CALL_UNDER_WAY.covers(_in_progress(record, step, *STARTS, *RESTARTS) or record.guest_crashed):
+        return {RUNS, OFF}
     if guest is None or guest.shuts_down:
         return {OFF}
-    if guest.condition == PAUSED and not record.named("virsh-suspend"):
+    if Allowance.OWN_PAUSE.covers(guest.condition == PAUSED and not record.named("virsh-suspend")):
         return {RUNS, PAUSED}
     return {guest.condition}
 
@@ -98,7 +100,7 @@ def _is_unattended(record: Record, host: int, at: int) -> bool:
 
 
 def _has_lost_its_host(record: Record) -> bool:
-    return bool(record.resets or record.named("host-dies", "cable-pulled"))
+    return Allowance.HOST_LOST.covers(record.resets or record.named("host-dies", "cable-pulled"))
 
 
 def hosts(record: Record) -> set[int]:

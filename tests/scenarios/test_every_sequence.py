@@ -4,9 +4,10 @@ import zlib
 
 import pytest
 from gate import few
-from sequences import daemons, events, judge, memory, play, releases, sides
+from sequences import events, play, releases
 
 from corolistener import __version__
+from corolistener.sim.allowances import Allowance
 
 DIVIDED_BY = 6
 SLICE = 2000
@@ -45,9 +46,15 @@ ONCE_WRONG = [
 ]
 UNDIVIDED = ["pair-isolating: n1 daemon-hangs, +switch-brief, +n2 shuts-down"]
 """These need the README's timers. The outage and the vote beside a hung daemon take longer than a sixth of `start_grace_s`."""
-PRICES = {sides.TOO_FEW, sides.LAST_IS_OFF}
+PRICES = {Allowance.TOO_FEW, Allowance.LAST_IS_OFF}
 """The endings that the manual names as worse than with an earlier release."""
-HOLD_PRICES = {daemons.SECOND_FAULT, daemons.STUCK_MOVE, daemons.UNATTENDED_STOP, judge.TOO_FEW_DAEMONS, judge.HOLD_STAYS}
+HOLD_PRICES = {
+    Allowance.SECOND_FAULT,
+    Allowance.STUCK_MOVE,
+    Allowance.UNATTENDED_STOP,
+    Allowance.TOO_FEW_DAEMONS,
+    Allowance.HOLD_STAYS,
+}
 """Without a hold, the first reset would have moved the VMs, or ended the hang."""
 BY_CHANCE = {"pair: n1 cable-long, switch-long"}
 """With 0.2.0, n1 does not join again in time, so the switch takes nothing from n2."""
@@ -77,14 +84,14 @@ def wrong(endings):
 def test_a_sequence_that_once_ended_badly(text):
     _, ending = play.told(events.read(text), DIVIDED_BY)
     assert not ending.wrong
-    assert memory.SECOND_EVENT not in ending.accepted
+    assert Allowance.SECOND_EVENT not in ending.accepted
 
 
 @pytest.mark.parametrize("text", UNDIVIDED)
 def test_a_sequence_that_needs_the_whole_start_grace(text):
     _, ending = play.told(events.read(text), 1)
     assert not ending.wrong
-    assert memory.NO_QUORUM not in ending.accepted
+    assert Allowance.NO_QUORUM not in ending.accepted
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,8 @@ import pytest
 from corolistener.core.fencing import agents, start_grace
 from corolistener.core.ledger import resignation
 from corolistener.core.membership import uplink
-from corolistener.core.vms import abandonment
+from corolistener.core.vms import abandonment, user_moves
+from corolistener.core.vms.instance import Target
 from corolistener.core.vms.watchdog import dangers
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.runs import script
@@ -61,6 +62,12 @@ CASES = {
         f"{ALL_HANG}; {ALL_CUT}; advance 20s",
         (dangers, "guards_vms", lambda s: True),
         "node 2 loses its power .the watchdog bites",
+    ),
+    "the source of a user's migration gives way at once": Case(
+        "nodes 3; vms progress",
+        "fault user-migrates n3 a; advance 5s",
+        (user_moves, "on_source", lambda instance, target, now: Target.DESTROY if instance.consent else target),
+        "node 2 destroys a",
     ),
     "the last host of a shutdown loses its quorum": Case(
         "nodes 3; vms agents locks",

@@ -5,12 +5,14 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from gate import TESTS
 
 from corolistener.core.broken import Broken
 from corolistener.core.mastership import possible_holders
 from corolistener.core.mastership.duties import Duty
 from corolistener.core.recovery import relocation
 from corolistener.core.vms import operations
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.checker import Violated
 from corolistener.sim.checkers.vms.checker import VmChecker
 from corolistener.sim.runs import script
@@ -25,6 +27,12 @@ def tell() -> Tell:
     teller = script.Teller()
     teller.play(["nodes 3", "vms hold=off", "boot", "settle", "vm create a on n3", "settle"])
     return lambda commands: teller.play(commands.split("; "))
+
+
+def test_each_allowance_is_named_by_a_checker() -> None:
+    files = [*TESTS.parent.glob("corolistener/sim/*/**/*.py"), *TESTS.glob("sequences/*.py"), *TESTS.glob("commands/*.py")]
+    named = {name for file in files for name in re.findall(r"\bAllowance\.(\w+)", file.read_text())}
+    assert named == set(Allowance.__members__)
 
 
 def test_an_exception_of_a_broken_core_ends_the_run(tell: Tell, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from sequences import events, play, sides
+from sequences import events, play
 from sequences.judge import Judge
 from sequences.room import TICK_MS, Room, Timers
 
@@ -14,6 +14,7 @@ from corolistener.core.model.hold.rule import Hold
 from corolistener.core.vms import departure, targets
 from corolistener.core.vms.instance import Target
 from corolistener.core.vms.isolation import stages
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.world.storage import Path
 
 _target_of = targets.target_of
@@ -123,4 +124,4 @@ def test_a_host_that_went_on_alone_is_no_excuse_after_the_hosts_have_met(monkeyp
 def test_hosts_have_not_met_if_one_is_off_before_their_ring_can_form():
     _, ending = play.told(events.read("pair-agents: n1 cable-long, +n2 shuts-down, +switch-long"), 6)
     assert not ending.wrong
-    assert sides.LAST_IS_OFF in ending.accepted
+    assert Allowance.LAST_IS_OFF in ending.accepted

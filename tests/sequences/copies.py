@@ -4,11 +4,9 @@ from corolistener.core.ledger import sync
 from corolistener.sim.checkers.rule import Records
 from corolistener.sim.checkers.vms import mirrors
 
+from .allowed import Allowance
 from .room import Room
 from .sides import Sides
-
-NO_COPY = "no working host has a copy that is known to be current"
-LAPSED = "a host had no quorum for its watchdog's timeout, and has not met the other since"
 
 
 class Copies:
@@ -54,10 +52,10 @@ class Copies:
     def why_down(self, name: str, hosts: set[int]) -> str:
         """Return why the mirror lets none of these hosts run the VM, or ''. Two hosts must find their newer copy."""
         if hosts <= self.sides.lapsed:
-            return LAPSED
+            return Allowance.LAPSED
         sound = set(filter(self.has_disk, hosts))
         current = any(self.mirrors.is_current(name, host) for host in sound)
-        return "" if current or len(sound) == 2 else NO_COPY
+        return "" if current or len(sound) == 2 else Allowance.NO_COPY
 
     def unfinished(self, hosts: set[int]) -> str | None:
         """Return why a mirror of these hosts is not whole, although it could be."""

@@ -2,16 +2,12 @@
 
 from corolistener.core.protocol.actions import MigrateVm
 
+from .allowed import Allowance
 from .events import FAILURES, Event
 from .room import NOTICE_MS, Room
 
 MOVE_MS = 60_000
 """How long a move to a host without a daemon may hold up the shutdown of its source."""
-
-SECOND_FAULT = "a host without a daemon lost the network, or the hosts that confirm its hold"
-STUCK_MOVE = "a host lost its daemon during a move"
-UNATTENDED_STOP = "a host was shut down without a daemon"
-LEFT_BY_RECOVERY = "the only host that a recovery has left lost its daemon"
 
 
 class Daemons:
@@ -71,8 +67,8 @@ class Daemons:
         for host in on:
             if cause := self._cause(host):
                 self.causes[host] = cause, room.now
-            elif host not in working and not room.instances(host) and self.excuse(host) == SECOND_FAULT:
-                self.causes[host] = SECOND_FAULT, room.now  # its hold has lapsed, but an empty host has no watchdog
+            elif host not in working and not room.instances(host) and self.excuse(host) == Allowance.SECOND_FAULT:
+                self.causes[host] = Allowance.SECOND_FAULT, room.now  # its hold has lapsed, but an empty host has no watchdog
 
     def _follow_stalled(self) -> None:
         room = self.room
@@ -86,16 +82,16 @@ class Daemons:
     def _cause(self, host: int) -> str:
         room = self.room
         if host in room.stopping:
-            return UNATTENDED_STOP
+            return Allowance.UNATTENDED_STOP
         if room.is_left_by_recovery(host):
-            return LEFT_BY_RECOVERY
+            return Allowance.LEFT_BY_RECOVERY
         keepers = set(filter(room.has_network, self.permitted - room.removed))
         if host not in keepers or 2 * len(keepers) <= len(room.hosts) - len(room.removed):
-            return SECOND_FAULT
+            return Allowance.SECOND_FAULT
         if any(host in hosts and not self.executions.now.get(name) for name, (hosts, _) in self.moves.items()):
-            return STUCK_MOVE
+            return Allowance.STUCK_MOVE
         if any(room.instances(other) and room.now >= since + MOVE_MS for other, since in room.stopping.items()):
-            return STUCK_MOVE
+            return Allowance.STUCK_MOVE
         return ""
 
     def loses_power(self, host: int) -> None:

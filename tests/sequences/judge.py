@@ -1,21 +1,18 @@
 """Judges a sequence by what the machines did. It reads no ledger, and nothing that a daemon believes.
 Only of mirrors, it asks the ledger which copies count, and whether a host has gone on alone.
 
-Each reason that it accepts is named in safety.md#what-ordinary-events-can-cost.
+Each reason that it accepts is in sim/allowances.
 """
 
 from typing import NamedTuple
 
+from .allowed import Allowance
 from .daemons import Daemons
 from .events import Event
 from .memory import Memory
 from .room import HOST_GIB, VM_GIB, Room
 from .sides import Sides
 from .writes import Writes
-
-NO_ROOM = "no host has room"
-TOO_FEW_DAEMONS = "too few daemons work"
-HOLD_STAYS = "a move waits for a host without a daemon, whose reset could leave VMs down"
 
 
 class Ending(NamedTuple):
@@ -105,17 +102,17 @@ class Judge:
             return why
         working = self.sides.working()
         if self.sides.why_not(working):
-            return TOO_FEW_DAEMONS
+            return Allowance.TOO_FEW_DAEMONS
         if self.copies and (why := self.copies.why_down(name, working)):
             return why
         roomy = {host for host in self.sides.on() if self._has_room(host, name)}
         if not roomy:
-            return NO_ROOM
+            return Allowance.NO_ROOM
         if any(self._keeps_hold(host, name) for host in self.sides.on() - working):
-            return HOLD_STAYS
+            return Allowance.HOLD_STAYS
         if roomy & working or self.memory.instances[name]:
             return ""
-        return TOO_FEW_DAEMONS
+        return Allowance.TOO_FEW_DAEMONS
 
     def _keeps_hold(self, held: int, name: str) -> bool:
         """Return whether a VM moves from or to this host, and the others cannot take its VMs, or do not know them."""
@@ -151,4 +148,4 @@ class Judge:
         if self.copies:
             wrong += filter(None, (self.copies.wrong, self.unfinished()))
         accepted = {*down.values(), *(loss.reason for loss in losses)} - {""}
-        return Ending(tuple(wrong), tuple(sorted(accepted)), tuple(down), tuple(sorted(self.memory.rebooted)))
+        return Ending(tuple(wrong), tuple(sorted(map(str, accepted))), tuple(down), tuple(sorted(self.memory.rebooted)))

@@ -5,6 +5,7 @@ from itertools import pairwise
 
 from corolistener.core.protocol.actions import MigrateVm, StopVm
 
+from .allowed import Allowance
 from .daemons import Daemons
 from .events import RETURNS
 from .room import NOTICE_MS, Room
@@ -14,14 +15,6 @@ UNSEEN_MS = 11_000
 """The time in which a host notices that its storage has gone."""
 REJOIN_MS = 4000
 """What `check` subtracts from the watchdog's timeout for the longest outage that includes the storage."""
-
-LONG_OUTAGE = "the storage was away for longer than `check` states"
-FOR_ANOTHER = "a host was fenced for some of its VMs, and the others had no room"
-SECOND_EVENT = "a second event hit the hosts that were taking over"
-RECOVERED = "an operator has recovered a host whose VMs were suspended for long"
-TARGET_LOST = "a migration lost its target, and its source lost its lease"
-NO_QUORUM = "a host was shut down that got no quorum within `start_grace_s`"
-STILL_WAITING = "a host was shut down while it had to wait for the other"
 
 
 @dataclass
@@ -134,15 +127,15 @@ class Memory:
         loss = self.open[name] = Loss(name, host, room.now, stopping)
         self.rebooted.add(name)
         if host in self.starved and room.now <= self.starved[host] + NOTICE_MS:
-            loss.reason = LONG_OUTAGE
+            loss.reason = Allowance.LONG_OUTAGE
         elif suspended and self._target_is_lost(name):
-            loss.reason = TARGET_LOST
+            loss.reason = Allowance.TARGET_LOST
         elif suspended and room.events[-1].event.what == "removed":
-            loss.reason = RECOVERED
+            loss.reason = Allowance.RECOVERED
         elif self.sides.has_given_up(host):
-            loss.reason = NO_QUORUM
+            loss.reason = Allowance.NO_QUORUM
         elif leaving and host in self.sides.lapsed:
-            loss.reason = STILL_WAITING
+            loss.reason = Allowance.STILL_WAITING
         else:
             loss.reason = self.daemons.excuse(host)
 
@@ -165,9 +158,9 @@ class Memory:
         if loss.reason or loss.stopping:
             return loss
         if any(self._was_taken(name, loss) for name in self.instances):
-            loss.reason = FOR_ANOTHER
+            loss.reason = Allowance.FOR_ANOTHER
         elif self._takers_were_hit(loss):
-            loss.reason = SECOND_EVENT
+            loss.reason = Allowance.SECOND_EVENT
         return loss
 
     def _was_taken(self, name: str, loss: Loss) -> bool:

@@ -9,8 +9,9 @@ from pathlib import Path
 
 from released import trees
 
+from .allowed import Allowance
 from .events import PLAIN, Sequence
-from .judge import NO_ROOM, Ending
+from .judge import Ending
 
 WITHOUT_ISOLATION = ("bd7c233d", "9b847e69")
 """0.2.0 and 0.3.0."""
@@ -40,7 +41,7 @@ def worse(endings: dict[Sequence, Ending], release: str, divided_by: int) -> lis
 
     A lack of room is left out: it differs only if one release has refused a drain.
     """
-    costly = [sequence for sequence, ending in endings.items() if ending.wrong or set(ending.accepted) - {NO_ROOM}]
+    costly = [sequence for sequence, ending in endings.items() if ending.wrong or set(ending.accepted) - {Allowance.NO_ROOM}]
     if release in WITHOUT_ISOLATION:
         costly = [each for each in costly if each.cluster in PLAIN and not each.has_daemon_event]
     former = endings_of(release, costly, divided_by)

@@ -1,10 +1,9 @@
 """Which hosts could know that it is safe to run VMs, by the history of the machines alone."""
 
+from .allowed import Allowance
 from .events import Event
 from .room import NOTICE_MS, Room
 
-TOO_FEW = "fewer than half of the hosts are on"
-LAST_IS_OFF = "a host that went on alone is off"
 FORMING_MS = 3000
 """The time for the ring to form again after an outage."""
 
@@ -99,7 +98,7 @@ class Sides:
     def why_not(self, hosts: set[int]) -> str:
         """Return why these hosts cannot know that it is safe to run VMs, or ''."""
         if self._votes(hosts) < 0 and not (hosts and hosts <= self.handed):
-            return TOO_FEW
+            return Allowance.TOO_FEW
         if any(hosts <= self.ahead[host] for host in self._members() - hosts):
-            return LAST_IS_OFF
+            return Allowance.LAST_IS_OFF
         return ""

@@ -3,6 +3,7 @@
 from corolistener.core.ledger import sync
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.health import booted
 from corolistener.sim.checkers.progress import LOOK_MS, TASK_MS
 from corolistener.sim.checkers.rule import Records, Rule
@@ -49,8 +50,8 @@ class ArbiterChecker(Rule):
             if until <= max(self.world.heap.now, self.whole_at + LOOK_MS + s.lease.duration_ms):
                 continue
             if sync.named(s.replica.ledger):  # an operator has overruled the disk
-                if s.replica.stored.recovery < s.replica.version.recovery:
-                    continue  # a loss of power may still undo that, before any VM has started
+                if Allowance.UNSTORED_RECOVERY.covers(s.replica.stored.recovery < s.replica.version.recovery):
+                    continue
                 self.winner = s.group.ring_nodes
             if self.winner and node not in self.winner:
                 return f"node {node} has a new lease, although the nodes {list(self.winner)} have had one without it"

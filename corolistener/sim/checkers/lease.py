@@ -7,6 +7,7 @@ heartbeat. So the node's lease must expire at most one lease duration after such
 from corolistener.core.ledger import sync
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.world import accounts
 
@@ -29,7 +30,9 @@ class LeaseChecker(Rule):
         self._account(able)
         for node, daemon in self.world.daemons.items():
             without, ends = self.without.get(node), daemon.pump.core.state.lease.ends
-            if without is None or ends is None or accounts.two_node(self.world) or self.world.machines[node].suspended:
+            if without is None or ends is None or Allowance.TWO_NODE.covers(accounts.two_node(self.world)):
+                continue
+            if Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended):
                 continue
             if ends <= daemon.now():
                 continue  # a stalled daemon keeps its expired lease, for which `time_of` returns the present

@@ -3,13 +3,9 @@
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.state import State
 from corolistener.ids import NodeId
-from corolistener.sim.checkers.allowances import Allowance
+from corolistener.sim.allowances import LIMIT_MS, Allowance
 from corolistener.sim.checkers.health import serves
 from corolistener.sim.checkers.rule import Rule
-
-COMING_BACK_MS = 7000
-"""The time that a paused or restarted daemon needs to notice its own outage and give up the master role. This is restart_ms
-plus the time to stop the service."""
 
 
 class MasterChecker(Rule):
@@ -37,7 +33,7 @@ class MasterChecker(Rule):
         """
         for node, s in able.items():
             machine, duties = self.world.machines[node], s.duties
-            if node in self.records.back and self.world.heap.now - self.records.back[node] < COMING_BACK_MS:
+            if node in self.records.back and self.world.heap.now - self.records.back[node] < LIMIT_MS[Allowance.COMING_BACK]:
                 continue
             for duty, fact in ((duties.address, machine.address), (duties.service, machine.service)):
                 if duty.had is fact or duty.name.value in machine.ailments.died:  # sim/checkers/duties limits the latter

@@ -5,7 +5,7 @@ from corolistener.core.protocol.actions import StartVm, TicketedAction
 from corolistener.core.protocol.messages import Message
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
-from corolistener.sim.checkers.allowances import Allowances
+from corolistener.sim.checkers.expiry import Allowances
 from corolistener.sim.checkers.health import Health
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.nodes import Daemon

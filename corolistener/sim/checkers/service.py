@@ -10,12 +10,11 @@ from corolistener.core.model.edits import SetPriorities
 from corolistener.core.protocol.actions import PrepareConfig, StartService, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import LIMIT_MS, Allowance
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.machine.machines import Machine
 from corolistener.sim.world.nodes import Daemon
 
-KILLED_MS = 500
-"""The time within which the keeper must kill the service after its machine resumes."""
 FORMED_MS = 1000
 """The time that a new ring needs to form after a frozen machine resumes.
 
@@ -25,7 +24,7 @@ forms. So the grace period for stopping the service is counted from the formatio
 SEEN_MS = 500
 """The time in ms within which all daemons of a ring learn of an event in that ring."""
 UNABLE_MOST_MS = 30_000
-SWAP_MS = 60_000
+SWAP_MS = LIMIT_MS[Allowance.ELECTED_AGAIN]
 """The time within which a new master of a working majority swaps the priorities."""
 
 
@@ -94,7 +93,7 @@ class ServiceChecker(Rule):
             return False
         machine, timing = self.world.machines[node], self.world.options.timing
         late_ms = max(FORMED_MS, timing.lease_ms) + timing.grace_ms if machine.suspended else 0  # its clock stood still too
-        return self.world.heap.now - self.frozen[node] <= late_ms + machine.unkillable_ms + KILLED_MS
+        return self.world.heap.now - self.frozen[node] <= late_ms + machine.unkillable_ms + LIMIT_MS[Allowance.THAWED_SERVICE]
 
     def _remembered(self, node: NodeId) -> set[NodeId]:
         """Return the current and former masters that the daemons in this node's ring know."""

@@ -9,6 +9,7 @@ from corolistener.core.model.config import ConfigId
 from corolistener.core.protocol.actions import CastVote, InstallConfig, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records, Rule
 from corolistener.sim.corosync import votequorum
 from corolistener.sim.corosync.rings import Ring
@@ -114,7 +115,7 @@ class ClaimChecker(Rule):
         rings = {each.ring for each in self.world.totem.nodes.values()}
         self.intact = {ring: now if self.world.totem.lives(ring) else self.intact.get(ring, 0) for ring in rings}
         for node, daemon in self.world.daemons.items():
-            if self.world.machines[node].suspended or two_node:
+            if Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended) or Allowance.TWO_NODE.covers(two_node):
                 self.most[node] = now
             elif accounts.has_votes(self.world, node, every) or self._has_won(node):
                 self.most[node] = max(self.most.get(node, 0), self.intact.get(self.world.totem.nodes[node].ring, 0))

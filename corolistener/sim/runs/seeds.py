@@ -12,6 +12,7 @@ from random import Random
 from corolistener.core.model.config import DiskConfig, OnTakeover, Serving, Timing
 from corolistener.core.protocol.events import DeviceCame
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers import checker
 from corolistener.sim.checkers.twins import forecast
 from corolistener.sim.corosync.votequorum import QuorumOptions
@@ -340,7 +341,8 @@ class Played:
             if self.plan.loses:
                 self.promised = forecast.lose(self.world, self.plan.seed)
                 return
-            absent = () if accounts.irreplaceable(self.world, self.plan.absent) else self.plan.absent
+            needed = Allowance.FIRST_NODES.covers(accounts.irreplaceable(self.world, self.plan.absent))
+            absent = () if needed else self.plan.absent
             heal(self.world, absent)
             settle(self.world, absent)
             if self.plan.outage:

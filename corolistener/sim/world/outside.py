@@ -6,6 +6,7 @@ from corolistener.core.ledger import replication
 from corolistener.core.model.migration.outside import RETURN, mark_of
 from corolistener.core.protocol.requests import MoveRequest
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.machine.instances import image_of
 from corolistener.sim.world.vms import VmWorld
@@ -66,7 +67,8 @@ def attempt(vm_world: VmWorld, name: VmName, node: NodeId, lasts: int, step: str
             heap.after(LOOK_MS, partial(look, daemon, watched_ms + LOOK_MS))
             return
         guarded = watched_ms >= ABORTED_MS or _is_recorded(vm_world, name)
-        migrate(vm_world, name, node, step if guarded and instance.running and not hypervisor.frozen else "fails")
+        fails = Allowance.LEAVES_UNNOTICED.covers(not guarded) or not instance.running or hypervisor.frozen
+        migrate(vm_world, name, node, "fails" if fails else step)
 
     look(None, 0)
 

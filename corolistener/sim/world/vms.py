@@ -65,6 +65,7 @@ from corolistener.core.protocol.requests import (
 from corolistener.core.vms import activation
 from corolistener.engine.ports import Cancel, Effect, Finish
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.allowances import LIMIT_MS, Allowance
 from corolistener.sim.machine.agents import Agent, Manner
 from corolistener.sim.machine.executions import Executions
 from corolistener.sim.machine.hypervisor import Hypervisor
@@ -87,7 +88,8 @@ from corolistener.sim.world.volumes import Volumes
 VM_LANE_KINDS: tuple[LaneKind, ...] = ("vm", "belongings", "volumes", "mirror", "isolation", "fence", "watchdog")
 NOTICED_MS = 200
 """The time within which a daemon receives the events of its hypervisor."""
-KNOWN_MS, LOOK_MS = 4000, 200
+LOOK_MS = 200
+KNOWN_MS = LIMIT_MS[Allowance.OLD_NEWS]
 LEFT_OFF_MS = 15_000
 """The minimum time before an operator switches a machine on again. A running fence agent can finish in this time."""
 
@@ -326,7 +328,8 @@ class VmWorld:
         """Record a user's shutdown if the daemon must notice it: it is connected, and has not asked for it (`ending`)."""
         row, heard = self.newest().placements.get(name), self.nodes[node].hypervisor.listener is not None
         self.users.downs.pop(name, None)
-        if row is not None and row.node == node and heard and not ending and node in self.world.daemons:
+        noticed = heard and node in self.world.daemons and not Allowance.BOTH_SHUT_DOWN.covers(ending)
+        if row is not None and row.node == node and noticed:
             self.users.downs[name] = Down(self.world.heap.now, node, self.world.daemons[node], row.generation)
 
     def measure(self, node: NodeId) -> None:
@@ -505,7 +508,7 @@ def once_known(vm_world: VmWorld, name: VmName, shows: Callable[[Instance], bool
             or not accounts.view_records(vm_world.world, found[0][0])
         ):
             since = max(since, heap.now)
-        if any(accounts.cannot_store(vm_world.world, node) for node, _ in found):
+        if Allowance.UNKEPT_DEFINITION.covers(any(accounts.cannot_store(vm_world.world, node) for node, _ in found)):
             since = heap.now + vm_world.world.options.timing.retry_most_ms  # a failed write is retried only after this time
         if heap.now - since >= KNOWN_MS:
             then()

@@ -9,6 +9,7 @@ from corolistener.core.model.rows import Version
 from corolistener.core.protocol.actions import StartVm, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.machine.belongings import Kept
 from corolistener.sim.world.vms import VmWorld
 
@@ -24,7 +25,7 @@ class Copies:
         """Return a violation in this node's ledger, or None."""
         ledger = s.replica.ledger
         for write in vm_world.belongings.last.values():
-            if s.replica.open and ledger.proven(write.node) is not None:
+            if s.replica.open and Allowance.STATE_OF_LOST_NODE.covers(ledger.proven(write.node) is not None):
                 write.may_be_lost = True
         _note_ended_sources(vm_world, s)
         if s.replica.version <= self.version or replication.committed(s) < s.replica.version.index:
@@ -45,7 +46,7 @@ class Copies:
             return None
         vm = action.vm
         write = vm_world.belongings.last.get(vm.uuid)
-        if write is None or vm.name in vm_world.users.doubled:
+        if write is None or Allowance.STATE_OF_TWO.covers(vm.name in vm_world.users.doubled):
             return None
         tpm = vm_world.nodes[node].hypervisor.belongings.files[vm.uuid].tpm
         least = self.committed[vm.uuid].tpm if write.may_be_lost else write.at
@@ -60,5 +61,5 @@ def _note_ended_sources(vm_world: VmWorld, s: State) -> None:
         row = s.replica.ledger.placements[name]
         write = vm_world.belongings.last.get(row.vm.uuid)
         ended = name not in vm_world.nodes[row.node].hypervisor.instances
-        if moves.job_of(row) and ended and write is not None and write.node == row.node:
+        if Allowance.STATE_OF_ENDED_SOURCE.covers(moves.job_of(row) and ended) and write is not None and write.node == row.node:
             write.may_be_lost = True

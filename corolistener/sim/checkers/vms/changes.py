@@ -4,11 +4,9 @@ from itertools import takewhile
 
 from corolistener.core.protocol.actions import ResumeVm, StartVm
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import LIMIT_MS, Allowance
 from corolistener.sim.machine.instances import REVISED, image_of
 from corolistener.sim.world.vms import VmWorld
-
-OVERLAP_MS = 1000
-"""How long the source of a migration may run again before the target must notice that."""
 
 
 def stale(vm_world: VmWorld, node: NodeId, action: StartVm | ResumeVm) -> str | None:
@@ -27,7 +25,9 @@ def old_memory(vm_world: VmWorld, node: NodeId, action: StartVm | ResumeVm) -> s
     instance = vm_world.nodes[node].hypervisor.instances.get(action.name) if isinstance(action, ResumeVm) else None
     if instance is None or instance.running or not instance.generation:
         return None
-    later = takewhile(lambda each: (each.to or 0) > instance.since + OVERLAP_MS, reversed(vm_world.executions.past))
+    later = takewhile(
+        lambda each: (each.to or 0) > instance.since + LIMIT_MS[Allowance.SOURCE_RAN_AGAIN], reversed(vm_world.executions.past)
+    )
     ran = next((each for each in later if each.vm == image_of(instance.vm) and each.node != node and not each.by_hand), None)
     if ran is None:
         return None

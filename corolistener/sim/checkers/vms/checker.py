@@ -17,7 +17,7 @@ from corolistener.core.protocol.actions import FeedWatchdog, Fence, FreeDisks, R
 from corolistener.core.protocol.messages import Append, Farewell, Hello, Message, OpenLedger, Recover, Term
 from corolistener.core.state import State
 from corolistener.ids import Instant, NodeId, VmName
-from corolistener.sim.checkers.allowances import Allowance
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.health import controls_vms
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.checkers.vms import belongings, changes, identity, volumes, witness
@@ -193,7 +193,7 @@ class VmChecker(VmRule):
         managed_since = self.unmanaged_at.get((node, each.vm), 0)
         since = max(self.lease_until.get(node, 0), each.since, watchdog.armed_at, managed_since)
         over = since + timing.grace_ms + timing.margin_ms + SLACK_MS
-        true = not self.world.machines[node].suspended  # a suspended machine's watchdog was paused, too
+        true = not Allowance.CLOCK_STOOD.covers(self.world.machines[node].suspended)
         starved = max(over, self.waived_at.get(node, 0) + SLACK_MS)
         if true and watchdog.armed and watchdog.works and now > starved + watchdog.timeout_ms:
             self.found(f"{each.vm} runs on node {node} without a lease, and the watchdog does not reset the node")
@@ -207,7 +207,12 @@ class VmChecker(VmRule):
     def _needs_no_lease(self, each: Interval) -> bool:
         where = self.vm_world, each.node, each.vm
         disarmed = self.exemptions.cover(self.top, each)
-        return disarmed or self.unheard_of(each) or identity.strange(*where) or identity.missed_adoption(*where)
+        return (
+            Allowance.DISARMED.covers(disarmed)
+            or Allowance.NOT_ADOPTED.covers(self.unheard_of(each))
+            or Allowance.UNMANAGED.covers(identity.strange(*where))
+            or Allowance.MISSED_ADOPTION.covers(identity.missed_adoption(*where))
+        )
 
     def unheard_of(self, each: Interval) -> bool:
         """Return whether this VM may run without a lease. It may if no other node would start the VM (safety rule 13).
@@ -254,9 +259,9 @@ class VmChecker(VmRule):
                 ends = self.world.daemons[machine.id].pump.core.state.lease.ends
                 if ends is None or not_after > ends:
                     self.found(f"node {machine.id} feeds its watchdog for longer than its lease lasts")
-            case FeedWatchdog(until=None) if not self._relied_on(machine.id):
+            case FeedWatchdog(until=None) if Allowance.WATCHDOG_WAIVED.covers(not self._relied_on(machine.id)):
                 self.waived_at[machine.id] = self.world.heap.now
-            case FeedWatchdog(until=None) if machine.id not in self.records.away:  # skip a daemon that just resumed
+            case FeedWatchdog(until=None) if not Allowance.JUST_RESUMED.covers(machine.id in self.records.away):
                 self._fed_without_a_lease(machine)
 
     def _fed_without_a_lease(self, machine: Machine) -> None:
@@ -347,10 +352,8 @@ class VmChecker(VmRule):
                 self._opens(node, message)
             case Recover():
                 self.orders[message.ring] = [m.memory.version for n, m in self.world.machines.items() if n not in message.nodes]
-            case OpenLedger():
-                self.top = Version()  # committed versions may be lost when an operator forces the ledger open
-            case _:
-                pass
+            case _ if Allowance.LEDGER_FORCED.covers(isinstance(message, OpenLedger)):
+                self.top = Version()
 
     def decided(self, node: NodeId, message: Message) -> None:
         """Check a ledger change that a master proposes: a VM that should run must not be dropped, and a VM must be placed only
@@ -492,8 +495,9 @@ class VmChecker(VmRule):
         if upto == self.top.index and same_term(s.replica.version, self.top):
             return
         version = replace(s.replica.version, index=upto)
-        for each in [each for each in self.recoveries if self.lineage.contains(version, each)]:
-            self.top = self._spared(self.recoveries.pop(each))
+        for each in list(self.recoveries):
+            if Allowance.RECOVERY_DROPS_CHANGES.covers(self.lineage.contains(version, each)):
+                self.top = self._spared(self.recoveries.pop(each))
         if self.lineage.contains(version, self.top):
             if not self._kept(version, node):
                 self.found(f"node {node} treats version {version} as committed, but only {self._disks(version)} have it")

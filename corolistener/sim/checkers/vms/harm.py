@@ -1,24 +1,11 @@
 """Checks that the cluster destroys no VM, and takes no node's power, unless that lets something run.
 
-It judges by the simulated machines alone. Such a loss is a violation, unless one of these holds:
-- Another side has a quorum and the storage. A half also needs a public link that has been up for `start_grace_s`, or has
-  carried the whole ring since, unless it has won the disk's vote while the others were off.
-  After an outage of the quorum, the node has been awaited for `start_grace_s`.
-  sim/checkers/progress then demands that this side runs the VM, if it fits.
-- Such a side has begun to take over: by a fence agent, a poison request, a stored proof or a placement. It may have failed
-  since, or the node may have returned.
-- The VM moves to such a side for its failed storage, and the node's test has not yet found that the storage is back.
-- A master runs an agent, and cannot know yet that a daemon of its quorum has failed. It must cancel the agent when it can.
-  If its daemon dies before that, the agent may have sent its command.
-- An operator or the VM's user caused it: `fence`; a stop or a second instance of the VM; a migration whose target has failed,
-  or has resumed the VM; `recover --without`; a daemon that is stopped twice, with `on_shutdown = "refuse"`, or while a fault
-  keeps its node from the quorum; the shutdown of a host whose daemon had died before.
-- The VM or its node has failed: a guest that has crashed, or does not shut down in time; a hypervisor that hangs, fails or has
-  no space; a broken core. For a reset also a daemon that is dead or hangs, a service that does not stop, and a leaking block.
-- A timeout is a proof about the node, and the outage was longer than `check` states. That allows the timer that frees image
-  locks, and the reset of a node with pending writes.
+It judges by the simulated machines alone. Such a loss is a violation, unless an entry of sim/allowances covers it.
 
-In xapi mode, any outage that outlasts the watchdog is a cause, and another side counts only after xapi's timeout
+Another side can take over if it has a quorum and the storage. A half also needs a public link that has been up for
+`start_grace_s`, or has carried the whole ring since, unless it has won the disk's vote while the others were off. After an
+outage of the quorum, the node must have been awaited for `start_grace_s`. sim/checkers/progress then demands that this side
+runs the VM, if it fits. In xapi mode, another side counts only after xapi's timeout
 (`nodes 3 xapi=60s`; plain `xapi` has fast timers).
 """
 
@@ -35,6 +22,7 @@ from corolistener.core.model.rows import Known
 from corolistener.core.protocol.actions import CancelFence, Fence, MigrateVm, ResumeVm, StopVm, TicketedAction
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.checkers.vms.sides import SLACK_MS, Sides
 from corolistener.sim.corosync.rings import Ring
@@ -57,6 +45,11 @@ class Move(NamedTuple):
     daemon: Daemon | None
     at: int
     job: str = ""
+
+
+def _since(times: dict[NodeId, int], node: NodeId, at: int) -> bool:
+    """Return whether the node has a time, and it is not before `at`. Early in a run, `at` is negative."""
+    return node in times and times[node] >= at
 
 
 class HarmChecker(VmRule):
@@ -201,7 +194,7 @@ class HarmChecker(VmRule):
             self._record()
             self.fenced.discard(action.node)
             self.fencer[action.node] = machine.id
-            if self._power_may_go(action.node) or self._just_back(action.node):
+            if self._power_may_go(action.node) or Allowance.JUST_BACK.covers(self._just_back(action.node)):
                 self.fenced.add(action.node)
         elif isinstance(action, CancelFence) and self._may_fence(action.node):
             self.fenced.add(action.node)  # the agent may have sent its command
@@ -222,7 +215,11 @@ class HarmChecker(VmRule):
     def _memory_may_go(self, node: NodeId, instance: Instance) -> bool:
         if instance in self.forfeit or not self._has_memory(node, instance) or self._own_cause(node, instance):
             return True
-        return self._taken_over(node, instance) or self._timer_ended(node, instance) or self._seems_stranded(node, instance)
+        return (
+            self._taken_over(node, instance)
+            or Allowance.LOCK_TIMER.covers(self._timer_ended(node, instance))
+            or Allowance.SEEMS_STRANDED.covers(self._seems_stranded(node, instance))
+        )
 
     def _seems_stranded(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the VM leaves a storage whose return no daemon can know of. `StorageChecker` judges the move."""
@@ -244,28 +241,39 @@ class HarmChecker(VmRule):
     def _own_cause(self, node: NodeId, instance: Instance) -> bool:
         """Return whether a user, an operator or a failure of the guest or the node is the cause."""
         users, name = self.vm_world.users, instance.vm.name
-        if not users.wanted.get(name) or name in users.shut_down | users.doubled or self._may_have_moved(node, name):
-            return True
-        if instance.pause is Pause.PANICKED or (instance.ending and node not in self.sides.deserted):
-            return True
-        if self.world.named and not instance.running:
-            return True  # `recover --without`: the named nodes may have run the VM
-        return self.failed.get(node, -1) >= self._stopped_at(node, instance) - SLACK_MS or self._made_to_leave(node)
+        return (
+            Allowance.USERS_CAUSE.covers(not users.wanted.get(name) or name in users.shut_down | users.doubled)
+            or Allowance.GUEST_FAILED.covers(instance.pause is Pause.PANICKED)
+            or Allowance.GUEST_FAILED.covers(instance.ending and node not in self.sides.deserted)
+            or Allowance.NAMED_MAY_HAVE_RUN.covers(self.world.named and not instance.running)
+            or Allowance.NODE_FAILED.covers(_since(self.failed, node, self._stopped_at(node, instance) - SLACK_MS))
+            or Allowance.MADE_TO_LEAVE.covers(self._made_to_leave(node))
+            or self._may_have_moved(node, instance)
+        )
 
-    def _may_have_moved(self, node: NodeId, name: VmName) -> bool:
+    def _may_have_moved(self, node: NodeId, instance: Instance) -> bool:
         """Return whether the VM's migration is not over, and its target cannot have said that the VM never ran there."""
-        move = self.moving.get(name)
+        move = self.moving.get(instance.vm.name)
         if move is None:
             return False
         to = move.to
         at = move.at - SLACK_MS
-        disturbed = any(each.get(to, -1) >= at for each in (self.failed, self.stalled, self.replaceable))
-        if move.job:
-            return node != to or disturbed
-        same = move.daemon is not None and move.daemon is self.world.daemons.get(to) and not move.daemon.asked
-        level = min(machine.protocol for machine in self.world.machines.values())
-        resumed = self.resumed.get((to, name), -1) >= at
-        return node == to or disturbed or not same or resumed or level < PROTOCOL
+        disturbed = any(_since(each, to, at) for each in (self.failed, self.stalled, self.replaceable))
+        if move.job and node == to:
+            return Allowance.TARGET_DISTURBED.covers(disturbed)
+        if move.job:  # the latch lets no source run that has sent its last page
+            return not instance.running and Allowance.TARGET_DISTURBED.covers(disturbed or _since(self.sides.lacked, to, at))
+        return Allowance.TARGET_DISTURBED.covers(disturbed) or self._own_move_is_in_doubt(node, instance.vm.name, move)
+
+    def _own_move_is_in_doubt(self, node: NodeId, name: VmName, move: Move) -> bool:
+        same = move.daemon is not None and move.daemon is self.world.daemons.get(move.to) and not move.daemon.asked
+        resumed_at = self.resumed.get((move.to, name))
+        return (
+            Allowance.TARGET_DISTURBED.covers(not same)
+            or Allowance.TARGET_RESUMED.covers(resumed_at is not None and resumed_at >= move.at - SLACK_MS)
+            or Allowance.ARRIVAL_GIVEN_UP.covers(node == move.to)
+            or Allowance.OLD_TARGET.covers(any(machine.protocol < PROTOCOL for machine in self.world.machines.values()))
+        )
 
     def _stopped_at(self, node: NodeId, instance: Instance) -> int:
         hypervisor = self.vm_world.nodes[node].hypervisor
@@ -284,13 +292,14 @@ class HarmChecker(VmRule):
 
     def _taken_over(self, node: NodeId, instance: Instance) -> bool:
         """Return whether another side can run the VM, or has begun to take it over when it could."""
-        if self._lately(self.replaceable, node):
+        if Allowance.REPLACEABLE.covers(self._lately(self.replaceable, node)):
             return True
         ledger, timing = self.vm_world.newest(), self.world.options.timing
         row = ledger.row_of(instance.vm)
         moved = row is not None and (row.node != node or row.to or row.generation != instance.generation)
+        could = _since(self.replaceable, node, self._stopped_at(node, instance) - timing.lease_ms)
         begun = moved or accounts.proof(ledger, node) is not None or self._poisoned(node)
-        return bool(begun) and self.replaceable.get(node, -1) >= self._stopped_at(node, instance) - timing.lease_ms
+        return Allowance.TAKEOVER_BEGUN.covers(begun and could)
 
     def _poisoned(self, node: NodeId) -> bool:
         lane = self.world.shared_disk
@@ -333,7 +342,7 @@ class HarmChecker(VmRule):
         if self.world.xapi is not None:
             return self._host_loses_power(self.world.xapi, node, how)
         if "shut down" in how:
-            if self._has_died(node):
+            if Allowance.UNATTENDED_STOP.covers(self._has_died(node)):
                 return None
             instances = self.vm_world.nodes[node].hypervisor.instances
             lost = [name for name, each in sorted(instances.items()) if not self._memory_may_go(node, each)]
@@ -348,7 +357,9 @@ class HarmChecker(VmRule):
         return daemon is not None and not (daemon.alive or daemon.left or daemon.asked)
 
     def _may_fence(self, node: NodeId) -> bool:
-        return node in self.fenced or (node in self.fencer and self.sides.misled(self.fencer[node], node))
+        if Allowance.TAKEOVER_BEGUN.covers(node in self.fenced):
+            return True
+        return Allowance.MISLED_MASTER.covers(node in self.fencer and self.sides.misled(self.fencer[node], node))
 
     def _host_loses_power(self, xapi: Xapi, node: NodeId, how: str) -> str | None:
         """Judge in xapi mode, where only a reset ends the VMs of a host. So the watchdog's timeout limits every outage."""
@@ -362,20 +373,27 @@ class HarmChecker(VmRule):
         options, dog = self.world.options, self.vm_world.nodes[node].watchdog
         timeout_ms = min(options.xapi_timeout_ms, dog.most_ms) or self.vm_world.options.watchdog_ms
         starved_at = max(0, self.world.heap.now - timeout_ms - SLACK_MS)
-        if max(self.failed.get(node, -1), self.stalled.get(node, -1)) >= starved_at or xapi.file.slot(node).excluded:
+        if self._was_faulty(node, starved_at) or Allowance.XAPI_OUTAGE.covers(xapi.file.slot(node).excluded):
             return True
         if not options.xapi_timeout_ms and self.replaceable.get(node, -1) >= starved_at:
             return True  # fast timers: a poison request
         survived_ms = timeout_ms - options.timing.feed_ms(timeout_ms) - endurance.REJOIN_MS
-        return node in self.vm_world.to_fence or self._apart_ms(node) > survived_ms
+        return node in self.vm_world.to_fence or Allowance.XAPI_OUTAGE.covers(self._apart_ms(node) > survived_ms)
+
+    def _was_faulty(self, node: NodeId, since: int) -> bool:
+        if Allowance.NODE_FAILED.covers(_since(self.failed, node, since)):
+            return True
+        return Allowance.NODE_STALLED.covers(_since(self.stalled, node, since))
 
     def _apart_ms(self, node: NodeId) -> int:
         return self.world.heap.now - self.united.get(node, 0)
 
     def _power_may_go(self, node: NodeId) -> bool:
-        if node not in self.vm_world.to_fence and self._apart_ms(node) < self.world.options.xapi_timeout_ms:
+        if Allowance.FENCE_ORDERED.covers(node in self.vm_world.to_fence):
+            return True
+        if self._apart_ms(node) < self.world.options.xapi_timeout_ms:
             return False
-        return node in self.vm_world.to_fence or self._lately(self.replaceable, node) or self._lately(self.succeeded, node)
+        return Allowance.REPLACEABLE.covers(self._lately(self.replaceable, node) or self._lately(self.succeeded, node))
 
     def _just_back(self, node: NodeId) -> bool:
         """Return whether the node has only just returned to a side, whose master may still see it as lost."""
@@ -391,8 +409,9 @@ class HarmChecker(VmRule):
         """Return whether a fault of the node has starved its watchdog, or a write that would land over another instance's."""
         options, hypervisor = self.vm_world.options, self.vm_world.nodes[node].hypervisor
         starved_at = self.world.heap.now - options.watchdog_ms - SLACK_MS
-        if max(self.failed.get(node, -1), self.stalled.get(node, -1)) >= max(0, starved_at):
+        if self._was_faulty(node, starved_at):
             return True
         if any(self._taken_over(node, each) for each in hypervisor.instances.values()):
             return True
-        return self.unflushed.get(node, -1) >= max(0, starved_at)  # the storage may have returned too late for a feed
+        unflushed = _since(self.unflushed, node, starved_at)  # the storage may have returned too late for a feed
+        return Allowance.LONG_OUTAGE.covers(unflushed)

@@ -10,7 +10,9 @@ from corolistener.core.ledger import adopted
 from corolistener.core.model.rows import Ledger, Placed, Rows, Version
 from corolistener.core.protocol.actions import Answer, MigrateVm, ResumeVm, ShutDownVm, StopVm, SuspendVm, TicketedAction
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.health import Health
+from corolistener.sim.machine.guests import OUTSIDE
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.world.vms import VmWorld
 
@@ -24,7 +26,9 @@ def image(ledger: Ledger, name: VmName) -> VmName:
 
 
 def instance_of(vm_world: VmWorld, node: NodeId, image: VmName) -> Instance | None:
-    """Return a node's instance of a VM."""
+    """Return a node's instance of a VM. The host outside the cluster has no hypervisor."""
+    if node == OUTSIDE:
+        return None
     instances = vm_world.nodes[node].hypervisor.instances.values()
     return next((instance for instance in instances if image_of(instance.vm) == image), None)
 
@@ -83,7 +87,8 @@ def touches(vm_world: VmWorld, node: NodeId, action: TicketedAction) -> str | No
     row = ledger.placements.get(action.name)
     if row is None or isinstance(action, ResumeVm):
         return None
-    if isinstance(action, SuspendVm) and action.name not in vm_world.world.machines[node].memory.ledger.placements:
+    stored = vm_world.world.machines[node].memory.ledger.placements
+    if isinstance(action, SuspendVm) and Allowance.NAMESAKE_SUSPENDED.covers(action.name not in stored):
         return None
     return (
         f"{type(action).__name__}({action.name}) on node {node} touches {instance.vm.uuid}, and the ledger's is {row.vm.uuid}"

@@ -3,8 +3,6 @@
 - A guest finds every acknowledged write, and no write of another instance appears under it.
 - A whole copy has all acknowledged writes. An UpToDate copy that lacks one is excluded in the newest stored ledger.
 - DRBD never finds a split brain.
-
-A granted `recover --without` or `mirror discard` gives up the writes that the remaining copy lacked at that moment.
 """
 
 from collections.abc import Collection
@@ -13,6 +11,7 @@ from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import WHOLE, Mirror, MirrorStage
 from corolistener.core.state import State
 from corolistener.ids import NodeId
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.drbd.resource import Resource
 from corolistener.sim.machine.instances import Instance
@@ -37,7 +36,8 @@ class MirrorChecker(VmRule):
         """Return how many acknowledged writes this data lacks."""
         missing = resource.acknowledged & ~data
         for each in self.vm_world.mirrors.overrides:
-            if each.resource is resource and missing & each.writes and not self.vm_world.mirrors.is_refused(each):
+            concerned = each.resource is resource and missing & each.writes
+            if concerned and Allowance.WRITES_GIVEN_UP.covers(not self.vm_world.mirrors.is_refused(each)):
                 missing &= ~each.writes
         return missing.bit_count()
 

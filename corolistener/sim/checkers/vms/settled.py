@@ -12,6 +12,7 @@ from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.log_codes import Note, NoteCode
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.allowances import Allowance
 from corolistener.sim.checkers.vms import capacity, identity, mirrors
 from corolistener.sim.machine.instances import Instance, image_of
 from corolistener.sim.world import accounts
@@ -70,14 +71,14 @@ def _neglected(world: World, vm_world: VmWorld, states: dict[NodeId, State], led
     """Return a description of a VM that is wrongly missing from the ledger, or None."""
     managed = {image_of(row.vm) for row in ledger.placements.values()}
     for image in sorted(vm_world.executions.now.keys() - managed):
-        runs = vm_world.executions.now[image]
+        runs = vm_world.executions.now[image].keys() & vm_world.nodes.keys()  # a VM outside the cluster needs no row
         if runs and not any(identity.strange(vm_world, node, image) for node in runs):
             return f"{image} runs on {sorted(runs)} and is not in the ledger"
     for name, vm in vm_world.users.vms.items():
         if not vm_world.users.wanted.get(name) or image_of(vm) in managed or vm_world.executions.now.get(image_of(vm)):
             continue
         waits = [node for node in states if _interrupted(world, vm_world, node, name)]
-        if waits and not _forgotten(world, vm_world, name):
+        if waits and not Allowance.FORGOTTEN.covers(_forgotten(world, vm_world, name)):
             return f"{name} is suspended on {waits} and is not in the ledger"
     return None
 
@@ -119,7 +120,8 @@ def _paused_namesake(world: World, node: NodeId, row: Placed) -> bool:
     cluster must not touch such a VM (safety rule 9)."""
     assert world.vm_world is not None
     instance = world.vm_world.nodes[node].hypervisor.instances[row.vm.name]
-    return not (instance.running or instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.vm_world.halted)
+    ours = instance.vm.is_same(row.vm.uuid) or (node, row.vm.name) in world.vm_world.halted
+    return Allowance.PAUSED_NAMESAKE.covers(not instance.running and not ours)
 
 
 def _vm_unsettled(world: World, states: dict[NodeId, State], ledger: Ledger, name: VmName, row: Placed) -> str | None:
@@ -156,7 +158,9 @@ def _frozen_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, Stat
     if not row.on and states.keys() == world.machines.keys() and _deleted(vm_world, row):
         return f"{name} is frozen, although its user has deleted it"
     allowed = all(row.on and capacity.fits_on(vm_world, ledger, row, node) for node in instances if node not in row.holders)
-    return f"{name} is frozen, but has no second instance" if allowed and _uncontested(world, states, row) else None
+    if Allowance.STAYS_FROZEN.covers(not allowed):
+        return None
+    return f"{name} is frozen, but has no second instance" if _uncontested(world, states, row) else None
 
 
 def _marked_unsettled(vm_world: VmWorld, states: dict[NodeId, State], row: Placed) -> str | None:
@@ -180,7 +184,7 @@ def _off_unsettled(world: World, vm_world: VmWorld, states: dict[NodeId, State],
     if users.wanted.get(image) and image in users.began and image not in users.ordered_down:  # skip VMs with stop requests
         node = users.began[image][0]
         must_know = node == row.node and image not in users.shut_down  # else the node may have failed right after the start
-        if must_know or node in instances:  # a manual start on another node may be undone (sim/checkers/allowances)
+        if not Allowance.START_UNDONE.covers(not must_know and node not in instances):
             return f"{name} is shut down, and its user has started it on node {node}"
     return f"{name} is shut down and runs on {running}" if running else None
 

@@ -6,6 +6,7 @@ from corolistener.core.protocol.actions import EndIsolation, ReportRestart, Resu
 from corolistener.core.protocol.messages import Absent, Append, Message
 from corolistener.core.state import State
 from corolistener.ids import NodeId, VmName
+from corolistener.sim.allowances import LIMIT_MS, Allowance
 from corolistener.sim.checkers.rule import Records, VmRule
 from corolistener.sim.machine.instances import image_of
 from corolistener.sim.machine.machines import Machine
@@ -16,8 +17,6 @@ from corolistener.sim.world.storage import NOTICE_MS
 NEWS_MS = 1000
 MOVED_MS, FENCED_MS = 45_000, 75_000
 """The time after the limit within which a VM must run elsewhere, and the additional time if that needs a fence."""
-LEAK_SEEN_MS = 1500
-"""The time within which a daemon must act on a block that has begun to leak."""
 
 
 class StorageChecker(VmRule):
@@ -58,7 +57,9 @@ class StorageChecker(VmRule):
         elif not path.leaks or node in self.records.away:
             known = self.vm_world.newest().known.get(node)
             timeout_ms = known.watchdog_ms if known is not None else self.vm_world.options.watchdog_ms
-            self.reset_by[node] = max(self.world.heap.now, path.hypervisor.drained_at) + LEAK_SEEN_MS + timeout_ms
+            self.reset_by[node] = (
+                max(self.world.heap.now, path.hypervisor.drained_at) + LIMIT_MS[Allowance.LEAKING_BLOCK] + timeout_ms
+            )
 
     def _outlives_leak(self) -> str | None:
         for node, path in self.paths.items():
