@@ -8,7 +8,7 @@ import pytest
 from corolistener.core.mirrors import trust
 from corolistener.core.model.mirrors import Mirror, MirrorStage, Side
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
-from corolistener.effects.mirror import helper, metadata, names, resident, run_files, steps, udev, watch
+from corolistener.effects.mirror import helper, metadata, names, resident, run_files, steps
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.mirror.run_files import Record
 from corolistener.effects.mirror.tools import Tools
@@ -34,7 +34,7 @@ esac
 
 
 @pytest.fixture(autouse=True)
-def root(tmp_path, monkeypatch):
+def root(places, tmp_path, monkeypatch):
     """Each program notes its call in `calls`, and prints the file that has its name and `.says`."""
     for name in ("drbdsetup", "drbdadm", "drbdmeta"):
         (tmp_path / name).write_text(f'#!/bin/sh\necho {name} "$@" >>{tmp_path}/calls\ncat $0.says\n')
@@ -43,16 +43,7 @@ def root(tmp_path, monkeypatch):
     (tmp_path / "lvm").write_text(LVM)
     (tmp_path / "lvm").chmod(0o755)
     (tmp_path / "drbdmeta.says").write_text("A1:B0:C0:D0:1:1:1:1:0:1:0")
-    (tmp_path / "version").write_text("8.4.11\n")
     monkeypatch.setitem(programs.ENVIRONMENT, "PATH", f"{tmp_path}:/usr/bin:/bin")
-    monkeypatch.setattr(names, "STATE", tmp_path)
-    monkeypatch.setattr(names, "RUN", tmp_path)
-    monkeypatch.setattr(run_files, "DIRECTORY", str(tmp_path / "links"))
-    monkeypatch.setattr(udev, "RULES", tmp_path)
-    monkeypatch.setattr(udev, "CONTROL", tmp_path / "no-udev")
-    monkeypatch.setattr(watch, "MODULE", tmp_path)
-    monkeypatch.setattr(steps, "MODULE", tmp_path)
-    monkeypatch.setattr(helper, "PARAMETER", tmp_path / "parameter")
     run_files.keep(RECORD)
     return tmp_path
 

@@ -60,6 +60,7 @@ def host(tmp_path):
 @pytest.mark.parametrize("event", ["fence-peer", "before-resync-source"])
 def test_no_consent_without_a_permit(host, event, state):
     host.paired.touch()
+    (host.root / "r2.permit").touch()
     assert host.call(event, state) == 1
     assert host.paired.exists()
 
@@ -68,6 +69,44 @@ def test_no_consent_without_a_permit(host, event, state):
 def test_a_resync_needs_a_peer_that_is_behind(host, state):
     host.permit.touch()
     assert host.call("before-resync-source", state) == 1
+
+
+@pytest.mark.parametrize(
+    "state",
+    [BEHIND.removesuffix("exists -\n"), BEHIND.replace("WFBitMapS", "Off"), BEHIND.replace("name:r", "name:r2"), DEMOTED],
+    ids=["cut", "parted", "of-another", "no-peer"],
+)
+def test_a_resync_needs_a_whole_answer_about_its_own_peer(host, state):
+    host.permit.touch()
+    assert host.call("before-resync-source", state) == 1
+
+
+@pytest.mark.parametrize(
+    ("event", "state", "status"),
+    [("fence-peer", FROZEN, 4), ("fence-peer", SILENT, 4), ("fence-peer", DEMOTED, 1), ("before-resync-source", BEHIND, 0)],
+    ids=["frozen", "silent", "demoted", "behind"],
+)
+def test_a_late_permit_answers_only_an_open_question(host, event, state, status):
+    host.program("timeout", 'shift; [ "$1" = cat ] || exec "$@"; touch r.permit')
+    assert host.call(event, state) == status
+
+
+def test_a_resync_does_not_use_a_permit_that_goes_while_it_looks(host):
+    host.permit.touch()
+    host.program("drbdsetup", 'rm r.permit && printf %s "$STATE"')
+    assert host.call("before-resync-source", BEHIND) == 1
+
+
+def test_no_consent_while_the_mark_stays(host):
+    host.permit.touch()
+    host.paired.mkdir()
+    assert host.call("fence-peer", FROZEN) == 1
+
+
+@pytest.mark.parametrize("link", ["WFConnection", "Unconnected", "NetworkFailure", "WFBitMapS", "SyncSource", "SyncTarget"])
+def test_the_mark_keeps_no_link_that_could_meet_a_stale_copy(host, link):
+    host.paired.touch()
+    assert host.link_after_failure(link) == "Disconnecting"
 
 
 def test_a_consent_removes_the_mark(host):
