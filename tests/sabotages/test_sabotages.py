@@ -24,7 +24,6 @@ ROWS = {f"{rule}-" + re.sub(r"\W+", "-", harm): row for rule, rows in TABLE.item
 OTHER_RULES = {
     "5": "a late heartbeat only ends a lease",
     "6": "a late decision only ends a lease",
-    "8": "a lock that stays only delays a start",
     "12": "it only logs",
     "16": "it only delays a proof",
     "17": "it only chooses the master",

@@ -97,6 +97,12 @@ def test_what_is_no_yes_is_a_no(hook: Path, daemon: Told, answer: dict[str, Any]
     assert called(hook, WEB, *STARTS[0])[0] == 1
 
 
+def test_the_daemon_learns_the_generation_of_an_arriving_instance(hook: Path, daemon: Told) -> None:
+    answers(daemon, {"may": True, "why": ""})
+    called(hook, WEB, *STARTS[1], domain=xml(UUID, metadata="<copy xmlns='urn:corolistener:copy:1' generation='7'/>"))
+    assert [(asked["uuid"], asked["generation"]) for _, asked in daemon.asked] == [(UUID, 7)]
+
+
 def test_a_daemon_that_refuses_to_answer(hook: Path, daemon: Told) -> None:
     async def refuse(*_: object) -> dict[str, Any]:
         raise RequestRefused("panic", "panic since noon")

@@ -1,6 +1,8 @@
 """`mirror grow`, `remove`, `repair` and `discard`, and the warning of `recover`."""
 
 from cli.mirror.conftest import WEB, fail
+from corolistener.cli.common import session
+from corolistener.core.model import mirrors
 
 VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
 CURRENT = "both copies of web are current\n"
@@ -74,3 +76,21 @@ def test_a_stale_copy_stays_down_until_the_other_is_discarded(pair, said, typed)
     scene.play("recover n1 without n2", "advance 10s")
     assert "ARE LOST" in said("discard web --on n2 --yes")
     assert "is ready on n1" in said("create web 1G")
+
+
+def test_a_dry_run_or_a_missing_consent_changes_no_row(pair, said):
+    scene = pair(*WEB, "fault mirror-disk-fails n2", "vm create a on n1 mirrors=web", "mirror n1 create db", "advance 7s")
+    before = mirrors.rows_of(scene.teller.vm_world.newest())
+    for words in ("repair web", "discard web --on n2 --yes", "remove db --yes"):
+        said(f"{words} --dry-run")
+    for words in ("discard web --on n2", "remove db"):
+        assert "add --yes" in said(words, 1)
+    scene.play("advance 1s")
+    assert mirrors.rows_of(scene.teller.vm_world.newest()) == before
+
+
+def test_a_consent_does_not_cover_a_loss_that_arises_during_the_question(pair, said, monkeypatch):
+    scene = pair(*VM, "fault mirror-cut n2", "advance 10s")
+    monkeypatch.setattr(session, "terminal", lambda: True)
+    monkeypatch.setattr(session, "vouch", lambda _: scene.play("fault mirror-disk-fails n1", "advance 4s"))
+    assert "is different now" in said("discard web --on n2", 1)

@@ -1,12 +1,18 @@
 """`mirror create`."""
 
+import errno
 import fcntl
 import gzip
+import os
 import shutil
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from cli.mirror.conftest import fail
+from corolistener.cli.mirror import creating, images, writers
+from corolistener.cli.mirror.following import Follower
 
 MIB = 1 << 20
 READY = "/dev/mirror/web is ready on n1: 4M, with copies on n1 and n2\n"
@@ -114,3 +120,49 @@ def test_the_mirror_of_a_running_vm_is_not_cloned(pair, said, image, device, roo
         assert "the VM a on n2 writes to it" in said(f"create db 4M --from {path}", 1)
     assert said("list --names") == "web\n"
     assert "would be made" in said(f"create db 4M --from {image} --dry-run")
+
+
+def test_an_image_that_changes_during_the_zeroing_is_not_written(pair, said, image, device):
+    pair().clock.events.append(lambda: image.write_bytes(gzip.compress(b"disk")))
+    assert "gunzip" in said(f"create web 4M --from {image}", 1)
+    assert device.read_bytes() == OLD
+
+
+def test_a_failed_flush_leaves_the_mirror_unfinished(pair, said, image, monkeypatch):
+    def fsync(_):
+        raise OSError(errno.EIO, "Input/output error")
+
+    pair()
+    monkeypatch.setattr(creating, "os", SimpleNamespace(**vars(os) | {"fsync": fsync}))
+    assert "web is unfinished" in said(f"create web 4M --from {image}", 1)
+    assert "filling" in said("list")
+
+
+@pytest.mark.parametrize("during", ["zeroing", "copy"])
+def test_a_vm_that_starts_on_the_image_leaves_the_mirror_unfinished(pair, said, image, device, monkeypatch, during):
+    def refuse(config, paths):
+        phase = "zeroing" if device.read_bytes() == OLD else "copy"
+        if scene.clock.now and phase == during:
+            raise images.Unusable(paths[0], "a VM writes to it")
+        return []
+
+    scene = pair()
+    monkeypatch.setattr(writers, "refuse", refuse)
+    assert "writes to it; web is unfinished" in said(f"create web 4M --from {image}", 1)
+    assert "filling" in said("list")
+
+
+@pytest.mark.parametrize("change", [{"stage": "ready"}, {"owner": 2}, {"id": "successor"}, {"committed": False}], ids=min)
+def test_the_row_is_verified_after_the_device_is_open(pair, typed, image, device, monkeypatch, change):
+    find = Follower.find
+
+    def opening(*words, **options):
+        monkeypatch.setattr(Follower, "find", lambda self: find(self) | change)
+        return open(*words, **options)
+
+    pair()
+    monkeypatch.setattr(creating, "open", opening, raising=False)
+    monkeypatch.setattr(images, "writing", Mock(side_effect=AssertionError("the image is written")))
+    assert typed("mirror", "create", "web", "4M", "--from", str(image), "--timeout", "12").status
+    assert Follower.find is not find
+    assert not images.writing.called

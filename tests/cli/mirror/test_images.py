@@ -5,6 +5,7 @@ import gzip
 import lzma
 import os
 import random
+import select
 import shutil
 import struct
 import subprocess
@@ -173,3 +174,43 @@ def test_a_download_that_is_no_disk_is_refused(tmp_path):
     path.write_bytes(tarfile.TarInfo("a.ovf").tobuf())
     assert "`tar -xf` first, or add --format raw" in refusal(path)
     images.examined(str(path), "raw", MIB)
+
+
+def test_all_files_of_an_image_are_searched_for_writers(tmp_path):
+    base = made(tmp_path / "base", "qcow2", "-o", f"data_file={tmp_path}/data")
+    top = made(tmp_path / "top", "qcow2", "-b", base, "-F", "qcow2")
+    searched = []
+    images.examined(top, "qcow2", 4 * MIB, searched.extend)
+    assert sorted(searched) == [base, f"{tmp_path}/data", top]
+
+
+def test_a_raw_disk_that_looks_like_a_qcow2_is_copied_as_it_is(tmp_path):
+    path = converted(tmp_path, "qcow2")
+    target = Path(made(tmp_path / "target", "raw"))
+    write(images.Image(str(path), "raw"), target, zeroed=True)
+    assert target.read_bytes() == path.read_bytes().ljust(4 * MIB, b"\0")
+
+
+def test_damaged_tables_are_refused(tmp_path):
+    path = converted(tmp_path, "qcow2")
+    with open(path, "r+b") as file:
+        file.seek(0x40000)
+        file.write(file.read(8))  # two entries of the L2 table now name one cluster
+    assert "damaged" in refusal(path)
+
+
+def test_a_killed_copy_has_failed_and_an_abandoned_one_is_killed(tmp_path, monkeypatch):
+    program = tmp_path / "qemu-img"
+    program.write_text("#!/bin/sh\nkill -9 $$\n")
+    program.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    with pytest.raises(images.Unusable, match="not written"):
+        write(images.Image("image", "raw"), tmp_path / "target", zeroed=True)
+    program.write_text("#!/bin/sh\nexec sleep 60\n")
+    watched, held = os.pipe()
+    with open(watched) as ended:
+        with images.writing(images.Image("image", "raw"), "target", True, (held,)) as writing:
+            os.close(held)
+            assert not writing.is_done()
+            assert not select.select([ended], [], [], 0)[0], "the copy holds the lock"
+        assert select.select([ended], [], [], 20)[0]

@@ -5,7 +5,7 @@ import contextlib
 import libvirt
 import pytest
 
-from corolistener.effects.vm.disk_users import users
+from corolistener.effects.vm.disk_users import users, written, written_by
 from corolistener.errors import EffectError
 
 URI = "test:///default"
@@ -23,6 +23,7 @@ def test_the_instance_and_the_definition_both_count():
         connection.defineXML(DOMAIN.format("/dev//mirror/new"))
         assert users(URI, {"/dev/mirror/old"}) == users(URI, {"/dev/mirror/new"}) == ["user"]
         assert users(URI, {"/dev/mirror/ne"}) == []
+        assert [path for vm, path in written(URI) if vm == "user"] == ["/dev/mirror/old"]
 
 
 def test_a_volume_of_an_inactive_pool_counts():
@@ -37,3 +38,9 @@ def test_a_volume_of_an_inactive_pool_counts():
 def test_no_answer_is_an_error(tmp_path):
     with pytest.raises(EffectError):
         users(f"test://{tmp_path}/missing", set())
+
+
+def test_a_vm_writes_to_its_disks_and_to_the_target_of_a_copy():
+    text = """<domain><devices><disk><source file='/iso'/><readonly/></disk><disk><source file='/top'/>
+    <backingStore><source file='/base'/></backingStore><mirror><source dev='/copy'/></mirror></disk></devices></domain>"""
+    assert list(written_by(text, {})) == ["/top", "/copy"]

@@ -1,0 +1,150 @@
+"""The latch when QEMU refuses, or calls overlap (safety rule 54). QEMU is a stand-in here; test_latch.py has the real one."""
+
+import asyncio
+import contextlib
+import json
+import threading
+from types import SimpleNamespace
+
+import libvirt
+import libvirt_qemu
+import pytest
+
+from corolistener.core.protocol.actions import LatchVm, MigrateVm, ResumeVm
+from corolistener.core.protocol.reasons import Reason
+from corolistener.effects.vm import operations, sending, settings
+from corolistener.effects.vm.drivers import latch
+from corolistener.effects.vm.drivers.qemu import Qemu
+from corolistener.effects.vm.inflight import CallsInFlight
+from corolistener.effects.vm.meanings import Job
+from corolistener.errors import EffectError
+from corolistener.host import storage_probe
+from effects.vm.stages import UNTIL
+
+CLOSE = LatchVm(0, "web", closed=True)
+RELEASE = LatchVm(0, "web", closed=False)
+RESUME = ResumeVm(0, "web", UNTIL, Reason.PLACED, unlatch=True)
+MIGRATE = MigrateVm(0, "web", 2, "192.0.2.2", UNTIL, Reason.ORDERED)
+
+
+class Guest:
+    """Stands for the driver and the domain. `refused`: the command that QEMU refuses."""
+
+    kind = settings.QEMU
+    set_latch = Qemu.set_latch
+
+    def __init__(self):
+        self.nodes = set()
+        self.disks = []
+        self.refused = ""
+        self.condition = (libvirt.VIR_DOMAIN_RUNNING, 1)
+        self.job = lambda _: ""
+        connection = SimpleNamespace(lookupByName=lambda _: self)
+        self.call = operations.Call(SimpleNamespace(line=lambda: contextlib.nullcontext(connection)), None, self)
+
+    def name(self):
+        return "web"
+
+    def active(self, _):
+        return True
+
+    def state(self, _):
+        return self.condition
+
+    def monitor(self, text, _):
+        request = json.loads(text)
+        match request["execute"]:
+            case self.refused:
+                return json.dumps({"error": {"desc": "refused"}})
+            case "query-named-block-nodes":
+                return json.dumps({"return": self.disks})
+            case "blockdev-add":
+                self.nodes.add(request["arguments"]["node-name"])
+            case "blockdev-del":
+                self.nodes.discard(request["arguments"]["node-name"])
+        return json.dumps({"return": sorted(self.nodes)})
+
+    def refusal(self, action):
+        try:
+            sending.latch(self.call, action)
+        except EffectError as error:
+            return error.why
+        return ""
+
+
+@pytest.fixture
+def guest(monkeypatch):
+    monkeypatch.setattr(libvirt_qemu, "qemuMonitorCommand", Guest.monitor)
+    return Guest()
+
+
+@pytest.mark.parametrize("command", ["blockdev-add", "query-named-block-nodes"])
+def test_a_refused_latch_does_not_count_as_closed(guest, command):
+    guest.refused = command
+    assert "refused" in guest.refusal(CLOSE)
+
+
+def test_a_refusal_counts_only_if_the_latch_is_not_as_wanted(guest):
+    guest.refused = "blockdev-del"
+    assert not guest.refusal(RELEASE)
+    assert not guest.refusal(CLOSE)
+    assert "does not release" in guest.refusal(RELEASE)
+    guest.refused = "blockdev-add"
+    assert not guest.refusal(CLOSE)
+    assert not guest.refusal(RELEASE)
+    assert not guest.nodes
+
+
+def test_the_latch_stays_during_a_migration_and_after_its_last_page(guest):
+    def ends_now(_):
+        guest.condition = (libvirt.VIR_DOMAIN_PAUSED, libvirt.VIR_DOMAIN_PAUSED_MIGRATION)
+        return ""
+
+    for guest.job in (lambda _: Job.MIGRATION.value, ends_now):
+        assert not guest.refusal(CLOSE)
+        assert "may be complete" in guest.refusal(RELEASE)
+        assert guest.nodes == {latch.NAME}
+
+
+def test_an_abandoned_call_releases_nothing(guest):
+    guest.refusal(CLOSE)
+    guest.call.given_up.set()
+    assert guest.refusal(RELEASE)
+    assert guest.nodes
+
+
+@pytest.mark.parametrize(
+    "feature",
+    [{"image": {"format-specific": {"data": {"lazy-refcounts": True}}}}, {"dirty-bitmaps": [{"persistent": True}]}],
+    ids=["lazy", "bitmap"],
+)
+def test_a_fragile_image_needs_a_common_lock(guest, tmp_path, monkeypatch, feature):
+    (tmp_path / "mounts").write_text("7 1 0:9 / /srv/a rw - nfs a:/a rw,nolock\n8 1 0:8 / /srv/b rw - nfs a:/b rw\n")
+    (tmp_path / "link").symlink_to("/dev/drbd7400")
+    monkeypatch.setattr(storage_probe, "MOUNTS", str(tmp_path / "mounts"))
+    plain = {"ro": False, "file": "/dev/vg0/a", "image": {}}
+    locked = ["/srv/b/web", 'json:{"file": {"filename": "/srv/b/web"}}']
+    for file in (*locked, "/srv/a/web", "/dev/mirror/web", f"{tmp_path}/link", 'json:{"file": {"driver": "rbd"}}'):
+        guest.disks = [plain, plain | feature | {"ro": True}, plain | feature | {"file": file}]
+        assert ("no lock" in guest.refusal(CLOSE)) is (file not in locked)
+
+
+@pytest.mark.parametrize(
+    ("hanging", "later"), [(RELEASE, CLOSE), (RESUME, CLOSE), (RELEASE, MIGRATE), (RESUME, MIGRATE), (MIGRATE, RELEASE)]
+)
+def test_no_call_overtakes_one_that_could_undo_it(guest, monkeypatch, hanging, later):
+    answered = threading.Event()
+    calls = CallsInFlight(lambda _: None, 1, guest, bool, print, bool)
+    monkeypatch.setattr(calls, "_migrate", lambda *_: asyncio.sleep(0))
+
+    async def story():
+        first = asyncio.create_task(calls._fly(hanging, guest.call, answered.wait))
+        await asyncio.sleep(0)
+        try:
+            with pytest.raises(EffectError, match="an earlier call"):
+                await calls.perform(later, guest.call.lines, None, None, None, None, None)
+        finally:
+            answered.set()
+            await first
+
+    asyncio.run(story())
