@@ -166,3 +166,9 @@ def test_the_row_is_verified_after_the_device_is_open(pair, typed, image, device
     assert typed("mirror", "create", "web", "4M", "--from", str(image), "--timeout", "12").status
     assert Follower.find is not find
     assert not images.writing.called
+
+
+def test_a_host_that_is_not_primary_writes_nothing(pair, said, image, device):
+    fail(pair(), 1, "promote", "DRBD refuses")
+    assert "n1 cannot promote" in said(f"create web 4M --from {image}", 1)
+    assert device.read_bytes() == OLD

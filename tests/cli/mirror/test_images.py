@@ -214,3 +214,11 @@ def test_a_killed_copy_has_failed_and_an_abandoned_one_is_killed(tmp_path, monke
             assert not writing.is_done()
             assert not select.select([ended], [], [], 0)[0], "the copy holds the lock"
         assert select.select([ended], [], [], 20)[0]
+
+
+def test_an_image_without_readable_data_is_refused(tmp_path):
+    secret = ("--object", "secret,id=key,data=x", "-o", "encrypt.format=aes,encrypt.key-secret=key")
+    assert "it is encrypted" in refusal(made(tmp_path / "a", "qcow2", *secret))
+    assert "looks like parallels" in refusal(made(tmp_path / "b", "parallels"))
+    subprocess.run(["qemu-img", "create", "-q", "-f", "qcow2", tmp_path / "c", "0"], check=True)
+    assert "it is empty" in refusal(tmp_path / "c")

@@ -66,9 +66,12 @@ class Lvm:
         name = value(words, "--name")
         if name in self.volumes:
             raise failure("lvcreate: it already exists")
+        size = int(value(words, "--size").removesuffix("b"))
+        if size <= 0:
+            raise failure("lvcreate: the size is invalid")
         skipped = "--setactivationskip y" in " ".join(words)
         self.volumes[name] = Volume([value(words, "--addtag")], active_at_boot=not skipped)
-        self.write(OLD * int(value(words, "--size").removesuffix("b")), name)
+        self.write(OLD * size, name)
 
     def lvchange(self, words, name):
         self.volumes[name].tags.append(value(words, "--addtag"))

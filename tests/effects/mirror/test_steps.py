@@ -166,6 +166,8 @@ def test_a_device_is_never_larger_than_its_volume_or_its_row(machine):
     assert machine.drbd.size == LARGER.size
     machine.do("down attach")
     assert machine.drbd.size == SIZE
+    machine.do("resize", LARGER)
+    assert run_files.records()["web"].size == LARGER.size
 
 
 def test_a_connected_device_keeps_its_size_at_an_attach(machine):
@@ -234,6 +236,14 @@ def test_a_lost_handler_is_called_again_without_a_meeting(machine):
         assert machine.drbd.handler_calls == calls
     assert "192.0.2.2" not in machine.drbd.net
     assert (machine.drbd.connection, machine.drbd.suspended) == ("StandAlone", "fencing")
+
+
+def test_drbd_9_is_not_connected_for_its_handler(machine, places):
+    machine.drbd.suspended = "fencing"
+    machine.do("promote permit")
+    (places / "version").write_text("9.2.0\n")
+    machine.wait(machine.effect._revive("web"))
+    assert not machine.drbd.net
 
 
 @pytest.mark.parametrize(("disk", "peer"), [("Diskless", None), ("UpToDate", "UpToDate")])

@@ -1,12 +1,13 @@
 """The steps that make, extend and delete volumes: no old data appears, and only the right data goes."""
 
 import asyncio
+import threading
 from dataclasses import replace
 
 import pytest
 
 from corolistener.core.protocol.events import Result
-from corolistener.effects.mirror import group, names, run_files
+from corolistener.effects.mirror import group, names, run_files, volumes
 from effects.mirror.drbd import MAGIC
 from effects.mirror.lvm import OLD
 from effects.mirror.machine import DATA, SIZE, WEB
@@ -169,3 +170,25 @@ def test_a_removal_ends_the_zeroing(empty):
     assert "has ended the zeroing" in made.why
     assert deleted.result is Result.DONE
     assert not empty.lvm.volumes
+
+
+@pytest.mark.parametrize("step", ["make", "delete"])
+def test_a_later_step_ends_the_zeroing_of_an_extension(machine, monkeypatch, step):
+    zeroing = threading.Event()
+    write_zeros = volumes._write_zeros
+
+    def slowly(path, start, progress, stop):
+        if path.suffix == ".more":
+            zeroing.set()
+            stop.wait(20)
+        write_zeros(path, start, progress, stop)
+
+    async def both():
+        extension = asyncio.create_task(machine.perform("extend", LARGER))
+        await asyncio.to_thread(zeroing.wait, 20)
+        assert (await machine.perform(step, RENEWED)).result is Result.DONE
+        return await extension
+
+    monkeypatch.setattr(volumes, "_write_zeros", slowly)
+    assert "has ended the zeroing" in machine.wait(both()).why
+    assert "mirror-web.more" not in machine.lvm.volumes
