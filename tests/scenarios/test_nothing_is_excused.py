@@ -63,6 +63,15 @@ def test_a_second_instance_is_not_excused_forever(tell: Tell, monkeypatch: pytes
         tell("vm start a on n2; advance 20s")
 
 
+def test_a_vm_outside_the_cluster_may_be_forgotten() -> None:
+    teller = script.Teller()
+    teller.play(["nodes 3", "vms progress", "boot", "settle", "vm create a on n3", "settle"])
+    teller.play(
+        ["outside a n3 begins", "advance 2s", "outside a n3 ends", "advance 5s", "order n1 forget a", "advance 2s", "settle"]
+    )
+    assert not teller.vm_world.newest().placements
+
+
 def test_a_kill_that_keeps_failing_is_reported(tell: Tell) -> None:
     """The other nodes assume that a kill works (safety rule 4), and no checker excuses its failure."""
     with pytest.raises(Violated, match="the service runs on two nodes"):

@@ -354,6 +354,8 @@ class VmChecker(VmRule):
                 self.orders[message.ring] = [m.memory.version for n, m in self.world.machines.items() if n not in message.nodes]
             case _ if Allowance.LEDGER_FORCED.covers(isinstance(message, OpenLedger)):
                 self.top = Version()
+            case _:
+                pass
 
     def decided(self, node: NodeId, message: Message) -> None:
         """Check a ledger change that a master proposes: a VM that should run must not be dropped, and a VM must be placed only
