@@ -47,7 +47,6 @@ STORIES = {
     "the lab's witness": ["hypervisor the_witness_catches_a_vm_that_runs_twice"],
 }
 PURE = (
-    "answers",
     "confchange/test_majority.py",
     "core/configuration",
     "core/disk",
@@ -68,7 +67,9 @@ PURE = (
     "test_owners.py",
     "test_rooms.py",
     "test_tidy.py",
-    "wire",
+    "wire/test_ring.py",
+    "wire/test_rows.py",
+    "wire/test_values.py",
 )
 """The other tests of `scripts/test`. They need only `scripts/setup tools`. Of the stories, it plays each folder's shortest."""
 SLOW_STORIES = set((TESTS / "scenarios/slow-stories").read_text().split())
