@@ -17,7 +17,6 @@ from corolistener.errors import EffectError
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
-FAILED_SOURCE = "it has failed during a resync, and may lack the last writes; `corolistener mirror repair NAME` accepts that"
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
@@ -112,7 +111,7 @@ class Steps:
             await self._adm(row, "new-resource")
             await self._adm(row, "new-minor")
         if await detached(names.failed_source(row.name).exists):
-            raise failure(FAILED_SOURCE)
+            raise failure(trust.FAILED_SOURCE)
         if not _is_nine():
             await self._install_handler()
             await self._prepare_metadata(row)

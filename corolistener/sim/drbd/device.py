@@ -25,10 +25,14 @@ class Sync(Enum):
 
 @dataclass(slots=True)
 class RunFiles:
-    """The handler's files on one host. All mirrors of one name share them. `permit` has a mirror's id, or ''."""
+    """The handler's files on one host. All mirrors of one name share them. `permit` has a mirror's id, or ''.
+
+    Only `failed_source` outlives the power.
+    """
 
     permit: str = ""
     paired: bool = False
+    failed_source: bool = False
 
 
 @dataclass(slots=True, eq=False)
@@ -116,6 +120,7 @@ class Device:
         self.volume = replace(self.at_death)
         self.detach()
         if self.link is not Link.ALONE and not (self.files.paired and self.connected):
+            self.files.failed_source |= self.peer_disk is Disk.INCONSISTENT
             self.disconnect(Link.ALONE)
         return False
 

@@ -71,6 +71,7 @@ class Call:
         if self.device.attached or not self.device.primary:
             self._down()
         self.device.volume = Volume(serial, self.row.size, self.row.size)
+        self.device.files.failed_source = False
 
     def _extend(self) -> None:
         self._use_disk()
@@ -89,6 +90,8 @@ class Call:
             self._forbid()
         device.disk = Disk.DISKLESS
         self._use_disk()
+        if device.files.failed_source:
+            raise Refused(trust.FAILED_SOURCE)
         peer = self._peer()
         alone = device.primary and device.peer_disk is not Disk.UP_TO_DATE
         if alone and not trust.may_attach_alone(device.backing.metadata, bool(device.pending)):

@@ -297,6 +297,8 @@ class Mirrors:
         hypervisor = self.hypervisors[node]
         if row.id not in self.resources:
             self.resources[row.id] = Resource(row.name, self.hypervisors, self.hardware)
+        if action.repairs:
+            self.hardware.files[node, row.name].failed_source = False
         opened = any(row.name in mirrors_of(each.vm) for each in hypervisor.instances.values())
         try:
             Call(self.resources[row.id], node, row, opened, self.user_of(node, row.name)).carry_out(action.step)
