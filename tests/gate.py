@@ -106,7 +106,7 @@ def examples(most: int) -> int:
 def mark(item: pytest.Function) -> None:
     """Mark a test of tests/lab with `hosts` and `long`, where they apply."""
     file = item.path.name
-    if file in GUESTS or item.path.parent.name == "rack" or {"rack", "package"} & set(item.fixturenames):
+    if file in GUESTS or item.path.is_relative_to(TESTS / "lab/rack") or {"rack", "package"} & set(item.fixturenames):
         item.add_marker("hosts")
     if not {(file, ""), (file, item.originalname)} & IN_GATE:
         item.add_marker("long")

@@ -21,7 +21,7 @@ from corolistener.effects.mirror import names, run_files
 BLOCK = 4096
 LOOK_S = 0.2
 TRAIL = range(4 << 20, 16 << 20, BLOCK)
-"""After each write, a guest also writes one of these blocks. A paused resync would end when all of its blocks are overwritten."""
+"""Each write is followed by one to such a block. Otherwise a paused resync ends, because its blocks are overwritten."""
 
 
 def send(message):
