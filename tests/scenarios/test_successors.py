@@ -47,6 +47,14 @@ def test_a_vm_that_waits_for_a_removed_node_does_not_keep_its_successor_out() ->
     assert listed(teller) == [1, 2]
 
 
+def test_a_refusal_names_the_removed_node_that_still_has_a_vote():
+    teller = Teller()
+    teller.play(["nodes 4", "vms watchdog=10s boots=never", "boot", "advance 5s", "vm create a on n4 nodes=n4", "advance 3s"])
+    for node in ("n2", "n4"):
+        teller.play([f"kill {node}", "advance 30s", f"remove n1 {node}", "advance 15s"])
+    assert "node add --id 4" in "".join(teller.play(["add n1 10.0.0.9", "advance 5s"]))
+
+
 @pytest.mark.parametrize("stopped_vm", [[], ["vm create a on n3", "advance 3s", "order n1 stop a", "advance 5s"]])
 def test_a_node_that_is_unlisted_for_a_new_address_keeps_its_failed_drill(stopped_vm: list[str]) -> None:
     teller = Teller()

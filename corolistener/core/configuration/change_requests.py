@@ -115,7 +115,7 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
     if not request.operators and request.cause is not Cause.ROLLED_BACK:
         return outcome
     if why := _costs_quorum(s, cluster):
-        return Outcome(Result.FAILED, f"{why}: first start the nodes that are off, and add fewer nodes at a time")
+        return Outcome(Result.FAILED, f"{why}: {_way_to_quorum(s, cluster)}")
     if _needs_silent_device(s, cluster):
         mend = "first repair it, or take it out with `corolistener config push FILE`"
         return Outcome(Result.FAILED, f"the members would need the quorum device then, and it does not vote: {mend}")
@@ -126,6 +126,18 @@ def prepared(s: ConfigurationScope, ticket: Ticket, outcome: Outcome) -> Outcome
         return Outcome(Result.FAILED, f"{why}: `corolistener votes N --node NODE` changes them one at a time")
     why = _omits_unproven(s, cluster, request.operators) or (_disconnects_agents(s, cluster) if request.operators else "")
     return Outcome(Result.FAILED, why) if why else outcome
+
+
+def _way_to_quorum(s: ConfigurationScope, cluster: Cluster) -> str:
+    """Return what the operator can do about a file that would cost the quorum."""
+    ledger = s.replica.ledger
+    listed = {entry.id for entry in (*cluster.nodes, *s.in_force.nodes)}
+    for node in sorted(ledger.known.keys() - listed):
+        if rows := list(ledger.on(node)):
+            why = f"the removed node {node} keeps its vote while {rows[0].vm.name} is placed on it"
+            place = f"`corolistener node add --id {node} ADDRESS` gives the new machine its place and its VMs"
+            return f"{why}; start that VM elsewhere, or stop and forget it; or {place}"
+    return "first start the nodes that are off, and add fewer nodes at a time"
 
 
 def _omits_unproven(s: ConfigurationScope, cluster: Cluster, operators: bool) -> str:
