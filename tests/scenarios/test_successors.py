@@ -100,6 +100,6 @@ def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s,
     assert listed(teller) == [1, 2, 4]
     with monkeypatch.context() as gap:
         gap.setattr(Databases, "_server", reported)
-        teller.play([f"advance {gap_s}s"])
+        teller.play([f"advance {gap_s}s", "fault daemon-restarted n1 500 0", "advance 5s"] if gap_s else [])
     teller.play(["advance 10s", "kill n1", "advance 40s"])
     assert teller.w.machines[2].primary is promoted

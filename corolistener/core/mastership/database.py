@@ -119,43 +119,36 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     previous = state.previous if state.previous.history == me.history else Server()
     others = [each for each in replicas.servers(s) if each.node != s.me]
     received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
-    removed = _removed_standbys(s, me, others)
-    idle = _idle_nodes(s, me, others, removed)
+    streaming = _streaming_unlisted(old, me, others)
+    removed = {*old.standbys, *streaming} - {s.me, *(each.node for each in others)}
+    idle = _idle_nodes(s, me, others) | (removed - streaming)
     # An idle node is out once other standbys have all that it may have confirmed.
     covered = previous.position > 0 and sum(each >= previous.position for each in received) >= me.sync
     out = idle & (_out_before(old, others, me) | (state.idle if covered else set())) if me.sync else frozenset()
     new = Lineage(me.system, s.me, me.history, me.sync, me.position, _floor(s, me, me, now), tuple(sorted(out - removed)))
     if me.sync:
         new = new._replace(standbys=tuple(sorted({each.node for each in others} | (removed - out))))
+        new = new._replace(names=_names(s, old))
     behind = min(received, default=me.position) < _floor(s, me, previous, now)
     if behind or new._replace(position=old.position, floor=old.floor) != old:
         state.unrecorded = new
     state.previous, state.idle = me, idle
 
 
-def _removed_standbys(s: MastershipScope, me: Server, others: list[Server]) -> set[int]:
-    """Return the former standbys that the record still has, or that stream again."""
-    returned = {node for node, name in s.databases.names.items() if name in _unlisted_streams(me, others)}
-    return {*replicas.lineage(s).standbys, *returned} - {s.me, *(each.node for each in others)}
+def _names(s: MastershipScope, old: Lineage) -> tuple[Server, ...]:
+    names = {each.node: each.name[:63] for each in (*old.names, *replicas.servers(s))}
+    return tuple(Server(node=node, name=name) for node, name in sorted(names.items()))
 
 
-def _idle_nodes(s: MastershipScope, me: Server, others: list[Server], removed: set[int]) -> frozenset[int]:
-    """Return the nodes that confirm no commits now. A `removed` one may stream on, as after `node edit --replication off`."""
-    idle = frozenset(each.node for each in others if _idle(s, each, me))
-    s.databases.names.update({each.node: each.name[:63] for each in others})
-    return idle | {node for node in removed if not _may_stream(s, node, _unlisted_streams(me, others))}
+def _streaming_unlisted(old: Lineage, me: Server, others: list[Server]) -> set[int]:
+    """Return the former standbys whose servers stream on, as after `node edit --replication off`."""
+    unlisted = {each.name for each in me.streams} - {each.name[:63] for each in others}
+    return {each.node for each in old.names if each.name in unlisted}
 
 
-def _unlisted_streams(me: Server, others: list[Server]) -> set[str]:
-    return {each.name for each in me.streams} - {each.name[:63] for each in others}
-
-
-def _may_stream(s: MastershipScope, node: int, streams: set[str]) -> bool:
-    """Return whether one of these streams may be the node's. Backups stream too, but a new daemon cannot tell them apart."""
-    name = s.databases.names.get(node)
-    if name is None:
-        return bool(streams)
-    return name in streams
+def _idle_nodes(s: MastershipScope, me: Server, others: list[Server]) -> frozenset[int]:
+    """Return the listed nodes that confirm no commits now."""
+    return frozenset(each.node for each in others if _idle(s, each, me))
 
 
 def _out_before(old: Lineage, others: list[Server], me: Server) -> set[int]:

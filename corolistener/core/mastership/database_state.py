@@ -14,7 +14,6 @@ class Databases:
     - `reports`: the last report of each member, this node included. `told`: what this node last sent, and in which view.
     - `positions`: when the primary was first seen at each of its recent positions. `seen_at`: the time of its last report.
     - `previous`, `idle`: the primary's report before the last, and the nodes that could confirm no commit at that time.
-    - `names`: the name under which each standby streams. It is kept after the node's removal.
     - `unrecorded`: the record that the master still has to write.
     - `wanted_since`: when this master began to want the database. `known`: the states of the servers at its last attempt.
     - `refused`: True if this node gave up mastership because of its data.
@@ -26,7 +25,6 @@ class Databases:
     seen_at: Instant = Instant(0)
     previous: Server = Server()
     idle: frozenset[int] = frozenset()
-    names: dict[int, str] = field(default_factory=dict)
     unrecorded: Lineage | None = None
     wanted_since: Instant | None = None
     known: tuple[tuple[int, str, str], ...] | None = None

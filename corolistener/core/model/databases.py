@@ -99,6 +99,7 @@ class Lineage(NamedTuple):
     - `floor`: the position that the successor of an asynchronous primary must have reached (`max_lag`).
     - `out`: the nodes that confirm no commits, and whose earlier confirmations other standbys have made needless.
     - `standbys`: the nodes that may have confirmed commits. A removed node stays among them until it would be `out`.
+    - `names`: the node and name of each server that has had a synchronous replica. A removed one may stream again.
     """
 
     system: str = ""
@@ -109,6 +110,7 @@ class Lineage(NamedTuple):
     floor: int = 0
     out: tuple[int, ...] = ()
     standbys: tuple[int, ...] = ()
+    names: tuple[Server, ...] = ()
 
 
 class Succession(NamedTuple):
@@ -148,7 +150,7 @@ def size(count: int) -> str:
 
 
 Value = TypeVar("Value", Server, Lineage, Succession)
-_ITEMS = {"history": Branch(), "streams": Stream(), "others": Server(), "out": 0, "standbys": 0}
+_ITEMS = {"history": Branch(), "streams": Stream(), "others": Server(), "out": 0, "standbys": 0, "names": Server()}
 
 
 def dumps(value: Server | Lineage | Succession) -> str:
