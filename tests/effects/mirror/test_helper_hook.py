@@ -19,6 +19,7 @@ DEMOTED = "exists resource name:r role:Secondary suspended:no\nexists -\n"
 BEHIND = "exists peer-device name:r replication:WFBitMapS peer-disk:Outdated\nexists -\n"
 CURRENT = "exists peer-device name:r replication:Established peer-disk:UpToDate\nexists -\n"
 SILENT = ""
+HANGS = 'while kill -0 "$PPID"; do /bin/sleep 0.1; done'
 
 
 class Host:
@@ -134,8 +135,17 @@ def test_a_failure_during_a_resync_is_noted(host):
     assert (host.root / "r.failed-source").exists()
 
 
+def test_a_failure_is_noted_although_the_target_has_just_finished(host):
+    host.permit.touch()
+    host.call("before-resync-source", BEHIND)
+    host.link_after_failure("Connected ro:Primary/Secondary ds:Failed/UpToDate C")
+    assert poll((host.root / "r.failed-source").exists, 20, 0.05)
+    host.call("unfence-peer")
+    assert not (host.root / "r.feeding").exists()
+
+
 def test_the_host_is_reset_only_if_nothing_ends_the_connection(host):
-    host.program("drbdadm", 'while kill -0 "$PPID"; do /bin/sleep 0.1; done')
+    host.program("drbdadm", f'[ "$4" = --dry-run ] || {HANGS}')
     (host.root / "sleep").symlink_to("/bin/true")
     host.program("ss", 'echo "7400: cs:NetworkFailure" >drbd')
     assert host.link_after_failure("Connected") == "NetworkFailure"
@@ -146,8 +156,17 @@ def test_the_host_is_reset_only_if_nothing_ends_the_connection(host):
 
 
 def test_a_host_that_listens_is_reset_if_the_disconnect_cannot_run(host):
-    host.program("drbdadm", "echo $$ >pid; exit 127")
+    host.program("drbdadm", '[ "$4" = --dry-run ] && exit; echo $$ >pid; exit 127')
     host.program("sleep", 'until read -r pid <pid && ! kill -0 "$pid"; do :; done')
+    host.link_after_failure("WFConnection")
+    assert host.reset.exists()
+
+
+@pytest.mark.parametrize(("drbdadm", "drbdsetup"), [(126, 0), (0, 126)])
+def test_a_host_that_listens_is_reset_if_the_disconnect_hangs_in_its_start(host, drbdadm, drbdsetup):
+    host.program("drbdadm", f'[ "$4" = --dry-run ] && exit {drbdadm}; {HANGS}')
+    host.program("drbdsetup", f"exit {drbdsetup}")
+    (host.root / "sleep").symlink_to("/bin/true")
     host.link_after_failure("WFConnection")
     assert host.reset.exists()
 
