@@ -128,7 +128,7 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     new = Lineage(me.system, s.me, me.history, me.sync, me.position, _floor(s, me, me, now), tuple(sorted(out - removed)))
     if me.sync:
         new = new._replace(standbys=tuple(sorted({each.node for each in others} | (removed - out))))
-        new = new._replace(names=_names(s, old))
+    new = new._replace(names=_names(s, old))
     behind = min(received, default=me.position) < _floor(s, me, previous, now)
     if behind or new._replace(position=old.position, floor=old.floor) != old:
         state.unrecorded = new
