@@ -111,6 +111,7 @@ def is_paired(name: str) -> bool:
 def set_paired(name: str, paired: bool) -> None:
     if paired:
         path(name, "paired").touch()
+        path(name, "feeding").unlink(missing_ok=True)  # DRBD calls no handler for a resync that has broken off
     else:
         path(name, "paired").unlink(missing_ok=True)
 

@@ -36,6 +36,7 @@ class Host:
         self.program("drbdsetup", 'echo >>asked; [ "$(wc -l <asked)" -gt 3 ] || printf %s "$STATE"')
         self.program("timeout", 'shift; [ "$1" = cat ] || exec "$@"')
         self.program("drbdadm", '[ "$1 $4 $5" = "disconnect --force r" ] && echo "7400: cs:Disconnecting" >new && mv new drbd')
+        self.program("drbdsetup-84", ":")
         self.program("ss", ":")
 
     def program(self, name, text):
@@ -165,7 +166,7 @@ def test_a_host_that_listens_is_reset_if_the_disconnect_cannot_run(host):
 @pytest.mark.parametrize(("drbdadm", "drbdsetup"), [(126, 0), (0, 126)])
 def test_a_host_that_listens_is_reset_if_the_disconnect_hangs_in_its_start(host, drbdadm, drbdsetup):
     host.program("drbdadm", f'[ "$4" = --dry-run ] && exit {drbdadm}; {HANGS}')
-    host.program("drbdsetup", f"exit {drbdsetup}")
+    host.program("drbdsetup-84", f"exit {drbdsetup}")
     (host.root / "sleep").symlink_to("/bin/true")
     host.link_after_failure("WFConnection")
     assert host.reset.exists()

@@ -75,6 +75,16 @@ def test_a_listing_sets_no_mark_that_a_new_permit_may_have_outdated(machine):
     assert not run_files.is_paired("web")
 
 
+def test_a_current_peer_ends_the_mark_of_a_broken_resync(machine):
+    feeding = run_files.path("web", "feeding")
+    feeding.touch()
+    machine.look()
+    assert feeding.exists()
+    machine.drbd.meet("UpToDate")
+    machine.look()
+    assert not feeding.exists()
+
+
 def test_a_listing_restores_no_mark_that_the_handler_has_removed(machine):
     machine.drbd.meet("UpToDate")
     machine.do("permit")
