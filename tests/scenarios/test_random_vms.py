@@ -10,7 +10,7 @@ from corolistener.sim.runs.seeds import draw, play, with_defaults
 from .runs import passes, usual
 
 ALWAYS = (500008, *usual(24))
-SEEDS = few(ALWAYS, 2)
+SEEDS = few(ALWAYS, 3)
 LARGE = usual(3)
 """Seeds of runs with 3 to 9 nodes and up to 60 VMs."""
 VMS = 8
