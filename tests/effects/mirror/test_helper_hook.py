@@ -199,6 +199,7 @@ def test_a_host_without_programs_is_reset_unless_it_is_paired(host, from_kernel)
     assert not host.reset.exists()
     (host.root / "mirror-web.paired").unlink()
     from_kernel("local-io-error", "minor-7400")
+    assert host.reset.exists()
     assert host.reset.read_text() == "b\n"
 
 
