@@ -155,6 +155,7 @@ def test_a_removal_leaves_nothing_for_a_successor(machine, places):
     run_files.publish(WEB)
     for path in (names.failed_source("web"), run_files.path("web", "release"), places / "drbd-minor-7400.lkbd"):
         path.touch()
+    run_files.path("web", "feeding").touch()
     machine.during["down"] = run_files.path("web", "paired").touch
     machine.do("delete")
     assert machine.drbd.disk is None
