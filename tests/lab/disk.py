@@ -15,7 +15,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Protocol
 
-from lab.machine import LIMIT_S, LabError
+from lab.machine import CHECKOUT, LIMIT_S, LabError
 
 DEVICE = "/etc/corolistener/disk"
 USUAL = {"device": DEVICE}
@@ -51,7 +51,7 @@ def cannot() -> str:
     """Return in one line why this machine cannot make a shared disk; empty if it can."""
     if os.geteuid() != 0 or not all(map(os.path.exists, ("/dev/fuse", "/dev/loop-control"))):
         return "needs root, FUSE and loop devices"
-    if subprocess.run(["unshare", "--mount", "true"], capture_output=True, timeout=LIMIT_S).returncode:
+    if subprocess.run([CHECKOUT / "scripts/privileged"], capture_output=True, timeout=LIMIT_S).returncode:
         return "root may not mount here"
     found = subprocess.run([PYTHON, "-c", "import fusepy"], capture_output=True, timeout=LIMIT_S).returncode == 0
     return "" if found else "not installed: python3-fusepy"
