@@ -203,6 +203,32 @@ def test_a_host_without_programs_is_reset_unless_it_is_paired(host, from_kernel)
     assert host.reset.read_text() == "b\n"
 
 
+def test_a_host_whose_swap_is_lost_is_reset(host, from_kernel):
+    """A directory stands for a file in /run whose page was on the failed disk: it opens, and its read fails."""
+    (host.root / "mirror-a.conf").mkdir()
+    (host.root / "mirror-web.paired").touch()
+    from_kernel("local-io-error", "minor-7400")
+    assert not host.reset.exists()
+    (host.root / "mirror-web.paired").unlink()
+    (host.root / "mirror-web.conf").unlink()
+    (host.root / "mirror-web.conf").mkdir()
+    from_kernel("local-io-error", "minor-7400")
+    assert host.reset.exists()
+
+
+@pytest.mark.usefixtures("from_kernel")
+def test_the_handler_is_never_swapped_out(host, monkeypatch):
+    kinds = []
+    monkeypatch.setattr(kernel, "call", lambda _call, _source, _target, kind, *_: kinds.append(kind))
+    resident.install(str(host.root / "hook"))
+    assert kinds == [b"ramfs"]
+
+
+def test_a_host_without_mirrors_passes_a_failed_disk_on(host, from_kernel):
+    (host.root / "mirror-web.conf").unlink()
+    assert from_kernel("local-io-error", "minor-7400") == 4
+
+
 def test_other_calls_reach_the_former_helper(host, from_kernel):
     assert from_kernel("fence-peer", "minor-7400") == 4
     assert from_kernel("local-io-error", "minor-740") == 4
