@@ -10,7 +10,7 @@ from corolistener.effects.mirror import helper, names
 from corolistener.host import files, kernel
 
 DIRECTORY = Path("/run/corolistener-drbd")
-"""A file system of its own, because Debian mounts /run with `noexec`."""
+"""A file system of its own, because Debian mounts /run with `noexec`. It is a ramfs, because a tmpfs can be swapped out."""
 SHELL = Path("/bin/mksh-static")
 """It opens no library."""
 DEFAULT_HELPER = "/sbin/drbdadm"
@@ -19,14 +19,20 @@ MS_NODEV = 4
 SCRIPT = """#!{directory}/sh
 # The kernel calls this as `drbdadm EVENT minor-N`. Only the failure of a mirror's disk does not go to the real drbdadm.
 if [ "$1" = local-io-error ]; then
+    resource=
     for file in {run}/*.conf; do
+        # An unreadable file was in swap on the failed disk. Without a name, the handler cannot disconnect, and resets the host.
+        if ! read -r line <"$file" && [ -e "$file" ]; then
+            resource=${{resource:-unknown}}
+        fi
         while read -r line; do
-            [ "$line" = "device minor ${{2#minor-}};" ] || continue
-            resource=${{file##*/}}
-            export DRBD_RESOURCE="${{resource%.conf}}" DRBD_MINOR="${{2#minor-}}"
-            exec {directory}/sh {directory}/mirror "$1"
+            [ "$line" != "device minor ${{2#minor-}};" ] || resource=${{file##*/}}
         done <"$file"
     done
+    if [ -n "$resource" ]; then
+        export DRBD_RESOURCE="${{resource%.conf}}" DRBD_MINOR="${{2#minor-}}"
+        exec {directory}/sh {directory}/mirror "$1"
+    fi
 fi
 read -r original <{directory}/original
 exec "$original" "$@"
@@ -49,7 +55,7 @@ def install(handler: str) -> None:
         return
     DIRECTORY.mkdir(exist_ok=True)
     if not os.path.ismount(DIRECTORY):
-        kernel.call("mount", b"corolistener", os.fsencode(DIRECTORY), b"tmpfs", MS_NOSUID | MS_NODEV, b"mode=755,size=8m")
+        kernel.call("mount", b"corolistener", os.fsencode(DIRECTORY), b"ramfs", MS_NOSUID | MS_NODEV, b"mode=755")
     if present != str(_program()):
         _put("original", f"{present}\n".encode())
     elif not (DIRECTORY / "original").exists():  # the directory was unmounted
