@@ -4,6 +4,7 @@ import pytest
 
 from corolistener.core.fencing import drill_results
 from corolistener.core.model.databases import Server, Stream
+from corolistener.core.model.edits import AddNode
 from corolistener.core.protocol.requests import DrillRequest
 from corolistener.ids import NodeId
 from corolistener.sim.runs.script import Teller
@@ -84,9 +85,7 @@ def test_a_removed_standby_counts_until_another_has_its_rows(catching_up: list[s
     assert promoted or "confirmed rows may exist only on" in told
 
 
-@pytest.mark.parametrize(("stream", "gap_s", "promoted"), [("pg_receivewal", 0, True), ("n3", 0, False), ("n3", 20, False)])
-def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s, promoted):
-    """n4 has no database. A backup streams for ever, and the server of a removed node may. The gap is asynchronous."""
+def stream_from_n1(monkeypatch, stream):
     reported = Databases._server
 
     def with_stream(self: Databases, node: NodeId) -> Server:
@@ -94,6 +93,13 @@ def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s,
         return server._replace(streams=(*server.streams, Stream(stream))) if node == 1 else server
 
     monkeypatch.setattr(Databases, "_server", with_stream)
+
+
+@pytest.mark.parametrize(("stream", "gap_s", "promoted"), [("pg_receivewal", 0, True), ("n3", 0, False), ("n3", 20, False)])
+def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s, promoted):
+    """n4 has no database. A backup streams for ever, and the server of a removed node may. The gap is asynchronous."""
+    reported = Databases._server
+    stream_from_n1(monkeypatch, stream)
     teller = Teller()
     teller.play(["nodes 4 replication=on,on,on,off database postgresql commits=1", "vms watchdog=off agents boots=never"])
     teller.play(["boot", "advance 20s", "fault server-cut n4", "kill n3", "advance 3s", "remove n1 n3", "advance 60s"])
@@ -103,3 +109,19 @@ def test_only_its_own_stream_keeps_a_removed_standby(monkeypatch, stream, gap_s,
         teller.play([f"advance {gap_s}s", "fault daemon-restarted n1 500 0", "advance 5s"] if gap_s else [])
     teller.play(["advance 10s", "kill n1", "advance 40s"])
     assert teller.w.machines[2].primary is promoted
+
+
+@pytest.mark.parametrize(("stream", "promoted"), [("pg_receivewal", True), ("n3", False)])
+def test_a_removed_standby_counts_beside_the_new_node_with_its_id(monkeypatch, stream, promoted):
+    """n4 and n5 have no database. The new node has not joined yet."""
+    stream_from_n1(monkeypatch, stream)
+    teller = Teller()
+    teller.play(["nodes 5 replication=on,on,on,off,off database postgresql commits=1", "vms watchdog=off agents boots=never"])
+    teller.play(["boot", "advance 20s", "fault server-cut n4", "fault server-cut n5", "kill n3", "advance 3s"])
+    teller.play(["remove n1 n3", "advance 60s"])
+    teller.w.ask(NodeId(1), AddNode("10.0.0.9", name="fresh", replication=True))
+    teller.play(["advance 40s"])
+    assert sorted(listed(teller)) == [1, 2, 3, 4, 5]
+    told = "".join(teller.play(["kill n1", "advance 40s"]))
+    assert teller.w.machines[2].primary is promoted
+    assert promoted or "confirmed rows may exist only on n1, n3" in told

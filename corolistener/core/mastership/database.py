@@ -25,6 +25,8 @@ POSITIONS_MOST = 800
 """Enough reports of the primary for the longest `max_lag`."""
 STEPS = 1 << 16
 """More than the views that one ring usually has."""
+SPARE_IDS = 1 << 32
+"""corosync has no node id from here on."""
 RECOVERY_RINGS = 1 << 12
 """A recovery's number counts as this many rings, so that later promotions outrank those of the nodes that it has named. The
 number is a Unix time, and a term has at most 18 digits."""
@@ -119,7 +121,8 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     previous = state.previous if state.previous.history == me.history else Server()
     others = [each for each in replicas.servers(s) if each.node != s.me]
     received = [(replicas.stream_of(me, each) or databases.Stream()).received for each in others]
-    streaming = _streaming_unlisted(old, me, others)
+    names = _names(s, old)
+    streaming = _streaming_unlisted(names, me, others)
     removed = {*old.standbys, *streaming} - {s.me, *(each.node for each in others)}
     idle = _idle_nodes(s, me, others) | (removed - streaming)
     # An idle node is out once other standbys have all that it may have confirmed.
@@ -128,7 +131,7 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
     new = Lineage(me.system, s.me, me.history, me.sync, me.position, _floor(s, me, me, now), tuple(sorted(out - removed)))
     if me.sync:
         new = new._replace(standbys=tuple(sorted({each.node for each in others} | (removed - out))))
-    new = new._replace(names=_names(s, old))
+    new = new._replace(names=names)
     behind = min(received, default=me.position) < _floor(s, me, previous, now)
     if behind or new._replace(position=old.position, floor=old.floor) != old:
         state.unrecorded = new
@@ -136,14 +139,19 @@ def _note_lineage(s: MastershipScope, me: Server, now: Instant) -> None:
 
 
 def _names(s: MastershipScope, old: Lineage) -> tuple[Server, ...]:
-    names = {each.node: each.name[:63] for each in (*old.names, *replicas.servers(s))}
+    """Return the names of the listed servers and the former ones. A former server whose id is taken gets a spare id."""
+    listed = {each.node: each.name[:63] for each in replicas.servers(s)}
+    former = {each.node: each.name for each in old.names if each.name not in listed.values()}
+    names = former | listed
+    for node in sorted(former.keys() & listed.keys()):
+        names[max(SPARE_IDS, *names) + 1] = former[node]
     return tuple(Server(node=node, name=name) for node, name in sorted(names.items()))
 
 
-def _streaming_unlisted(old: Lineage, me: Server, others: list[Server]) -> set[int]:
+def _streaming_unlisted(names: tuple[Server, ...], me: Server, others: list[Server]) -> set[int]:
     """Return the former standbys whose servers stream on, as after `node edit --replication off`."""
     unlisted = {each.name for each in me.streams} - {each.name[:63] for each in others}
-    return {each.node for each in old.names if each.name in unlisted}
+    return {each.node for each in names if each.name in unlisted}
 
 
 def _idle_nodes(s: MastershipScope, me: Server, others: list[Server]) -> frozenset[int]:

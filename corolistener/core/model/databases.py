@@ -99,7 +99,8 @@ class Lineage(NamedTuple):
     - `floor`: the position that the successor of an asynchronous primary must have reached (`max_lag`).
     - `out`: the nodes that confirm no commits, and whose earlier confirmations other standbys have made needless.
     - `standbys`: the nodes that may have confirmed commits. A removed node stays among them until it would be `out`.
-    - `names`: the node and name of each server that has had a replica. A removed one may stream again.
+    - `names`: the node and name of each server that has had a replica. A removed one may stream again. If a new node has its
+      id, it has a spare id here and in `standbys`.
     """
 
     system: str = ""

@@ -151,7 +151,8 @@ def _missing(witnesses: Sequence[Server], lineage: Lineage, known: Succession) -
     """Return the servers that have not answered. The recorded ones are among them even if their nodes were removed."""
     missing = [each for each in known.others if each not in witnesses]
     removed = {lineage.node, *lineage.standbys} - {0, known.node, *(each.node for each in known.others)}
-    return missing + [Server(node=node, state=ABSENT) for node in sorted(removed)]
+    names = {each.node: each.name for each in lineage.names}
+    return missing + [Server(node=node, name=names.get(node, ""), state=ABSENT) for node in sorted(removed)]
 
 
 def _applicable(lineage: Lineage, best: Server, me: Server) -> Lineage:
