@@ -84,3 +84,9 @@ def test_a_migration_to_a_disarmed_member_without_the_hook_is_followed() -> None
     teller.play(["advance 5s", "arm n1", "advance 30s"])
     assert list(vm_world.executions.now["a"]) == [3]
     assert mark_of(row(teller).vm) is None
+
+
+def test_a_frozen_vm_that_leaves_unseen_does_not_follow_its_second_instance() -> None:
+    teller = told("vm start a on n3", "advance 5s", "daemon-kill n2", "outside a n2 ends", "daemon-start n2", "advance 30s")
+    assert mark_of(row(teller).vm) is Mark.LEFT
+    assert list(teller.vm_world.executions.now["a"]) == [OUTSIDE]

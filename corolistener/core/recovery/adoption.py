@@ -99,12 +99,12 @@ def reconcile(s: RecoveryScope) -> tuple[dict[VmName, Placed], set[VmName]]:
 
 
 def marks(s: RecoveryScope, halted: bool) -> Rows:
-    """Return the change with the marks of safety rule 55 that `reconcile` misses. It must precede the end of a move.
+    """Return the change with the marks of safety rule 55 that `reconcile` misses. It must precede a thaw or a move's end.
 
-    `reconcile` does not run in a panic (`halted`), and ignores the report of a moving VM that has no instance.
+    `reconcile` does not run in a panic (`halted`), and ignores the report of a moving or frozen VM that has no instance.
     """
     ledger = s.replica.ledger
-    names = ledger.placements.keys() if halted else ledger.moving
+    names = ledger.placements.keys() if halted else ledger.moving | ledger.frozen
     if not names or not s.planning.marks_read.changed(s.replica.version, s.group.epoch, s.group.news):
         return EMPTY
     rows = (_with_reported_mark(s, ledger.placements[name]) for name in sorted(names))
