@@ -433,7 +433,10 @@ class InstanceChanged:
 
 @dataclass(frozen=True, slots=True)
 class MigratedAway:
-    """The VM's last instance here, with this label, has ended with a complete migration. Precedes the cause of that end."""
+    """The VM's last instance here, with this label, has ended with a complete migration. Precedes the cause of that end.
+
+    `generation` is 0 if a user has started the instance, and the node has not labelled it. It then counts for the current row.
+    """
 
     name: VmName
     uuid: str

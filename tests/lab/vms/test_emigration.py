@@ -107,6 +107,25 @@ def test_vms_leave_a_held_host_which_then_reboots():
         n1.cli("vm", "forget", "brief")
 
 
+def test_an_instance_without_a_label_leaves_while_the_daemon_is_stopped() -> None:
+    """A disarmed node labels no instance."""
+    with site() as made:
+        n1, n2, _ = made.on
+        other = outsider(made)
+        n1.cli("disarm", "--reason", "work")
+        shell(n2)("kill -KILL $(cat /run/libvirt/qemu/web.pid)")
+        wait_for(lambda: "shut off" in n2.hypervisor.virsh("domstate", "web"), "libvirt has noticed the crash")
+        n2.hypervisor.virsh("start", "web")
+        wait_for(lambda: made.witness.starts("web") == 2, "web has booted again")
+        n2.stop_daemon()
+        migrate(n2, other)
+        n2.start_daemon()
+        wait_for(lambda: made.capable(n2), "the daemon of n2 works")
+        n1.cli("arm")
+        wait_for(lambda: shown(n1, "web")["left"] or n2.hypervisor.processes(), "the cluster has decided", 60, 0.5)
+        assert not n2.hypervisor.processes()
+
+
 def test_the_migration_fails():
     with site() as made:
         n1, n2, n3 = made.on

@@ -72,8 +72,7 @@ class Migrated:
         self._last = {name: self._last[name] for name in logged if name in self._last}
         self._heard.difference_update(logged)
         for name, (uuid, generation) in self._last.items():
-            if generation:
-                self._observe(MigratedAway(name, uuid, generation))
+            self._observe(MigratedAway(name, uuid, generation))
         for name, inspected in sights.items():
             if inspected.observed is not None:
                 self.read(name, inspected)

@@ -29,3 +29,12 @@ def test_the_reason_of_libvirt_needs_no_log(reason, expected):
     sights = {NAME: Inspection(NAME, "uuid", -1, "", None, b"", False, meaning=meaning_of(libvirt.VIR_DOMAIN_SHUTOFF, reason))}
     migrated.listed(sights, asyncio.run(migrated.logged(sights)))
     assert events == expected
+
+
+def test_an_instance_without_a_label_counts() -> None:
+    events: list[object] = []
+    migrated = Migrated(events.append, lambda uuid: True)
+    instance = ObservedInstance(Vm(NAME, 0, uuid="uuid"), VmState.RUNNING, 0)
+    migrated.read(NAME, Inspection(NAME, "uuid", 1, "", instance, b"", False))
+    migrated.listed({}, [NAME])
+    assert events == [MigratedAway(NAME, "uuid", 0)]
