@@ -90,3 +90,30 @@ def test_a_frozen_vm_that_leaves_unseen_does_not_follow_its_second_instance() ->
     teller = told("vm start a on n3", "advance 5s", "daemon-kill n2", "outside a n2 ends", "daemon-start n2", "advance 30s")
     assert mark_of(row(teller).vm) is Mark.LEFT
     assert list(teller.vm_world.executions.now["a"]) == [OUTSIDE]
+
+
+@pytest.mark.parametrize("before", [(), ("outside a n2 begins", "advance 1s", "outside a n2 fails", "advance 1s")])
+def test_a_source_that_has_handed_over_unseen_is_not_resumed(before: tuple[str, ...]) -> None:
+    teller = told(*before, "daemon-kill n2", "outside a n2 begins", "outside a n2 hands-over", "daemon-start n2", "advance 30s")
+    assert mark_of(row(teller).vm) is Mark.MAY_HAVE_LEFT
+
+
+def after_a_move_without_its_last_answer() -> Teller:
+    """The source has yet to resume the VM."""
+    teller = told("hang n2 vm-migrate-both", "hang n2 vm-resume-fails", "order n1 move a n3", "advance 500ms")
+    teller.play(["sigstop n3", "advance 2s", "sigcont n3", "advance 6s"])
+    assert not row(teller).to
+    return teller
+
+
+def test_a_new_daemon_cannot_tell_a_failed_move_from_a_migration_out_of_the_cluster() -> None:
+    teller = after_a_move_without_its_last_answer()
+    teller.play(["daemon-kill n2", "advance 100ms", "works n2 vm-resume-fails", "daemon-start n2", "advance 10s"])
+    assert mark_of(row(teller).vm) is Mark.MAY_HAVE_LEFT
+
+
+def test_the_last_page_of_a_failed_move_leaves_no_mark() -> None:
+    teller = after_a_move_without_its_last_answer()
+    teller.vm_world.nodes[2].hypervisor.changed("a")
+    teller.play(["advance 100ms", "works n2 vm-resume-fails", "advance 10s"])
+    assert list(teller.vm_world.executions.now["a"]) == [2]

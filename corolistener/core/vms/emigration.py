@@ -89,11 +89,13 @@ def _stays(instance: Instance | ObservedInstance) -> bool:
 
 
 def _is_unfollowed(s: VmsScope, instance: Instance, row: Placed) -> bool:
-    """The job of a move between members may outlast that move. It keeps its `transfer`."""
+    """The job of a move between members may outlast that move. It keeps its `transfer`, and its pause keeps the latch."""
     if row.node != s.me:
         return False
     if row.to and row.live:
         return _is_beside_move(s, instance, row)
+    if not instance.migrating and instance.latch is not None and instance.latch.followed:
+        return False
     return instance.transfer is None
 
 

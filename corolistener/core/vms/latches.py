@@ -45,6 +45,7 @@ def follow(s: VmsScope, instance: Instance, row: Placed) -> None:
     """Note whether a resume may release the latch. The move's end does not show that: it may rest on a stale report."""
     if instance.latch is None or row.node != s.me or not row.to or not row.live:
         return
+    instance.latch.followed = True
     answered = row.asked and member_reports.released(s, row, row.to)
     instance.latch.vouched = answered and row.vm.name in s.group.peers[row.to].inventory.unresumed
 

@@ -59,7 +59,7 @@ def hands_tpm_over(name: str) -> bool:
 
 def may_be_latched(name: str) -> bool:
     """Return whether the instance has ever got a command like that for the latch. Asking QEMU would taint every VM."""
-    return domain_log.LATCHED.decode() in _status(name)
+    return "<taint flag='custom-monitor'/>" in _status(name)
 
 
 def is_left_behind(name: str) -> bool:

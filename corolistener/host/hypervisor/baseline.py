@@ -106,7 +106,7 @@ def _xml(path: str) -> Xml:
     except FileNotFoundError:
         return Xml()
     disks = sorted(PLACE.findall(source) for source in _sources(text))
-    migrating = bool(domain_log.JOB.search(text)) or domain_log.has_stopped_unlatched(text)
+    migrating = bool(domain_log.JOB.search(text)) or domain_log.LAST_PAGE in text
     return Xml(binascii.crc32(text), _checksum(disks), RUNNING in text, migrating)
 
 

@@ -13,7 +13,6 @@ TAIL = 1 << 16
 LINE = re.compile(rb"^([-0-9]+ [.:0-9]+)\+0000: (starting up|initiating migration|shutting down, reason=\w+)", re.MULTILINE)
 JOB = re.compile(rb"<job [^<>]*async='migration out'[^<>]*>")
 LAST_PAGE = b"<domstatus state='paused' reason='migration'"
-LATCHED = b"<taint flag='custom-monitor'/>"
 STARTED = re.compile(rb" asyncStarted='([0-9]+)'")
 
 
@@ -39,14 +38,9 @@ def has_migrated(name: str, logs: str = LOGS) -> bool:
     return _last(name, logs)[1] == b"shutting down, reason=migrated"
 
 
-def has_stopped_unlatched(status: bytes) -> bool:
-    """Return whether a migration has paused an instance that has never had a latch."""
-    return LAST_PAGE in status and LATCHED not in status
-
-
 def is_handed_over(name: str, status: bytes, logs: str = LOGS) -> bool:
-    """Return whether a migration that no daemon has seen has sent its last page. libvirt may never learn its result."""
-    return has_stopped_unlatched(status) and _last(name, logs)[1] == b"initiating migration"
+    """Return whether a migration has sent its last page, and has left the guest paused. libvirt may never learn its result."""
+    return LAST_PAGE in status and _last(name, logs)[1] == b"initiating migration"
 
 
 def transfers(name: str, status: bytes, logs: str = LOGS) -> bool:

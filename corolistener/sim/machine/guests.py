@@ -105,6 +105,7 @@ class GuestHost(StorageClient):
         """Let a host outside the cluster run a guest. Unless that is `confirmed`, a suspended instance stays here."""
         instance = self.instances[name]
         self._halt(instance)
+        instance.sent = True
         self.executions.begin(image_of(instance.vm), OUTSIDE, self.heap.now, False, True)
         if confirmed:
             del self.instances[name]

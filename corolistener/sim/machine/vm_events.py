@@ -158,7 +158,7 @@ class EventSource:
         if instance.emigrates:
             return replace(seen, migrating=True, job=OutgoingJob("outside"), transfers=True)
         if job is None:
-            return seen
+            return replace(seen, transfers=instance.sent and self.guests is not None)
         return replace(seen, migrating=True, job=OutgoingJob(job.users) if job.users else None, transfers=job.arrives)
 
     def migration(self, name: VmName) -> Job | None:

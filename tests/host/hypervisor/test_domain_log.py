@@ -31,11 +31,11 @@ def test_the_transfer_of_an_earlier_job_does_not_count(tmp_path, started, transf
     ("reason", "taint", "log", "handed_over"),
     [
         ("migration", "", BEGINS, True),
-        ("migration", "<taint flag='custom-monitor'/>", BEGINS, False),
+        ("migration", "<taint flag='custom-monitor'/>", BEGINS, True),
         ("migration", "", STARTS, False),
         ("user", "", BEGINS, False),
     ],
-    ids=["unseen", "latched", "arriving", "paused-later"],
+    ids=["unseen", "latched-before", "arriving", "paused-later"],
 )
 def test_a_source_whose_job_has_ended_after_the_last_page(tmp_path, reason, taint, log, handed_over):
     (tmp_path / "web.log").write_text(log)

@@ -126,6 +126,7 @@ class Latch:
 
     - `job`: the user's job for which this process closes it, or ''.
     - `ticket`: the `LatchVm` in flight. `error`: why it has failed.
+    - `followed`: True if this process has seen it in a move between members.
     - `vouched`: True if the target has reported after the failure that the VM has never run there.
     - `caught`: True if the latch has prevented a resume.
     """
@@ -133,6 +134,7 @@ class Latch:
     job: str = ""
     ticket: Ticket | None = None
     error: str = ""
+    followed: bool = False
     vouched: bool = False
     caught: bool = False
     retry_at: Instant = Instant(0)
