@@ -1,7 +1,9 @@
 """Torn, large and damaged files never take the place of a good copy."""
 
+import os
 import random
 from dataclasses import replace
+from unittest.mock import Mock
 from xml.etree import ElementTree
 
 import pytest
@@ -13,12 +15,13 @@ from corolistener.core.protocol.actions import RestoreFiles, SaveCopy
 from corolistener.effects.vm.belongings import archive, local_files
 from corolistener.effects.vm.belongings.kinds import KINDS, Place, places_of
 from corolistener.effects.vm.copies.operations import VmFiles
-from corolistener.effects.vm.copies.store import CopyStore
+from corolistener.effects.vm.copies.store import KEPT, CopyStore
 from corolistener.errors import EffectError
 from corolistener.wire.pull import COPY_MOST
 
 VM = Vm("win", 1024, uuid="u")
 TPM = next(kind for kind in KINDS if kind.name == "tpm")
+SNAPSHOT = next(kind for kind in KINDS if kind.name == "snapshot")
 
 
 def blob(content):
@@ -116,6 +119,29 @@ def test_a_receipt_counts_only_in_its_series(files, state, series, content):
     assert state.read_bytes() == blob(content)
 
 
+def test_a_receipt_reaches_the_disk_after_the_state(files, state, monkeypatch):
+    synced = set()
+
+    def fsync(descriptor):
+        if files.store.receipt(VM.uuid) is None:
+            synced.add(os.fstat(descriptor).st_ino)
+
+    monkeypatch.setattr(os, "fsync", fsync)
+    files.store_receipt(4)
+    assert {state.stat().st_ino, state.parent.stat().st_ino} <= synced
+
+
+def test_newer_copies_do_not_displace_the_one_that_the_ledger_names(tmp_path):
+    named = ""
+    store = CopyStore(tmp_path, lambda uuid: named)
+    named = store.keep(VM.uuid, b"named")
+    os.utime(next(tmp_path.rglob("*.tar.gz")), (0, 0))
+    for number in range(KEPT + 1):
+        store.keep(VM.uuid, b"offer %d" % number)
+    assert store.has(VM.uuid, named)
+    assert len(store.every(VM.uuid)) == KEPT + 1
+
+
 @pytest.mark.parametrize(("content", "used", "stays"), [(b"key", False, False), (b"key", True, True), (b"own", False, True)])
 def test_only_an_unused_copy_of_a_forgotten_vm_is_removed(files, state, monkeypatch, tmp_path, content, used, stays):
     monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
@@ -123,6 +149,34 @@ def test_only_an_unused_copy_of_a_forgotten_vm_is_removed(files, state, monkeypa
     state.write_bytes(blob(content))
     files.clear_copied(lambda: {str(state.parent)} if used else set())
     assert state.exists() is stays
+
+
+def test_a_vm_that_has_left_loses_no_state_that_no_copy_has(files, state, aside, monkeypatch, tmp_path):
+    monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
+    save(files)
+    state.write_bytes(blob(b"new"))
+    files.clear(None)
+    assert not state.exists()
+    assert [archive.unpacked(each.read_bytes()) for each in aside] == [{"tpm": {state.name: blob(b"new")}}]
+
+
+def test_state_that_a_user_has_linked_elsewhere_is_not_removed(files, state, monkeypatch, tmp_path):
+    monkeypatch.setattr(local_files, "LIBVIRT", str(tmp_path))
+    (tmp_path / "link").symlink_to(state.parent)
+    replace(files, places={TPM: Place(str(tmp_path / "link"))}).clear(None)
+    assert state.exists()
+
+
+def test_a_migration_deletes_no_record_that_the_copy_lacks(files, tmp_path):
+    files = replace(files, places={SNAPSHOT: Place(str(tmp_path), suffix=".xml")})
+    domain = Mock()
+    older = save(files)
+    (tmp_path / "first.xml").write_text("<domainsnapshot/>")
+    with pytest.raises(EffectError, match="not copied"):
+        files.hand_over_records(older, domain)
+    assert not domain.mock_calls
+    files.hand_over_records(save(files), domain)
+    domain.snapshotLookupByName.assert_called_once_with("first")
 
 
 def test_a_restore_is_not_repeated_over_what_the_guest_has_written_since(files, state):

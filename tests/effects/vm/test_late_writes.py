@@ -7,8 +7,8 @@ from lab import disk
 
 from corolistener.core.model.reports import Pause, VmState
 from corolistener.core.model.vm import Vm
-from corolistener.core.protocol.actions import StopVm
-from corolistener.core.protocol.events import InstanceChanged, Listed, ObservedInstance
+from corolistener.core.protocol.actions import StopVm, SuspendVm
+from corolistener.core.protocol.events import INCOMING_DESTROYED, InstanceChanged, Listed, ObservedInstance, Outcome, Result
 from corolistener.core.protocol.reasons import Reason
 from corolistener.effects.vm import late_writes
 from corolistener.effects.vm.late_writes import WAITS, LateWrites
@@ -22,6 +22,7 @@ WEB = Vm("web", 1024, uuid="1234", storages=frozenset({"/dev/lun"}))
 RUNS = InstanceChanged("web", ObservedInstance(WEB, VmState.RUNNING, 3))
 LINGERS = ObservedInstance(WEB, VmState.SUSPENDED, 3, pause=Pause.BUSY, immovable=WAITS)
 STOP = StopVm(1, "web", Reason.OUTDATED, WEB.uuid)
+SUSPEND = SuspendVm(1, "web", Reason.OUTDATED, WEB.uuid)
 SHUT_DOWN = InstanceChanged("web", None, True)
 
 
@@ -118,3 +119,31 @@ def test_after_a_boot_no_instance_lingers(shared, tmp_path):
         assert told == [Listed(())]
 
     play(story, shared, tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("action", "outcome"),
+    [(STOP, ABSENT), (SUSPEND, ABSENT), (SUSPEND, Outcome(Result.DONE, facts=(INCOMING_DESTROYED,)))],
+    ids=["stopped", "gone", "arriving"],
+)
+def test_no_end_is_confirmed_while_a_file_without_a_path_hangs(tmp_path, monkeypatch, action, outcome):
+    """All paths answer, so a flush would succeed."""
+    monkeypatch.setattr(late_writes, "AGAIN_S", 0)
+    monkeypatch.setattr(late_writes, "ACTION_S", 0)
+    told = []
+    looks = []
+
+    def hangs(name):
+        looks.append(name)
+        return True
+
+    async def story():
+        writes = LateWrites("", told.append, lambda _: [str(tmp_path)], asyncio.create_task, hangs)
+        writes.observe(RUNS)
+        with pytest.raises(EffectError, match="wait for the storage"):
+            await writes.after(action, outcome)
+        writes.observe(SHUT_DOWN)
+        await eventually(lambda: len(looks) > 1 or SHUT_DOWN in told, lambda: told)
+        assert SHUT_DOWN not in told
+
+    asyncio.run(story())
