@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from corolistener.core.model.migration import moves
+from corolistener.core.model.migration import moves, outside
 from corolistener.core.model.reports import OutgoingJob
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.vm import Vm
@@ -19,6 +19,7 @@ from corolistener.errors import EffectError
 
 ROW = Placed(Vm("web", 1), 1)
 MOVING = moves.with_job(replace(ROW, to=2), "job")
+LEFT = replace(ROW, vm=outside.marked(ROW.vm, outside.Mark.LEFT))
 CREATED = InstanceChanged("web", None)
 
 
@@ -60,6 +61,7 @@ class Target:
             placements=lambda: (0, {}),
             files=lambda: SimpleNamespace(nodes=()),
         )
+        self.operators = Operators(self, None)
 
     def reason_not_to_start(self, *facts):
         return "db has its disk" if ("db",) in facts else self.obstacle
@@ -81,7 +83,7 @@ class Target:
 
     def refusal(self, operation, uid=0, sharing=(), meanwhile=lambda: None):
         """`meanwhile` is called when the daemon first waits."""
-        operators = Operators(self, None)
+        operators = self.operators
         operators.guarded = SimpleNamespace(asked=lambda _: None, sharing=lambda _: sharing)
         session = SimpleNamespace(peer=SimpleNamespace(uid=uid))
         request = SimpleNamespace(args={"vm": "web", "operation": operation}, session=session, progress=self.progress.append)
@@ -102,7 +104,8 @@ class Target:
 def target(monkeypatch):
     for name in ("FRESH_MS", "REPORT_MS", "CONSENT_MS"):
         monkeypatch.setattr(arrival, name, 5)
-    monkeypatch.setattr(starts, "MAY_S", 0.005)
+    for name in ("MAY_S", "ACTIVATION_S"):
+        monkeypatch.setattr(starts, name, 0.005)
     return Target()
 
 
@@ -179,3 +182,39 @@ def test_a_migration_of_the_cluster_is_judged_like_a_start(target):
     assert not target.refusal("migrate")
     assert target.defined == [("web", False)]
     assert not target.moves
+
+
+# -- a VM that has migrated out of the cluster (safety rule 55)
+
+
+@pytest.fixture
+def home(target, monkeypatch):
+    """The core admits the VM only as one that returns. The time passes only by `home.now`."""
+    target.incoming.row = LEFT
+    target.recorded = LEFT
+    target.reason_not_to_start = lambda name, uuid, sharing, returns: target.obstacle if returns else "it has left"
+    target.now = 1
+    monkeypatch.setattr(starts, "now", lambda: target.now)
+    return target
+
+
+def test_a_return_admits_only_one_start(home):
+    assert home.refusal("prepare") == "it has left"
+    assert not home.refusal("migrate")
+    assert home.moves == [(2, outside.RETURN)]
+    assert not home.refusal("prepare")
+    assert home.refusal("prepare") == "it has left"
+
+
+@pytest.mark.parametrize("party", ["master_says", "obstacle_later"])
+def test_a_refused_return_admits_no_start(home, party):
+    setattr(home, party, "no")
+    assert home.refusal("migrate") == "no"
+    home.obstacle = ""
+    assert home.refusal("prepare") == "it has left"
+
+
+def test_a_return_that_has_broken_off_admits_no_later_start(home):
+    assert not home.refusal("migrate")
+    home.now += starts.PREPARE_MS
+    assert home.refusal("prepare") == "it has left"
