@@ -72,7 +72,7 @@ def test_a_repeat_writes_the_zeros_too(pair, said, image, device):
 def test_a_second_command_on_this_host_is_refused(pair, said, root):
     pair()
     with open(root / "run/mirror-create-web.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+        fcntl.flock(lock, fcntl.LOCK_SH)  # only an exclusive lock conflicts with this one
         assert "another command on this host" in said("create web 4M", 1)
 
 

@@ -184,7 +184,8 @@ def test_a_commit_is_synced_and_so_are_the_names(tmp_path: Path) -> None:
     except FileNotFoundError:
         pytest.skip("no strace here")
     lines = [line for line in trace.read_text().splitlines() if "sync(" in line or "write(1<" in line]
-    assert any("sync(" in line and f"{tmp_path / 'state'}>" in line for line in lines)
+    for directory in (tmp_path / "state", tmp_path):
+        assert any("sync(" in line and f"{directory}>" in line for line in lines)
     for index in (1, 2, 3):
         said = next(place for place, line in enumerate(lines) if "write(1<" in line and f'"{index}\\n"' in line)
         assert f"{NAME}-wal>" in lines[said - 1], "the log is synced, then it is said"
