@@ -2,8 +2,11 @@
 
 import pytest
 
+from corolistener.core.model import origin
 from corolistener.core.model.migration.outside import Mark, has_left, mark_of
+from corolistener.core.protocol.events import MigratedAway
 from corolistener.sim.machine.guests import OUTSIDE
+from corolistener.sim.machine.instances import with_disks
 from corolistener.sim.runs.script import Teller
 
 
@@ -84,6 +87,20 @@ def test_a_migration_to_a_disarmed_member_without_the_hook_is_followed() -> None
     teller.play(["advance 5s", "arm n1", "advance 30s"])
     assert list(vm_world.executions.now["a"]) == [3]
     assert mark_of(row(teller).vm) is None
+
+
+def test_an_old_migration_without_a_label_does_not_block_a_start() -> None:
+    """The VM has left n2 before its adoption on n3. The daemon of n2 restarts just before the VM starts there again."""
+    teller = told("order n1 move a n3", "advance 10s")
+    hypervisor = teller.vm_world.nodes[3].hypervisor
+    instance = hypervisor.instances["a"]
+    instance.vm = origin.stamped(with_disks(instance.vm), 3, instance.vm.definition)
+    hypervisor.changed("a")
+    teller.vm_world.nodes[2].hypervisor.migrated["a"] = MigratedAway("a", instance.vm.uuid, 0)
+    teller.play(["advance 2s", "order n1 stop a", "advance 10s", "hang n2 vm-start-fails", "order n1 start a n2"])
+    teller.play(["advance 500ms", "daemon-kill n2", "works n2 vm-start-fails", "daemon-start n2", "advance 20s"])
+    assert mark_of(row(teller).vm) is None
+    assert list(teller.vm_world.executions.now["a"]) == [2]
 
 
 def test_a_frozen_vm_that_leaves_unseen_does_not_follow_its_second_instance() -> None:
