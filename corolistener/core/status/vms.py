@@ -204,7 +204,8 @@ def _outside(row: Placed, mark: outside.Mark, state: str) -> str:
         return "it is migrating out of the cluster"
     destroy = commands.virsh("destroy", row.vm.name)
     resume = commands.virsh("resume", row.vm.name)
-    return f"it may have left the cluster: on its node, run `{destroy}` if the migration's target has run it, else `{resume}`"
+    advice = f"run `{resume}` if the migration's target has not run it; otherwise, or if that fails, run `{destroy}`"
+    return f"it may have left the cluster: on its node, {advice}"
 
 
 def _hindrance(s: StatusScope, row: Placed, why: str, state: str) -> str:
