@@ -7,7 +7,7 @@ import pytest
 
 from corolistener.core.model.mirrors import Disk, Link
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorStep
-from corolistener.effects.mirror import helper, resident
+from corolistener.effects.mirror import helper, names, resident
 from lab.machine import CHECKOUT, poll
 from lab.rack.computer import STORAGE
 from lab.rack.rack import on_all
@@ -194,15 +194,39 @@ os.preadv(mirror, [block], 0)
 os.write(console, b"<2>the guest has read: " + block[:5] + b"\\n")
 """
 """The guest is idle until DRBD has noticed the failure. No program can be started meanwhile."""
+PAGE_OUT = f"""
+import glob, mmap
+MADV_PAGEOUT = 21
+for name in glob.glob("{resident.DIRECTORY}/*") + glob.glob("{names.RUN}/*.conf"):
+    with open(name, "r+b") as file, mmap.mmap(file.fileno(), 0) as pages:
+        pages.read()
+        pages.madvise(MADV_PAGEOUT)
+"""
 
 
-def test_the_system_dies_with_the_only_current_disk(pair, web):
+def lose_the_swap(host):
+    """The handler's files go to swap, if they can."""
+    host.sh("""
+        lvcreate --yes --zero n --size 32M --name swap vg0
+        dmsetup mknodes
+        mkswap /dev/mapper/vg0-swap
+        swapon /dev/mapper/vg0-swap
+    """)
+    host.python(PAGE_OUT)
+    assert int(host.sh("swapon --show=USED --bytes --noheadings"))
+    fail(host, "vg0-swap")
+
+
+@pytest.mark.parametrize("has_swap", [False, True])
+def test_the_system_dies_with_the_only_current_disk(pair, web, has_swap):
     a, b = pair.hosts
     write(a, "older")
     assert acknowledged(a)
     go_on_alone(pair, web)
     boots = a.computer.boots()
     time.sleep(METADATA_S)
+    if has_swap:
+        lose_the_swap(a)
     fail(a)
     a.computer.write("/run/guest.py", DYING_SYSTEM)
     a.computer.succeeds(f"sync; cd {CHECKOUT}; PYTHONPATH=. .venv/bin/python /run/guest.py >/dev/null 2>&1 &")
