@@ -202,6 +202,11 @@ for name in glob.glob("{resident.DIRECTORY}/*") + glob.glob("{names.RUN}/*.conf"
         pages.read()
         pages.madvise(MADV_PAGEOUT)
 """
+EMPTY_SWAP_CACHE = f"""
+    echo "$(awk '/^SwapCached/ {{ print $2 }}' /proc/meminfo)K swappiness=max" >/run/cgroup/memory.reclaim || true
+    [ $(fincore --noheadings --output PAGES {names.RUN}/mirror-web.conf) = 0 ]
+"""
+"""A page that was written to swap stays in memory until the next reclaim."""
 
 
 def lose_the_swap(host):
@@ -211,9 +216,11 @@ def lose_the_swap(host):
         dmsetup mknodes
         mkswap /dev/mapper/vg0-swap
         swapon /dev/mapper/vg0-swap
+        mkdir -p /run/cgroup
+        mount -t cgroup2 none /run/cgroup
     """)
     host.python(PAGE_OUT)
-    assert int(host.sh("swapon --show=USED --bytes --noheadings"))
+    assert poll(lambda: host.computer.succeeds(EMPTY_SWAP_CACHE), 30, 1)
     fail(host, "vg0-swap")
 
 
