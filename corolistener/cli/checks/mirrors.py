@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from corolistener.cli.checks import drbd, mirror_host
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.effects.vm.settings import has_libvirt
-from corolistener.host import lvm_filter
+from corolistener.host import drbd_kernel, lvm_filter
 from corolistener.settings.schema import Settings
 
 TOPIC = "mirrors"
@@ -27,6 +27,7 @@ def checks(found: Found) -> list[Check]:
         Check(TOPIC, _host, "LVM"),
         Check(TOPIC, _filter, "LVM"),
         Check(TOPIC, _dead_disks, "DRBD"),
+        Check(TOPIC, _bad_sectors),
         Check(TOPIC, _tie),
         Check(TOPIC, _vms, "libvirt"),
     ]
@@ -64,6 +65,11 @@ def _filter(found: Found) -> Iterator[Finding]:
 
 def _dead_disks(found: Found) -> Iterator[Finding]:
     if found.settings.vms.mirror_group is not None and os.geteuid() == 0 and (risk := mirror_host.dead_disk_risk()):
+        yield Finding(WARNING, TOPIC, risk)
+
+
+def _bad_sectors(found: Found) -> Iterator[Finding]:
+    if found.settings.vms.mirror_group is not None and (risk := drbd_kernel.read_error_risk()):
         yield Finding(WARNING, TOPIC, risk)
 
 
