@@ -5,12 +5,14 @@
  * Faults, FAULTS in all: a cut, which each side notices at its own time; a handshake that only one side ends; a boot; a shutdown;
  * a host outside the view; a cold move; a disk that fails at any moment, and works again or is replaced. A dead disk may be noticed
  * only when DRBD writes its metadata, which then stays as it was. Reports and promotions may be late.
+ * With UPKEEP, a copy is also kept apart at any moment, and a program keeps the old host primary after a migration.
  * Assumed: a daemon sees the present state of its own DRBD; the members learn of a commit at once;
  * a proof is true; a handler takes no time; `mirror repair` comes after both hosts have reported the failure.
  * Left out: live migration, creation, growth, the overriding commands, and cycles without progress.
  */
 // holds:
 // holds: -DBOUNDED=0                 any number of faults. They never end, so this run does not check the healing
+// holds: -DUPKEEP=1
 // holds: -DBUG=DISKLESS_RETURNS      the named host returns the row without a whole copy. With the handler, other guards suffice
 // holds: -DBUG=MEETS_BEFORE_THAW     an excluded copy connects while the named host is frozen. The handler covers that too
 // fails: -DBUG=HOOK_PROMOTES         any UpToDate copy is promoted when the VM comes
@@ -40,6 +42,8 @@
 // fails: -DBUG=PRIMARY_ATTACHES      a primary without a peer attaches a copy that has not gone on alone
 // fails: -DBUG=KEEPS_DEVICE          a repaired disk is attached to a device that remembers a freeze
 // fails: -DBUG=LOSES_TIE             DRBD alone chooses the source among two crashed primaries
+// fails: -DUPKEEP=1 -DBUG=SPARES_HOLDER  a primary without a guest keeps the guest's host from the row
+// fails: -DUPKEEP=1 -DBUG=SHUNS_OWNER    a host keeps a copy apart although the VM needs both
 //
 // These states are reached:
 // fails: -DWITNESS=FAILOVER          the VM runs on the second host while the first is away
@@ -50,6 +54,9 @@
 
 #ifndef FAULTS
 #define FAULTS 4
+#endif
+#ifndef UPKEEP
+#define UPKEEP 0
 #endif
 #ifndef BOUNDED
 #define BOUNDED 1
@@ -83,9 +90,10 @@
 #define HOLDS 2
 #define RETURNS 3
 
-/* An instance. An OLD one is isolated, but its last writes still wait in DRBD. */
+/* An instance. An OLD one is isolated, but its last writes still wait in DRBD. A HOLDER is another program, which only reads. */
 #define RUNS 1
 #define OLD 2
+#define HOLDER 3
 
 #define NOBODY 2
 
@@ -121,6 +129,7 @@ unsigned sole : 2 = NOBODY;
 bit spent;
 bit owner;
 unsigned away : 2 = NOBODY;     /* the host outside the view */
+unsigned apart : 2 = NOBODY;    /* the host whose copy is offline, or whose resyncs pause */
 unsigned faults : 4 = FAULTS;
 hidden byte source, my_disk, its_disk, before, old_stored, old_uuids;
 
@@ -141,7 +150,8 @@ mtype = {
     HOOK_PROMOTES, NO_FREEZE, LEASE_PERMITS, PROOF_PERMITS, PROMOTES_CONSISTENT, TARGET_RETURNS, FREE_RESYNC, KEEPS_PERMIT,
     DISKLESS_RETURNS, MEETS_FROZEN, MEETS_DISKLESS, MEETS_UNINVITED, MEETS_BEFORE_THAW, NAMED_MEETS_FROZEN, STAYS_FROZEN,
     OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, TRUSTS_SOURCE, DISKLESS_MEETS,
-    ONLY_DETACHES, PERMIT_DISCONNECTS, STAYS_PAIRED, BLANK_MEETS, PRIMARY_ATTACHES, KEEPS_DEVICE, LOSES_TIE
+    ONLY_DETACHES, PERMIT_DISCONNECTS, STAYS_PAIRED, BLANK_MEETS, PRIMARY_ATTACHES, KEEPS_DEVICE, LOSES_TIE,
+    SPARES_HOLDER, SHUNS_OWNER
 };
 #ifndef BUG
 #define BUG 0
@@ -156,10 +166,14 @@ mtype = {
 #define PERMITTED (HOLDING && my.permit)
 #define OTHER_WRITES (its.said_primary && its.said_good)
 
+#define LEFT_BEHIND (its.guest == HOLDER && owner == ME && my.guest == RUNS && BUG != SPARES_HOLDER)
+#define OTHER_NEEDS (owner == OTHER || my.peer_primary || (HEARS && its.said_primary))
+#define KEEPS_APART (apart == OTHER && my.disk == GOOD && !EXCLUDED && (!OTHER_NEEDS || BUG == SHUNS_OWNER))
+
 #define TAKES_OVER (OWNS && my.peer_primary && away != NOBODY)
 #define GOES_ALONE (owner == ME || LINKED(my) || (HEARS && !its.said_good))
 #define PROMOTABLE (my.disk == GOOD || (BUG == PROMOTES_CONSISTENT && my.disk == CONSISTENT))
-#define NEEDS_ROW (PROMOTABLE && (PEER_GOOD(my) -> TAKES_OVER : GOES_ALONE))
+#define NEEDS_ROW (KEEPS_APART || (PROMOTABLE && (PEER_GOOD(my) -> TAKES_OVER : GOES_ALONE)))
 #define MAY_RETURN (PEER_GOOD(my) && (WHOLE(my) || BUG == DISKLESS_RETURNS) && !NEEDS_ROW)
 #define STAND (HOLDING -> (MAY_RETURN -> 0 : HOLDS) : (EXCLUDED -> 0 : (NEEDS_ROW -> TAKES : (sole == ME -> RETURNS : 0))))
 
@@ -171,7 +185,7 @@ mtype = {
 #define STAYS_APART(n) (sole == n && hosts[n].disk == DISKLESS && hosts[n].link == WAITING && BUG != DISKLESS_MEETS)
 #define MAY_CATCH_UP (EXCLUDED -> INVITED : (HOLDING -> NO_ABORT && NO_UPGRADE : sole == NOBODY && BOTH_WAIT))
 #define SHUNS (its.said_primary && owner == ME && sole == ME && BUG != MEETS_OLD_PRIMARY)
-#define MAY_CONNECT (HEARS && !SHUNS && (my.disk == GOOD || (!UNCHECKED && MAY_CATCH_UP)))
+#define MAY_CONNECT (HEARS && !SHUNS && !KEEPS_APART && (my.disk == GOOD || (!UNCHECKED && MAY_CATCH_UP)))
 
 #define PEER_SECONDARY (!my.peer_primary && (HEARS -> !its.said_primary : LINKED(my)))
 #define EXCLUSIVE (PEER_SECONDARY || (PERMITTED && (my.link == ALONE || BUG == STAYS_CONNECTED)))
@@ -450,7 +464,8 @@ inline repair() {
 
 /* A failed disk needs a repair. A frozen, excluded copy needs a boot if the named copy is only Consistent. */
 #define NEEDS_OPERATOR(n) (hosts[n].broken || (sole == 1 - n && hosts[n].frozen))
-#define STUCK (NEEDS_OPERATOR(ME) || NEEDS_OPERATOR(OTHER) -> COUNTS && !WORKS : !HEALED)
+#define HALF (apart != NOBODY || my.guest == HOLDER || its.guest == HOLDER)
+#define STUCK (HALF || NEEDS_OPERATOR(ME) || NEEDS_OPERATOR(OTHER) -> COUNTS && !WORKS : !HEALED)
 
 #define FAILOVER (owner == 1 && WORKS && away == 0 && hosts[0].stale)
 #define TAKEOVER (my.guest == RUNS && its.guest == OLD && its.disk == DISKLESS)
@@ -468,7 +483,7 @@ active [2] proctype host() {
     NEVER("stale read", READS_STALE)
     NEVER("an old write lands", OLD_WRITE_LANDS)
     NEVER("split brain", SPLIT_BRAIN)
-    NEVER("stuck", timeout && STUCK && (!BUG || BUG == OUTDATED_WAITS || BUG == NAMED_BLANK))
+    NEVER("stuck", timeout && STUCK && (!BUG || BUG == OUTDATED_WAITS || BUG == NAMED_BLANK || UPKEEP))
 #ifdef WITNESS
     NEVER("reached", WITNESS)
 #endif
@@ -483,16 +498,17 @@ active [2] proctype host() {
     STEP("cannot attach", my.disk == DOWN && my.broken, my.disk = DISKLESS)
     STEP("connects", my.link == ALONE && my.disk != DOWN && !my.promoting && !PROMOTES && MAY_CONNECT, my.link = WAITING)
     STEP("disconnects", !my.promoting && (DISCONNECTS || STAYS_APART(ME)), drop_link(ALONE))
+    STEP("stays apart", !my.promoting && KEEPS_APART && PERMITTED && my.link != ALONE, drop_link(ALONE))
     STEP("asks to promote", !my.promoting && PROMOTES, my.promoting = 1)
     STEP("promotes", my.promoting, promote())
     STEP("demotes", my.primary && !my.guest && (owner != ME || ((EXCLUDED || my.disk == DISKLESS) && !LINKED(my))), demote())
 
     /* deciding.py, and the placement */
-    STEP("gets the row", my.said_stand == TAKES && (sole == ME || away == OTHER || (its.said && !OTHER_WRITES)), name(ME))
+    STEP("gets the row", my.said_stand == TAKES && (sole == ME || away == OTHER || (its.said && (!OTHER_WRITES || LEFT_BEHIND))), name(ME))
     STEP("returns the row", my.said_stand == RETURNS && its.said, name(NOBODY))
     STEP("ends its exclusion", BUG == TARGET_RETURNS && EXCLUDED && my.disk == GOOD && PEER_GOOD(my) && !its.permit, name(NOBODY))
     STEP("joins", away == ME, away = NOBODY; form_view())
-    STEP("gets the VM", owner != ME && !my.guest && COUNTS && OWNER_FAILS, owner = ME; WHEN(its.guest, its.guest = OLD))
+    STEP("gets the VM", owner != ME && !my.guest && COUNTS && OWNER_FAILS, owner = ME; WHEN(its.guest == RUNS, its.guest = OLD))
 
     /* The guest. A write is a step only if it misses a copy. */
     STEP("starts the VM", OWNS && away != ME && READY, my.guest = RUNS)
@@ -527,5 +543,10 @@ active [2] proctype host() {
         my.stored = INCONSISTENT; my.uuids = SHARED; my.crashed = 0; my.stale = 1)
     FAULT("HANDS THE VM OVER", owner == ME && REPORTED(my) && its.said_good && sole != ME && !its.guest && COMPLETES,
         my.guest = 0; owner = OTHER)
+    FAULT("IS KEPT APART", UPKEEP && apart == NOBODY, apart = ME)
+    FAULT("IS PUT BACK", apart == ME, apart = NOBODY)
+    FAULT("IS LEFT BEHIND", UPKEEP && HEALED && my.guest == RUNS && !its.guest && away == NOBODY && !my.permit && !its.permit,
+        my.guest = HOLDER; owner = OTHER; its.guest = RUNS; its.primary = 1; my.peer_primary = 1)
+    FAULT("CLOSES THE DEVICE", my.guest == HOLDER, my.guest = 0)
     od
 }
