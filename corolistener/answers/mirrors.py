@@ -3,6 +3,27 @@
 from corolistener.answers.typed import Annotated, TypedDict
 
 
+class SectorRun(TypedDict):
+    """Consecutive sectors of a mirror, of 512 bytes each."""
+
+    first: Annotated[int, "The number of the first, from 0."]
+    count: Annotated[int, "How many they are."]
+
+
+class MirrorScrub(TypedDict):
+    """The comparisons of a mirror's copies."""
+
+    state: Annotated[str, "idle, wanted or running."]
+    number: Annotated[int, "Rises with each scrub that is ordered."]
+    percent: Annotated[int | None, "The progress. Null unless it runs."]
+    left_s: Annotated[int | None, "The seconds that it still needs. Null if unknown."]
+    broken: Annotated[str, "Why the last scrub has broken off, or an empty string."]
+    verified: Annotated[int | None, "The number of the last complete scrub. Null without one."]
+    verified_s: Annotated[int | None, "The beginning of that scrub's last day in UTC, as Unix time."]
+    differing: Annotated[int, "The bytes in which it has found the copies to differ."]
+    differs: Annotated[bool, "Whether no resync has overwritten these bytes since."]
+
+
 class MirrorCopy(TypedDict):
     """One host's copy of a mirror."""
 
@@ -23,6 +44,16 @@ class MirrorCopy(TypedDict):
     renewals: Annotated[int, "Rises each time that the copy is ordered to be replaced or attached again."]
     step: Annotated[str, "The step that fails there, or an empty string."]
     why: Annotated[str, "The error of that step."]
+    apart: Annotated[str, "Why it is kept apart: offline, by an operator, or breaking, for its resyncs. Else an empty string."]
+    pause_s: Annotated[int, "The present pause between two resyncs that break, or 0."]
+    group: Annotated[str, "The volume group of its host, or an empty string."]
+    device: Annotated[str, "The interface that has its address, or an empty string."]
+    mtu: Annotated[int, "The MTU of that interface, or 0."]
+    write_ms: Annotated[int, "How long a write takes if its disk is slow, or 0."]
+    read_percent: Annotated[int | None, "How much of it is read before the other copy is rebuilt. Null without such work."]
+    read_left_s: Annotated[int | None, "The seconds that this reading still needs. Null if unknown."]
+    unreadable: Annotated[list[SectorRun], "The sectors that keep the other copy from being rebuilt."]
+    fragile: Annotated[bool, "Whether a read error would crash the host's kernel. No scrub begins by itself then."]
 
 
 class MirroredDisk(TypedDict):
@@ -42,3 +73,6 @@ class MirroredDisk(TypedDict):
     vms: Annotated[list[str], "The managed VMs that name it."]
     copies: Annotated[list[MirrorCopy], "The two copies."]
     why: Annotated[str, "Why the last removal was given up, or an empty string."]
+    sector: Annotated[int, "The logical sector size of its disks, in bytes."]
+    retries: Annotated[int, "Rises with each repair of a copy that is kept apart, or waits for unreadable sectors."]
+    scrub: Annotated[MirrorScrub, "Its scrubs."]

@@ -37,7 +37,7 @@ from corolistener.core.mastership import (
     standby,
 )
 from corolistener.core.membership import connectivity, recount, uplink, view_changes
-from corolistener.core.mirrors import deciding, knowledge
+from corolistener.core.mirrors import deciding, knowledge, upkeeping
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.rows import Rows
 from corolistener.core.operators import grants, ledger_requests, results, vm_requests
@@ -264,7 +264,8 @@ def _recovery(s: State, now: Instant) -> Deadlines:
         rows = resignation.next_rows(s) or deciding.next_rows(s) or recovered.next_rows(s)
         rows = rows or vm_requests.next_rows(s, judge, now)
         rows = rows or database.next_rows(s) or database_hosts.next_rows(s)
-        return rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
+        rows = rows or xapi_rows.next_rows(s) or shared_settings.next_rows(s) or drill_orders.next_rows(s, now)
+        return rows or upkeeping.next_rows(s)
 
     relocation.decide(s, now, asked, partial(tolerance.kept, s))
     resignation.proceed(s)

@@ -61,7 +61,8 @@ MIGRATION_MS = COPY_MS = 3_600_000
 """Timeouts of a migration and of a database copy. They are long, because large VMs and databases take a long time to transfer.
 A migration must not time out early: after a timeout, the VM would seem to stay on this node although it may still move."""
 WATCHED_MS = 30 * 86_400_000
-"""Timeout of a migration whose progress the core watches, and of the zeroing of a volume. Each may need many hours."""
+"""Timeout of a migration whose progress the core watches, and of these steps of a mirror. Each may need many hours."""
+LONG_STEPS = (MirrorStep.MAKE, MirrorStep.EXTEND, MirrorStep.READ, MirrorStep.VERIFY)
 KILL_MS = 5_000
 """Timeout in ms for killing the service. It is short, because a kill that hangs must be retried soon."""
 FURTHER_MS = 5_000
@@ -179,7 +180,7 @@ class Lane:
             return self.deadline_ms + KILL_MS  # normally the core kills a slow service before this timeout
         if isinstance(action, FollowDatabase):
             return COPY_MS
-        if isinstance(action, ChangeMirror) and action.step in (MirrorStep.MAKE, MirrorStep.EXTEND):
+        if isinstance(action, ChangeMirror) and action.step in LONG_STEPS:
             return WATCHED_MS
         if isinstance(action, BeatDisk):
             return BEAT_CALLS * action.within_ms

@@ -1214,14 +1214,35 @@ CATALOGUE: dict[str, Entry] = {
         "If `mirror-thawed` does not follow, `corolistener status` shows what the writes wait for.",
         fields=("mirror",),
     ),
+    "mirror-not-verified": Entry(
+        WARNING,
+        "The scrub of a mirror has broken off.",
+        "When both copies are current, run `corolistener mirror verify NAME`. A schedule tries again on the next day.",
+        fields=("mirror", "why"),
+    ),
     "mirror-overruled": Entry(
         WARNING,
         "An operator has made this node's copy of a mirror the one that counts. It may lack acknowledged writes.",
         "Check the guest's data. After a recovery, the other copy is kept until `corolistener mirror discard NAME --on NODE`.",
         fields=("mirror", "node"),
     ),
+    "mirror-paused": Entry(
+        WARNING,
+        "The resyncs of a mirror keep breaking, so this node keeps the other copy apart for a while.",
+        "`corolistener status` names the link. `corolistener mirror repair NAME` ends the pause.",
+        fields=("mirror", "pause_s"),
+    ),
     "mirror-step": Entry(INFO, "This node has changed its copy of a mirror.", fields=("mirror", "step")),
     "mirror-thawed": Entry(INFO, "A mirror on this node is no longer frozen.", fields=("mirror",)),
+    "mirror-unreadable": Entry(
+        ERROR,
+        "This node's copy of a mirror has unreadable sectors, so the other copy is not rebuilt from it.",
+        "`corolistener status` names the sectors, and the way on.",
+        fields=("mirror", "sectors"),
+    ),
+    "mirror-verified": Entry(
+        INFO, "A scrub has compared the copies of a mirror. They differ in this many bytes.", fields=("mirror", "differing")
+    ),
     "mirror-whole": Entry(INFO, "Both copies of a mirror count again.", fields=("mirror",)),
     "nfs-locks-ended": Entry(
         INFO,

@@ -210,6 +210,7 @@ class Vms:
     mirrors: Annotated[bool, kinds.FLAG, RESTART] = False
     mirror_group: Annotated[str | None, kinds.LVM_GROUP, RESTART | LOCAL] = None
     mirror_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
+    mirror_verify_days: Annotated[int | None, kinds.whole(0, 3650, "days"), LIVE | SAME] = None
     storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
     release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
     shutdown_timeout_s: Annotated[int, kinds.whole(10, 600), LIVE | SAME] = VmConfig().shutdown_ms // 1000
@@ -373,6 +374,7 @@ class Settings:
             refuses_overcommit=vms.on_overcommit == "refuse",
             hold_ms=None if fencing.hold_s is None else fencing.hold_s * 1000,
             releases=vms.release_locks,
+            verify_days=vms.mirror_verify_days or 0,
             voluntary=VoluntaryConfig(
                 vms.return_after_maintenance, vms.balance, vms.balance_threshold_percent, vms.hold_off_s * 1000
             ),

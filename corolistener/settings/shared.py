@@ -24,7 +24,8 @@ MOST = SETTINGS_MOST - 1024
 """Maximum size in bytes, without the first lines."""
 MARK = b"#0.4.0: "
 NEWER_KEY = (
-    rb"(?=[ \t]*(?:\w+\.)?(?:isolation_watchdog_ms|self_check_s|hold_s|shutdown_timeout_s|mirrors|mirror_network)[ \t]*=)"
+    rb"(?=[ \t]*(?:\w+\.)?(?:isolation_watchdog_ms|self_check_s|hold_s|shutdown_timeout_s|mirrors|mirror_network"
+    rb"|mirror_verify_days)[ \t]*=)"
 )
 
 

@@ -41,12 +41,14 @@ NAMES: dict[type, str] = {
     layout.Layout: "hosts takers vms frozen absent leaving",
     CopyState: (
         "id serial volume_size device_size disk link primary peer_disk peer_primary frozen permit published resyncing "
-        "percent left_s route awaits_handler?"
+        "percent left_s route awaits_handler? verifying? differing? read_percent? read_left_s? unreadable? write_ms?"
     ),
-    MirrorHost: "group address free taken why sector fingerprint?",
-    mirrors.CopyReport: "state stand number promoting used done failed why",
+    MirrorHost: "group address free taken why sector fingerprint? device? mtu? day? fragile?",
+    mirrors.CopyReport: "state stand number promoting used done failed why source? scrub? pause_s?",
+    mirrors.SourceCheck: "serial retries done unreadable",
+    mirrors.ScrubReport: "number percent left_s done broken differing",
     mirrors.MirrorReport: "host copies",
-    mirrors.MirrorRequest: "verb name id size node peer source",
+    mirrors.MirrorRequest: "verb name id size node peer source degraded?",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
         "belongings? unprotected? unresumed? requested? tpm_kept? forced?"

@@ -120,7 +120,15 @@ def _may_write(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
     report = knowledge.report_of(s, row, node)
     if report is None:
         return _may_receive_guest(s, row, node)
-    return report.primary and report.state.good
+    return report.primary and report.state.good and not _is_left_behind(s, row, node, report)
+
+
+def _is_left_behind(s: MirrorsScope, row: Mirror, node: NodeId, report: CopyReport) -> bool:
+    """Return whether the guest runs on the other host, and only another program can keep this member primary."""
+    successor = knowledge.report_of(s, row, row.other(node))
+    if successor is None or node in knowledge.owners(s, row):
+        return False
+    return successor.used and successor.state.primary and not report.used
 
 
 def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
@@ -130,13 +138,19 @@ def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 
 def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
-    if row.stage is MirrorStage.CREATING and all(knowledge.counts(s, row, node) for node in row.hosts):
-        return replace(row, stage=MirrorStage.FILLING if row.source else MirrorStage.READY)
+    if row.stage is MirrorStage.CREATING and _has_first_data(s, row):
+        return replace(row, stage=MirrorStage.FILLING if row.source else MirrorStage.READY, accepted=False)
     if row.stage is not MirrorStage.CLOSING:
         return None
     if why := against_removal(s, row) or _not_closed(s, row):
         return replace(row, stage=MirrorStage.READY, why=why)
     return replace(row, stage=MirrorStage.REMOVING) if _all_have_done(s, row, MirrorStep.CLOSE) else None
+
+
+def _has_first_data(s: MirrorsScope, row: Mirror) -> bool:
+    if row.accepted:
+        return knowledge.state_of(s, row, row.sole).good
+    return all(knowledge.counts(s, row, node) for node in row.hosts)
 
 
 def against_removal(s: MirrorsScope, row: Mirror) -> str:

@@ -3,9 +3,10 @@
 from corolistener.core.ledger import replication
 from corolistener.core.membership.facts import MessagesLost, ViewFormed
 from corolistener.core.mirrors.scope import MirrorsScope
-from corolistener.core.model import mirrors, needs
+from corolistener.core.model import mirrors, needs, upkeep
 from corolistener.core.model.mirrors import WHOLE, CopyState, Mirror, MirrorHost, MirrorStage
 from corolistener.core.model.rows import Placed, same_term
+from corolistener.core.model.upkeep import Upkeep
 from corolistener.core.model.vm import Vm
 from corolistener.core.protocol.mirrors import CopyReport, MirrorReport
 from corolistener.ids import Instant, NodeId, VmName
@@ -20,9 +21,11 @@ def follow(s: MirrorsScope) -> None:
     rows = mirrors.rows_of(s.replica.ledger)
     unchanged = {name: at for name, at in known.changed.items() if known.rows[name] == rows.get(name)}
     known.changed = {name: unchanged.get(name, s.replica.version) for name in rows}
-    if rows != known.rows:
+    upkeeps = upkeep.rows_of(s.replica.ledger)
+    if rows != known.rows or upkeeps != known.upkeep:
         known.turn += 1
     known.rows = rows
+    known.upkeep = upkeeps
     known.users = {}
     for _, placed in sorted(s.replica.ledger.placements.items()) if rows else ():
         for name in needs.mirrors_of(placed.vm):
@@ -34,6 +37,10 @@ def is_sure(s: MirrorsScope, row: Mirror) -> bool:
     changed = s.mirrors.changed[row.name]
     index = changed.index if same_term(changed, s.replica.version) else 0
     return replication.committed(s) >= index and row.recovery == s.replica.version.recovery
+
+
+def upkeep_of(s: MirrorsScope, row: Mirror) -> Upkeep:
+    return s.mirrors.upkeep.get(row.id) or Upkeep(row.id)
 
 
 def of_vm(s: MirrorsScope, vm: Vm) -> list[Mirror]:
@@ -81,6 +88,23 @@ def counts(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
         return False
     state = state_of(s, row, node)
     return state.good or (row.accepted and state.disk in WHOLE)
+
+
+def is_whole(s: MirrorsScope, row: Mirror) -> bool:
+    """Return whether the mirror is finished, and both copies count and are connected."""
+    both = all(counts(s, row, node) and state_of(s, row, node).peer_good for node in row.hosts)
+    return both and row.stage is MirrorStage.READY
+
+
+def is_held_up(s: MirrorsScope, row: Mirror) -> bool:
+    """Return whether a copy is kept apart, or waits for unreadable sectors."""
+    reports = filter(None, (report_of(s, row, node) for node in row.hosts))
+    return bool(upkeep_of(s, row).offline) or any(each.pause_s or (each.source and each.source.unreadable) for each in reports)
+
+
+def fragile_hosts(s: MirrorsScope, row: Mirror) -> list[NodeId]:
+    """Return the mirror's hosts whose kernel a read error would crash."""
+    return [node for node, host in offers(s).items() if node in row.hosts and host.fragile]
 
 
 def serves(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:

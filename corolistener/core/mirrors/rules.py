@@ -31,6 +31,8 @@ class Facts:
     - `other`: the other host's report in this view.
     - `other_here`: that host is a member, or its daemon restarts.
     - `other_owns`: the ledger lets that host be primary.
+    - `other_apart`: an operator has taken the other copy offline, or its resyncs pause.
+    - `sources_read`: the members read the source of a rebuild first.
     """
 
     me: NodeId
@@ -41,6 +43,8 @@ class Facts:
     other: CopyReport | None
     other_here: bool
     other_owns: bool
+    other_apart: bool = False
+    sources_read: bool = False
 
     @property
     def made(self) -> bool:
@@ -59,11 +63,23 @@ class Facts:
         return self.holds and self.copy.permit
 
 
+def keeps_apart(f: Facts) -> bool:
+    """Return whether this host stays away from the other copy. It never does while that host may need this copy."""
+    if not (f.other_apart and f.made and f.copy.good) or f.row.excludes(f.me):
+        return False
+    return not (f.other_owns or f.copy.peer_primary or (f.other is not None and f.other.primary))
+
+
+def begins_alone(f: Facts) -> bool:
+    """Return whether this host's zeros are the first data of a mirror that is made without the other host."""
+    return f.row.stage is MirrorStage.CREATING and f.row.accepted and f.holds and f.copy.disk is Disk.INCONSISTENT
+
+
 def needs_row(f: Facts) -> bool:
     """Return whether this copy must be the only one that counts: to write, to take over, or to let the other catch up."""
     if not f.made or not f.copy.good:
         return False
-    if f.other is not None and not f.other_made:
+    if keeps_apart(f) or (f.other is not None and not f.other_made):
         return True
     if f.copy.peer_good:
         return f.claim is MirrorClaim.OWNS and f.copy.peer_primary and not f.other_here
@@ -93,7 +109,7 @@ def may_connect(f: Facts) -> bool:
     A meeting makes a Consistent or Outdated copy UpToDate, and lets a frozen primary send or acknowledge its waiting writes.
     DRBD finds the newer copy only if both hosts have their disks.
     """
-    if f.other is None or f.row.kept or not f.made:
+    if f.other is None or f.row.kept or not f.made or keeps_apart(f) or begins_alone(f):
         return False
     theirs = f.other.state
     if theirs.disk in ATTACHED and not f.other_made:
@@ -126,7 +142,13 @@ def must_stay_frozen(copy: CopyState) -> bool:
 
 
 def must_stay_apart(f: Facts) -> bool:
-    """Return whether the only copy that counts has failed, and DRBD would by itself serve the excluded one in its place."""
+    """Return whether this host must drop its link.
+
+    Beside a copy that is kept apart, it waits for its permit, so that the guest does not. If the only copy that counts has
+    failed, DRBD would by itself serve the excluded one in its place.
+    """
+    if keeps_apart(f):
+        return f.permitted and f.copy.link is not Link.ALONE
     return f.row.sole == f.me and f.copy.disk is Disk.DISKLESS and f.copy.link is Link.WAITING
 
 
@@ -140,6 +162,14 @@ def may_blank(f: Facts) -> bool:
         return False
     other_has_data = f.other.state.good or (f.row.accepted and f.other.state.disk in WHOLE)
     return other_has_data and f.row.excludes(f.me) and not f.row.kept
+
+
+def has_readable_source(f: Facts) -> bool:
+    """Return whether a blank copy can be rebuilt. A read error in the resync would take the source away from its guest."""
+    if f.row.stage is MirrorStage.CREATING or not f.sources_read:
+        return True
+    check = None if f.other is None else f.other.source
+    return check is not None and check.serial == f.row.side(f.me).serial and check.done and not check.unreadable
 
 
 def peer_is_secondary(f: Facts) -> bool:

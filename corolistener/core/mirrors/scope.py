@@ -5,7 +5,8 @@ from dataclasses import dataclass, field
 from corolistener.core.ledger.scope import LedgerScope
 from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost
 from corolistener.core.model.rows import Placed, Version
-from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, MirrorStep
+from corolistener.core.model.upkeep import Upkeep
+from corolistener.core.protocol.mirrors import ChangeMirror, CopyReport, MirrorReport, MirrorStep, ScrubReport, SourceCheck
 from corolistener.ids import Instant, NodeId
 
 
@@ -16,6 +17,28 @@ class StepAttempt:
     count: int
     again_at: Instant
     why: str
+
+
+@dataclass(slots=True)
+class Breaks:
+    """How many resyncs from this host have broken in a row, since the upkeep has had these `retries`.
+
+    `fed_since`: when the present resync has begun. `until`: the end of the present pause.
+    """
+
+    retries: int = 0
+    count: int = 0
+    fed_since: Instant | None = None
+    until: Instant | None = None
+
+
+@dataclass(slots=True)
+class Scrubbing:
+    """A scrub that this host runs. `offset`: the first byte that is not compared yet."""
+
+    report: ScrubReport
+    began: Instant
+    offset: int = 0
 
 
 @dataclass(slots=True)
@@ -36,6 +59,9 @@ class Tending:
     spent: str = ""
     attached: tuple[int, int] | None = None
     done: MirrorStep | None = None
+    breaks: Breaks = field(default_factory=Breaks)
+    source: SourceCheck | None = None
+    scrub: Scrubbing | None = None
 
     def is_doing(self, *steps: MirrorStep) -> bool:
         return any(each.step in steps for each in self.asked.values())
@@ -46,6 +72,7 @@ class Mirrors:
     """The mirrors as this node knows them.
 
     - `rows`, `users`: the ledger's mirrors at `version`, and the VMs that name them, by name.
+    - `upkeep`: the ledger's rows about their upkeep, by id.
     - `changed`: for each row, a version that is not older than its last change.
     - `host`, `copies`: the last listing. `copies` and `tending` are keyed by id.
     - `hosts`, `reports`: what the members have reported in this view, which began at `formed_at`.
@@ -55,6 +82,7 @@ class Mirrors:
     version: Version | None = None
     rows: dict[str, Mirror] = field(default_factory=dict)
     users: dict[str, list[Placed]] = field(default_factory=dict)
+    upkeep: dict[str, Upkeep] = field(default_factory=dict)
     changed: dict[str, Version] = field(default_factory=dict)
     host: MirrorHost | None = None
     copies: dict[str, CopyState] = field(default_factory=dict)

@@ -5,11 +5,11 @@ from dataclasses import dataclass, replace
 
 from corolistener.core.ledger import replication
 from corolistener.core.membership import admission, presence
-from corolistener.core.mirrors import knowledge, rules
+from corolistener.core.mirrors import checking, knowledge, pausing, rules
 from corolistener.core.mirrors.rules import Facts, MirrorClaim
 from corolistener.core.mirrors.scope import MirrorsScope, StepAttempt, Tending
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.levels import MIRRORS_SINCE
+from corolistener.core.model.levels import MIRRORS_SINCE, UPKEEP_SINCE
 from corolistener.core.model.lifecycle import Mode
 from corolistener.core.model.mirrors import ATTACHED, CopyState, Disk, Link, Mirror, MirrorStage
 from corolistener.core.model.rows import NO_NODE
@@ -63,15 +63,18 @@ def copy_of(s: MirrorsScope, row: Mirror) -> CopyState:
 def facts(s: MirrorsScope, row: Mirror, claim: MirrorClaim) -> Facts:
     """Gather the facts for the rules."""
     other = row.other(s.me)
+    tending = s.mirrors.tending.get(row.id, Tending())
     return Facts(
         me=s.me,
         row=row,
         copy=copy_of(s, row),
         claim=claim,
-        spent=row.sole == s.me and s.mirrors.tending.get(row.id, Tending()).spent == row.number,
+        spent=row.sole == s.me and tending.spent == row.number,
         other=knowledge.report_of(s, row, other),
         other_here=presence.here(s, other),
         other_owns=other in knowledge.owners(s, row),
+        other_apart=knowledge.upkeep_of(s, row).offline == other or tending.breaks.until is not None,
+        sources_read=s.group.level >= UPKEEP_SINCE,
     )
 
 
@@ -86,7 +89,7 @@ def proceed(s: MirrorsScope, uses: Uses, now: Instant) -> None:
     for row in rows:
         tending = known.tending[row.id]
         claim = _claim(s, row, uses)
-        _note(s, facts(s, row, claim), tending)
+        _note(s, facts(s, row, claim), tending, now)
         f = facts(s, row, claim)
         actions += _begun(s, row, tending, list(_steps(s, f, tending, uses, now)), now)
         copies.append(_report(s, f, tending, uses))
@@ -107,7 +110,7 @@ def _claim(s: MirrorsScope, row: Mirror, uses: Uses) -> MirrorClaim:
     return MirrorClaim.NONE if departs or s.mode is Mode.LEAVING else MirrorClaim.OWNS
 
 
-def _note(s: MirrorsScope, f: Facts, tending: Tending) -> None:
+def _note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     """Update what this process remembers. The peer must be seen UpToDate after the permit has gone."""
     side = f.row.side(s.me)
     if f.made and f.copy.disk in ATTACHED:
@@ -116,6 +119,8 @@ def _note(s: MirrorsScope, f: Facts, tending: Tending) -> None:
         tending.done = None
     if f.holds and tending.forbidden and rules.may_return(f) and knowledge.is_sure(s, f.row):
         tending.spent = f.row.number
+    pausing.note(s, f, tending, now)
+    checking.note(s, f, tending, now)
 
 
 # -- steps
@@ -139,6 +144,7 @@ def _steps(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses, now: Instant
         yield from _role(s, f, now)
         yield from _first_data(f)
         yield from _size(f)
+        yield from checking.steps(s, f, tending)
     elif _awaits_attach(s, f):
         yield MirrorStep.ATTACH
 
@@ -178,8 +184,7 @@ def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
     """An attach on a connection is a meeting."""
     side = f.row.side(f.me)
     if not f.made:
-        if rules.may_blank(f):
-            yield MirrorStep.MAKE
+        yield from _blanking(f)
     elif f.copy.disk is Disk.DOWN:
         yield MirrorStep.ATTACH
     elif f.copy.disk is Disk.DISKLESS and tending.attached != (side.serial, side.repairs):
@@ -189,6 +194,16 @@ def _volume(f: Facts, tending: Tending) -> Iterator[MirrorStep]:
             yield MirrorStep.ATTACH
         elif not f.copy.primary:
             yield MirrorStep.DISCONNECT
+
+
+def _blanking(f: Facts) -> Iterator[MirrorStep]:
+    """The old copy keeps its data while the source is read, which can take hours. It must not meet the source meanwhile."""
+    if not rules.may_blank(f):
+        return
+    if rules.has_readable_source(f):
+        yield MirrorStep.MAKE
+    elif not f.copy.primary and f.copy.disk is not Disk.DOWN:
+        yield MirrorStep.DOWN
 
 
 def _role(s: MirrorsScope, f: Facts, now: Instant) -> Iterator[MirrorStep]:
@@ -207,6 +222,8 @@ def _first_data(f: Facts) -> Iterator[MirrorStep]:
     blank = f.copy.connected and f.copy.disk is Disk.INCONSISTENT and f.copy.peer_disk is Disk.INCONSISTENT
     if blank and f.row.stage is MirrorStage.CREATING and f.me == f.row.hosts[0]:
         yield MirrorStep.INITIALISE
+    elif rules.begins_alone(f) and f.permitted:
+        yield MirrorStep.FORCE
 
 
 def _changes_route(f: Facts) -> bool:
@@ -231,7 +248,7 @@ def _size(f: Facts) -> Iterator[MirrorStep]:
         yield MirrorStep.EXTEND
     elif f.copy.device_size < f.row.size and f.other is not None and f.other.state.volume_size >= f.row.size:
         whole = f.copy.good and f.copy.peer_good and not f.row.sole
-        if whole and f.copy.primary and not f.copy.peer_primary:
+        if whole and f.copy.primary and not (f.copy.peer_primary or f.copy.verifying):
             yield MirrorStep.RESIZE
 
 
@@ -251,6 +268,8 @@ def _begun(s: MirrorsScope, row: Mirror, tending: Tending, steps: list[MirrorSte
 
 def _action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) -> ChangeMirror:
     ticket = s.out.ticket(Owner.MIRRORS)
+    if step in checking.STEPS:
+        return checking.begun(s, ChangeMirror(ticket, step, row), tending)
     if step is not MirrorStep.ATTACH:
         return ChangeMirror(ticket, step, row)
     if tending.spent == row.number:
@@ -266,10 +285,13 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     step = action.step
     tending = s.mirrors.tending[row.id]
     del tending.asked[step.lane]
-    count = tending.attempts[step].count + 1 if step in tending.attempts else 1
-    why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
-    tending.attempts[step] = StepAttempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
     s.mirrors.turn += 1
+    why = "" if outcome.result is Result.DONE else (outcome.why or outcome.result.value)[:WHY_MOST]
+    if step is MirrorStep.VERIFY:
+        checking.verified(copy_of(s, row), tending, why, now)
+        return True
+    count = tending.attempts[step].count + 1 if step in tending.attempts else 1
+    tending.attempts[step] = StepAttempt(count, Instant(now + min(count * RETRY_MS, RETRY_MOST_MS)), why)
     if step is MirrorStep.ATTACH:
         tending.attached = (row.side(s.me).serial, row.side(s.me).repairs)
     if why:
@@ -278,14 +300,17 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
     s.tell(f"mirror-{row.name}", NoteCode.MIRROR_STEP, mirror=row.name, step=step.value)
     if step is MirrorStep.FORBID:
         tending.forbidden = True
+    elif step is MirrorStep.READ:
+        checking.read(s, row, copy_of(s, row), tending)
     elif step in LAST_STEPS.values():
         tending.done = step
     return True
 
 
-def deadline(s: MirrorsScope) -> list[Instant]:
-    """Return when steps may be repeated."""
-    return [each.again_at for tending in s.mirrors.tending.values() for each in tending.attempts.values()]
+def deadline(s: MirrorsScope) -> list[Instant | None]:
+    """Return when steps may be repeated, and pauses end."""
+    retries = [each.again_at for tending in s.mirrors.tending.values() for each in tending.attempts.values()]
+    return [*retries, *(pausing.deadline(tending.breaks) for tending in s.mirrors.tending.values())]
 
 
 # -- the report
@@ -294,7 +319,8 @@ def deadline(s: MirrorsScope) -> list[Instant]:
 def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
     """A new device is diskless until its attach has ended. That is no failure of the disk."""
     attaching = tending.is_doing(MirrorStep.ATTACH) and f.copy.disk is Disk.DISKLESS and not f.copy.primary
-    failed = next((step for step, each in tending.attempts.items() if each.why), None)
+    unknown = () if f.sources_read else checking.STEPS  # an older member could not decode the report
+    failed = next((step for step, each in tending.attempts.items() if each.why and step not in unknown), None)
     return CopyReport(
         state=replace(f.copy, disk=Disk.UNKNOWN) if attaching else f.copy,
         stand=rules.stand(f) if knowledge.is_sure(s, f.row) else Stand.NONE,
@@ -304,6 +330,9 @@ def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyRepo
         done=tending.done,
         failed=failed,
         why="" if failed is None else tending.attempts[failed].why,
+        source=tending.source,
+        scrub=None if tending.scrub is None else tending.scrub.report,
+        pause_s=pausing.pause_ms(tending.breaks.count) // 1000,
     )
 
 

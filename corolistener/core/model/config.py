@@ -347,6 +347,7 @@ class VmConfig:
     - `refuses_overcommit`: True if a request that would give this up is refused; False if it only gets a warning.
     - `isolation`: None unless the settings ask for it.
     - `hold_ms`: for how long the keepers may prolong the last lease of running VMs; None for no limit.
+    - `verify_days`: the days between two scrubs of a mirror; 0 if only operators order them.
     """
 
     hypervisor: bool = False
@@ -381,6 +382,7 @@ class VmConfig:
     tried: NeedsId = NeedsId("")
     isolation: IsolationConfig | None = None
     hold_ms: int | None = 0
+    verify_days: int = 0
 
     def locked_ms(self, storages: Collection[str]) -> int:
         """Return how long a dead node's locks last on these storages."""

@@ -6,7 +6,7 @@ constant `..._SINCE` here, and writes the new data only if the level of the view
 
 FIRST = 1
 """The protocol level that is assumed for a daemon that reports no level."""
-PROTOCOL = 8
+PROTOCOL = 9
 """The highest protocol level that this version supports."""
 PARTS_SINCE = 2
 """The first level at which long messages are sent in parts (engine/transport)."""
@@ -81,3 +81,5 @@ MIRRORS_SINCE = 8
 """The first level that knows `MirrorReport` and `MirrorRequest` (core/mirrors)."""
 USER_MOVES_SINCE = 8
 """The first level that follows a migration that a user has begun (core/vms/user_moves)."""
+UPKEEP_SINCE = 9
+"""The first level that scrubs mirrors, reads the source of a rebuild, and keeps a copy offline (core/model/upkeep)."""

@@ -23,6 +23,8 @@ SECTOR = 512
 SIZE_UNIT = 1 << 20
 SIZE_LEAST = 4 << 20
 SIZE_MOST = 64 << 40
+Sectors = tuple[tuple[int, int], ...]
+"""Runs of sectors of SECTOR bytes, each as its first sector and their count."""
 
 
 class MirrorStage(OpenEnum):
@@ -142,6 +144,10 @@ class CopyState:
     - `resyncing`: True on both hosts while DRBD copies data.
     - `percent`, `left_s`: the progress of a resync, or of the zeroing of a volume.
     - `route`: the row's at the last CONNECT; '' while the link is ALONE.
+    - `verifying`: True on both hosts while DRBD compares the copies.
+    - `differing`: the bytes that scrubs have found to differ since the last resync; 0 unless both copies are UpToDate.
+    - `read_percent`, `read_left_s`: the progress of the step READ. `unreadable`: what the last one has found.
+    - `write_ms`: how long a write to the volume takes, if its disk is slow; else 0.
     """
 
     id: str
@@ -161,6 +167,12 @@ class CopyState:
     left_s: int | None = None
     route: str = ""
     awaits_handler: bool = False
+    verifying: bool = False
+    differing: int = 0
+    read_percent: int | None = None
+    read_left_s: int | None = None
+    unreadable: Sectors = ()
+    write_ms: int = 0
 
     @property
     def good(self) -> bool:
@@ -189,6 +201,9 @@ class MirrorHost:
     - `why`: why it can make no mirror now, with the remedy, or ''.
     - `sector`: the logical sector size of the group's disks.
     - `fingerprint`: equal on all hosts that see this group (host/volume_groups); '' if unknown.
+    - `device`, `mtu`: the interface that has `address`.
+    - `day`: today by its clock (core/model/upkeep).
+    - `fragile`: True if a read error would crash its kernel.
     """
 
     group: str
@@ -198,6 +213,10 @@ class MirrorHost:
     why: str = ""
     sector: int = SECTOR
     fingerprint: str = ""
+    device: str = ""
+    mtu: int = 0
+    day: int = 0
+    fragile: bool = False
 
     def shares_group(self, other: "MirrorHost") -> bool:
         return bool(self.fingerprint) and self.fingerprint == other.fingerprint
@@ -237,11 +256,12 @@ def stored(row: Mirror) -> Extra:
 
 @lru_cache(maxsize=4 * MIRRORS_MOST)
 def _read(text: str) -> Mirror:
-    found = _known(Mirror, json.loads(text))
+    found = known_keys(Mirror, json.loads(text))
     found["stage"] = MirrorStage(found["stage"])
-    found["sides"] = tuple(Side(**_known(Side, each)) for each in found["sides"])
+    found["sides"] = tuple(Side(**known_keys(Side, each)) for each in found["sides"])
     return Mirror(**found)
 
 
-def _known(kind: type, values: dict[str, Any]) -> dict[str, Any]:
+def known_keys(kind: type, values: dict[str, Any]) -> dict[str, Any]:
+    """Return the values for which a dataclass has fields."""
     return {each.name: values[each.name] for each in fields(kind) if each.name in values}

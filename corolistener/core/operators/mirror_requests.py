@@ -1,13 +1,14 @@
-"""The master's answers to `mirror create`, `grow`, `remove`, `repair` and `discard`. Each request can be repeated."""
+"""The master's answers to the verbs of `mirror`. Each request can be repeated."""
 
 from dataclasses import replace
 from typing import assert_never
 
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import deciding, knowledge
-from corolistener.core.model import arming, mirrors
+from corolistener.core.model import arming, mirrors, upkeep
 from corolistener.core.model.mirrors import WHOLE, Disk, Mirror, MirrorHost, MirrorStage, Side
 from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
+from corolistener.core.operators import upkeep_requests
 from corolistener.core.operators.pending import Refusal
 from corolistener.core.operators.scope import OperatorsScope
 from corolistener.core.protocol import open_requests
@@ -44,8 +45,12 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
         if request.verb is MirrorVerb.REMOVE:
             return EMPTY
         raise Refusal("refused", f"{row.name} is being removed")
-    changed = _changed(s, row, request)
-    return EMPTY if changed == row else Rows(extras=(mirrors.stored(changed),))
+    extras = []
+    if (changed := _changed(s, row, request)) != row:
+        extras.append(mirrors.stored(changed))
+    if (tended := upkeep_requests.changed(s, row, request)) != knowledge.upkeep_of(s, row):
+        extras.append(upkeep.stored(tended))
+    return Rows(extras=tuple(extras))
 
 
 def _changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
@@ -62,35 +67,66 @@ def _changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
             return _repaired(s, row)
         case MirrorVerb.DISCARD:
             return _discarded(s, row, request.node)
+        case MirrorVerb.OFFLINE | MirrorVerb.VERIFY | MirrorVerb.CANCEL_VERIFY:
+            return row
         case _:
             assert_never(request.verb)
 
 
 def _created(s: OperatorsScope, request: MirrorRequest) -> Mirror:
     first = _with_room(s, request.node, request.size)
-    peer = request.peer or _only_peer(s, request.node)
+    peer = request.peer or _only_peer(s, request.node, request.degraded)
     if peer == request.node:
         raise Refusal("refused", "a mirror needs two different hosts")
-    second = _with_room(s, peer, request.size)
-    if first.shares_group(second):
-        hosts = f"{presence.called(s, request.node)} and {presence.called(s, peer)}"
-        raise Refusal("refused", mirrors.one_group(first.group, hosts))
-    if first.sector != second.sector:
-        sizes = f"{first.sector} bytes on {presence.called(s, request.node)}, and {second.sector} on {presence.called(s, peer)}"
-        raise Refusal("refused", f"the disks have sectors of {sizes}; use disks with the same logical sector size")
+    is_alone = request.degraded and _is_down(s, peer)
+    if is_alone:
+        second = MirrorHost(first.group, _last_address(s, peer))
+    else:
+        second = _with_room(s, peer, request.size)
+        _require_match(s, {request.node: first, peer: second})
     taken = {*first.taken, *second.taken, *(row.slot for row in s.mirrors.rows.values())}
     slot = min(set(range(mirrors.MIRRORS_MOST)) - taken, default=None)
     if slot is None:
         raise Refusal("refused", f"a cluster can have {mirrors.MIRRORS_MOST} mirrors; remove one first")
     sides = (Side(request.node, first.address), Side(peer, second.address))
     row = Mirror(request.name, request.id, slot, request.size, sides, home=request.node, sector=first.sector)
-    return replace(row, recovery=s.replica.version.recovery, source=request.source)
+    row = replace(row, recovery=s.replica.version.recovery, source=request.source)
+    return replace(deciding.naming(s, row, request.node), accepted=True) if is_alone else row
 
 
-def _only_peer(s: OperatorsScope, node: NodeId) -> NodeId:
+def _require_match(s: OperatorsScope, hosts: dict[NodeId, MirrorHost]) -> None:
+    first, second = hosts.values()
+    one, other = (presence.called(s, node) for node in hosts)
+    if first.shares_group(second):
+        raise Refusal("refused", mirrors.one_group(first.group, f"{one} and {other}"))
+    if first.sector != second.sector:
+        sizes = f"{first.sector} bytes on {one}, and {second.sector} on {other}"
+        raise Refusal("refused", f"the disks have sectors of {sizes}; use disks with the same logical sector size")
+
+
+def _is_down(s: OperatorsScope, node: NodeId) -> bool:
+    """Return whether a node of the nodelist is no member, or has lost its volume group."""
+    host = knowledge.offers(s).get(node)
+    if host is not None:
+        return bool(host.why)
+    return s.entry(node) is not None and node not in s.group.present
+
+
+def _last_address(s: OperatorsScope, node: NodeId) -> str:
+    """The master corrects the row when that host reports."""
+    known = (row.side(node).address for row in s.mirrors.rows.values() if node in row.hosts)
+    entry = s.entry(node)
+    return next(known, "" if entry is None else entry.address)
+
+
+def _only_peer(s: OperatorsScope, node: NodeId, degraded: bool) -> NodeId:
     others = [each for each in knowledge.offers(s) if each != node]
+    if degraded and not others:
+        down = [entry.id for entry in s.in_force.nodes if _is_down(s, entry.id)]
+        others = [each for each in down if any(each in row.hosts for row in s.mirrors.rows.values())] or down
     if not others:
-        raise Refusal("refused", "a mirror needs a second member with [vms] mirror_group; start or join the other host")
+        remedy = "start or join the other host; if it is down, --degraded begins with one copy"
+        raise Refusal("refused", f"a mirror needs a second member with [vms] mirror_group; {remedy}")
     if len(others) > 1:
         raise Refusal("refused", f"{presence.listed(s, others)} could have the second copy; choose one with --with")
     return others[0]

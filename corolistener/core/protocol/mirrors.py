@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from enum import Enum
 
-from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost
+from corolistener.core.model.mirrors import CopyState, Mirror, MirrorHost, Sectors
 from corolistener.ids import NodeId, Ticket
 
 
@@ -41,7 +41,10 @@ class MirrorStep(Enum):
     PROMOTE = "promote"
     """Make an UpToDate copy primary. In the stage READY, publish a primary's link."""
     FORCE = "force"
-    """Make a Consistent or Outdated copy primary, while it is not connected and has the permit."""
+    """Make a Consistent or Outdated copy primary, while it is not connected and has the permit.
+
+    In the stage CREATING, it also accepts an Inconsistent copy, which has only zeros.
+    """
     DEMOTE = "demote"
     """Become secondary, and remove the link. It fails while the device is open."""
     RESIZE = "resize"
@@ -52,6 +55,10 @@ class MirrorStep(Enum):
     """Take a secondary down in order. A primary peer goes on without waiting, and this copy is then Outdated."""
     DELETE = "delete"
     """Take a secondary down, and delete all that this host has of the mirror. It ends a zeroing, and awaits other steps."""
+    READ = "read"
+    """Read the whole volume, below DRBD. It also succeeds if the listing has `unreadable` sectors then."""
+    VERIFY = "verify"
+    """Let DRBD compare one slice of the copies. It fails unless both are UpToDate until the end."""
 
     @property
     def lane(self) -> str:
@@ -60,7 +67,9 @@ class MirrorStep(Enum):
             return "permit"
         if self is MirrorStep.DELETE:
             return "removal"
-        return "extent" if self is MirrorStep.EXTEND else "mirror"
+        if self is MirrorStep.VERIFY:
+            return "scrub"
+        return "extent" if self in (MirrorStep.EXTEND, MirrorStep.READ) else "mirror"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,12 +77,14 @@ class ChangeMirror:
     """Do one step. Before DONE, the effect posts a listing that it has begun after the step, unless nothing has changed.
 
     `repairs`: True for an ATTACH that an operator has ordered. It accepts a disk that has failed while it fed a resync.
+    `offset`: the first byte for VERIFY.
     """
 
     ticket: Ticket
     step: MirrorStep
     mirror: Mirror
     repairs: bool = False
+    offset: int = 0
 
 
 class Stand(Enum):
@@ -86,6 +97,28 @@ class Stand(Enum):
 
 
 @dataclass(frozen=True, slots=True)
+class SourceCheck:
+    """A host reads its copy before the other host makes the blank copy with this `serial`. `retries`: the upkeep's."""
+
+    serial: int
+    retries: int
+    done: bool = False
+    unreadable: Sectors = ()
+
+
+@dataclass(frozen=True, slots=True)
+class ScrubReport:
+    """How far the scrub with this `number` has come. `broken` and `differing` are as in core/model/upkeep."""
+
+    number: int
+    percent: int = 0
+    left_s: int | None = None
+    done: bool = False
+    broken: str = ""
+    differing: int = 0
+
+
+@dataclass(frozen=True, slots=True)
 class CopyReport:
     """A host's word about its copy.
 
@@ -94,6 +127,7 @@ class CopyReport:
     - `used`: True if an instance there has the mirror.
     - `done`: CLOSE or DELETE, if that has succeeded for the row's present stage.
     - `failed`, `why`: the step that the host keeps trying, and its error.
+    - `pause_s`: for how long the host has kept the other copy apart, or still does, because its resyncs keep breaking.
     """
 
     state: CopyState
@@ -104,6 +138,9 @@ class CopyReport:
     done: MirrorStep | None = None
     failed: MirrorStep | None = None
     why: str = ""
+    source: SourceCheck | None = None
+    scrub: ScrubReport | None = None
+    pause_s: int = 0
 
     @property
     def primary(self) -> bool:
@@ -125,6 +162,9 @@ class MirrorVerb(Enum):
     REMOVE = "remove"
     REPAIR = "repair"
     DISCARD = "discard"
+    OFFLINE = "offline"
+    VERIFY = "verify"
+    CANCEL_VERIFY = "cancel-verify"
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,8 +173,10 @@ class MirrorRequest:
 
     - `id`: a new one for CREATE. Otherwise the mirror that the operator has seen.
     - `node`: for CREATE and FILLED, the host that gets or has filled the disk. For DISCARD, the host whose copy is given up.
+      For OFFLINE, the host whose copy is disconnected.
     - `peer`: for CREATE, the second host; 0 if there is only one candidate.
     - `source`: for CREATE, the image that the command will write before it sends FILLED.
+    - `degraded`: for CREATE, True if one copy is enough while the second host cannot make its own.
     """
 
     verb: MirrorVerb
@@ -144,3 +186,9 @@ class MirrorRequest:
     node: NodeId = NodeId(0)
     peer: NodeId = NodeId(0)
     source: str = ""
+    degraded: bool = False
+
+    @property
+    def is_upkeep(self) -> bool:
+        """True if it needs the protocol level UPKEEP_SINCE."""
+        return self.degraded or self.verb in (MirrorVerb.OFFLINE, MirrorVerb.VERIFY, MirrorVerb.CANCEL_VERIFY)

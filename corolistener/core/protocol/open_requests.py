@@ -8,6 +8,7 @@ from corolistener.core.model.levels import (
     DRILL_SINCE,
     FORGET_SINCE,
     MIRRORS_SINCE,
+    UPKEEP_SINCE,
     USER_MOVES_SINCE,
     VOLUNTARY_SINCE,
     WATCHING_SINCE,
@@ -54,6 +55,8 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
             return USER_MOVES_SINCE, "follow a migration"
         case DrillRequest():
             return DRILL_SINCE, "store a drill"
+        case MirrorRequest(is_upkeep=True):
+            return UPKEEP_SINCE, "scrub a mirror, or leave one of its copies out"
         case MirrorRequest():
             return MIRRORS_SINCE, "mirror disks"
         case BalanceRequest():

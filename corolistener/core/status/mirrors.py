@@ -1,11 +1,12 @@
 """The mirrored disks, for `status` and `vms`."""
 
-from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
+from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorScrub, SectorRun
 from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
-from corolistener.core.mirrors import deciding, dependence, knowledge, tending
-from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorStage, path_of
+from corolistener.core.mirrors import checking, deciding, dependence, knowledge, tending
+from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorHost, MirrorStage, path_of
 from corolistener.core.model.rows import Placed
+from corolistener.core.model.upkeep import DAY_S, ScrubStage
 from corolistener.core.protocol.mirrors import CopyReport
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
@@ -32,6 +33,26 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
         "vms": [each.vm.name for each in s.mirrors.users.get(row.name, ())],
         "copies": [_copy(s, row, node) for node in row.hosts],
         "why": row.why,
+        "sector": row.sector,
+        "retries": knowledge.upkeep_of(s, row).retries,
+        "scrub": _scrub(s, row),
+    }
+
+
+def _scrub(s: StatusScope, row: Mirror) -> MirrorScrub:
+    upkeep = knowledge.upkeep_of(s, row)
+    report = knowledge.report_of(s, row, checking.verifier(row))
+    running = report.scrub if report is not None and upkeep.scrub is ScrubStage.RUNNING else None
+    return {
+        "state": upkeep.scrub.value,
+        "number": upkeep.scrubs,
+        "percent": None if running is None else running.percent,
+        "left_s": None if running is None else running.left_s,
+        "broken": upkeep.broken,
+        "verified": upkeep.verified or None,
+        "verified_s": upkeep.verified_day * DAY_S or None,
+        "differing": upkeep.differing,
+        "differs": bool(upkeep.differing and report is not None and report.state.differing),
     }
 
 
@@ -42,6 +63,8 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
     said = report or CopyReport(CopyState(row.id, disk=Disk.UNKNOWN))
     state = said.state
     source = state.resyncing and state.good
+    host = knowledge.offers(s).get(node) or MirrorHost("", "")
+    pause_s = _pause_s(s, row, node)
     return {
         "node": node,
         "address": row.side(node).address,
@@ -60,7 +83,35 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
         "renewals": row.side(node).serial - 1 + row.side(node).repairs,
         "step": "" if said.failed is None else said.failed.value,
         "why": said.why,
+        "apart": _apart(s, row, node, pause_s),
+        "pause_s": pause_s,
+        "group": host.group,
+        "device": host.device,
+        "mtu": host.mtu,
+        "write_ms": state.write_ms,
+        "read_percent": state.read_percent,
+        "read_left_s": state.read_left_s,
+        "unreadable": _unreadable(s, row, said),
+        "fragile": host.fragile,
     }
+
+
+def _pause_s(s: StatusScope, row: Mirror, node: NodeId) -> int:
+    report = knowledge.report_of(s, row, row.other(node))
+    return 0 if report is None else report.pause_s
+
+
+def _apart(s: StatusScope, row: Mirror, node: NodeId, pause_s: int) -> str:
+    if knowledge.upkeep_of(s, row).offline == node:
+        return "offline"
+    return "breaking" if pause_s else ""
+
+
+def _unreadable(s: StatusScope, row: Mirror, report: CopyReport) -> list[SectorRun]:
+    """A finding from before the last repair is being examined again."""
+    if report.source is None or report.source.retries != knowledge.upkeep_of(s, row).retries:
+        return []
+    return [{"first": first, "count": count} for first, count in report.source.unreadable]
 
 
 def _word(s: StatusScope, row: Mirror, node: NodeId, report: CopyReport | None) -> str:

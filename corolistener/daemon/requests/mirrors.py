@@ -18,9 +18,10 @@ class MirrorRequests:
     @verb("mirror")
     async def _mirror(self, request: Request) -> Accepted:
         """Change the mirror with this `name` (at most 48 letters, digits, - and _) and `id` (16 hexadecimal digits). `action`
-        is create, filled, grow, remove, repair or discard. create and grow take `size`, in bytes: whole MiB, from 4 MiB to
-        64 TiB. create takes a new random `id`, and optionally the node `peer` and `source`: the absolute path (at most 500
-        bytes) of an image that the caller writes before it sends filled. discard takes the `node` whose copy is destroyed.
+        is create, filled, grow, remove, repair, discard, offline, verify or cancel-verify. create and grow take `size`, in
+        bytes: whole MiB, from 4 MiB to 64 TiB. create takes a new random `id`, and optionally the node `peer`, `degraded`:
+        true, and `source`: the absolute path (at most 500 bytes) of an image that the caller writes before it sends filled.
+        discard takes the `node` whose copy is destroyed, and offline the `node` whose copy is disconnected.
         With `dry_run`: true, only a refusal is reported. The answer precedes the commit, so follow `mirrors` in `status`."""
         node = self._operators.node
         wanted = mirrors.request_in(request.args, node.config.me)

@@ -5,6 +5,7 @@ import contextlib
 import traceback
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
+from functools import partial
 
 from corolistener.core.model.mirrors import Disk, Link, Mirror
 from corolistener.core.protocol.events import Outcome, Result
@@ -41,8 +42,8 @@ class MirrorEffect:
         except OSError as error:
             raise failure(files.words(error, names.RUN)) from None
         self._inherited = set(watch.records)
-        jobs = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, self._revive_handlers)
-        self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*jobs, self._adopt_all)]
+        jobs = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, watch.follow_latency)
+        self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*jobs, self._revive_handlers, self._adopt_all)]
 
     async def close(self) -> None:
         """Stop watching. Devices and permits stay."""
@@ -60,6 +61,8 @@ class MirrorEffect:
 
     async def _perform(self, action: ChangeMirror, lane: str) -> Outcome:
         step: Callable[[Mirror], Awaitable[None]] = getattr(self._steps, action.step.value)
+        if action.step is MirrorStep.VERIFY:
+            step = partial(self._steps.verify, offset=action.offset)
         async with self._lanes[lane, action.mirror.name]:
             outcome = Outcome(Result.DONE)
             try:

@@ -32,7 +32,13 @@ class Resource:
     peer_primary: bool = False
     peer_disk: Disk = Disk.UNKNOWN
     resyncing: bool = False
+    verifying: bool = False
     behind: int = 0
+
+    @property
+    def is_whole(self) -> bool:
+        """True if both copies are connected and UpToDate."""
+        return self.disk is Disk.UP_TO_DATE and self.peer_disk is Disk.UP_TO_DATE
 
 
 def parse(text: str) -> dict[str, Resource]:
@@ -67,4 +73,5 @@ def _note(resource: Resource, kind: str, values: dict[str, str]) -> None:
             resource.link = Link.CONNECTED
             resource.peer_disk = DISKS.get(values.get("peer-disk", ""), Disk.UNKNOWN)
             resource.resyncing = values["replication"] in RESYNCS
+            resource.verifying = values["replication"] in ("VerifyS", "VerifyT")
             resource.behind = int(values.get("out-of-sync", 0)) << 10

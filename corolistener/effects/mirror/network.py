@@ -28,6 +28,15 @@ def address(network: str, ring: str, cloud: str) -> str:
     return str(min(found, key=lambda each: (each not in of_ring, each.version, int(each))))
 
 
+def interface(own: str) -> tuple[str, int]:
+    """Return the name and the MTU of the interface that has this address; '' and 0 if there is none."""
+    for device in local_node.devices_with(own):
+        name = device.partition(":")[0]  # an alias has no directory
+        with contextlib.suppress(OSError):
+            return name, int(Path("/sys/class/net", name, "mtu").read_text())
+    return "", 0
+
+
 def busy_slots() -> set[int]:
     """Return the slots whose TCP port is in use."""
     ports = set()

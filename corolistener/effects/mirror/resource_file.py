@@ -62,6 +62,13 @@ resource "{names.resource(record.name)}" {{
 """
 
 
+def ends(record: Record) -> tuple[str, str]:
+    """Return how drbdsetup names the connection in DRBD 8.4: by this host's end, and the peer's."""
+    port = names.port(record.slot)
+    both = [f"ipv6:[{each}]:{port}" if ":" in each else f"ipv4:{each}:{port}" for each in record.route.split()]
+    return both[record.place], both[1 - record.place]
+
+
 def _address(address: str, slot: int) -> str:
     host = f"ipv6 [{address}]" if ":" in address else address
     return f"address {host}:{names.port(slot)};"

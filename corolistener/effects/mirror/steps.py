@@ -7,7 +7,8 @@ from dataclasses import dataclass, replace
 from functools import partial
 
 from corolistener.core.mirrors import trust
-from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
+from corolistener.core.model.mirrors import ATTACHED, SECTOR, WHOLE, Disk, Link, Mirror, MirrorStage, path_of
+from corolistener.core.model.upkeep import SLICE
 from corolistener.effects.mirror import helper, metadata, names, network, resident, resource_file, run_files, teardown
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
@@ -20,6 +21,7 @@ from corolistener.ids import NodeId
 TOO_SMALL = "(111)"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
+VERIFY_LOOK_S = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -218,7 +220,8 @@ class Steps:
         state = self._state(row)
         if state.primary:
             return
-        if state.disk not in WHOLE or state.link is not Link.ALONE or not names.permit(row.name).exists():
+        usable = ATTACHED if row.stage is MirrorStage.CREATING else WHOLE
+        if state.disk not in usable or state.link is not Link.ALONE or not names.permit(row.name).exists():
             raise failure("only a whole, disconnected copy with a permit is promoted by force")
         await self._adm(row, "primary", "--force")
 
@@ -236,6 +239,28 @@ class Steps:
                 await detached(partial(self._site.grown, self._paths(row), row.size))
                 return
         raise failure("the other host has not agreed to the new size")
+
+    async def read(self, row: Mirror) -> None:
+        await self._watch.volumes.read(row)
+
+    async def verify(self, row: Mirror, offset: int) -> None:
+        """The hash is set on the live connection, and the peer adopts it (design.md#drbd)."""
+        if _is_nine():
+            raise failure("only DRBD 8.4 is scrubbed")
+        await self._await_verify(row)  # an earlier daemon may have begun a slice
+        record = self._record(row)
+        if offset == 0:
+            await self._tools.run("drbdsetup", "net-options", *resource_file.ends(record), "--verify-alg=sha256")
+        limits = (f"--start={offset // SECTOR}", f"--stop={(offset + SLICE) // SECTOR}")
+        await self._tools.run("drbdsetup", "verify", str(names.minor(record.slot)), *limits)
+        await self._await_verify(row)
+
+    async def _await_verify(self, row: Mirror) -> None:
+        await self._watch.listed()
+        while self._state(row).verifying:  # noqa: ASYNC110 - DRBD's event for the end causes a listing
+            await asyncio.sleep(VERIFY_LOOK_S)
+        if not self._state(row).is_whole:
+            raise failure("a disk or the link has failed")
 
     async def close(self, row: Mirror) -> None:
         if users := await detached(partial(self._site.users, self._paths(row))):

@@ -1,4 +1,4 @@
-"""Makes, extends and deletes the logical volumes of mirrors (design.md#drbd). All methods raise EffectError and OSError."""
+"""Makes, extends, reads and deletes the volumes of mirrors (design.md#drbd). All methods raise EffectError and OSError."""
 
 import asyncio
 import contextlib
@@ -11,8 +11,8 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from pathlib import Path
 from threading import Event
 
-from corolistener.core.model.mirrors import Mirror
-from corolistener.effects.mirror import names, udev
+from corolistener.core.model.mirrors import Mirror, Sectors
+from corolistener.effects.mirror import names, surface, udev
 from corolistener.effects.mirror.group import ID_TAG, REPORT, SERIAL_TAG, Group, meta_size
 from corolistener.effects.mirror.progress import Progress
 from corolistener.effects.mirror.tools import Tools, failure
@@ -25,10 +25,16 @@ CHUNK = 16 << 20
 
 
 class Volumes:
-    """`zeroing`: the progress by the mirror's id. `changed` is called when a zeroing begins."""
+    """`zeroing`, `reading`: the progress by the mirror's id. `changed` is called when such work begins.
+
+    `unreadable`: what the last reading of each mirror has found.
+    """
 
     def __init__(self, group: Group, tools: Tools, changed: Callable[[], None]) -> None:
         self.zeroing: dict[str, Progress] = {}
+        self.reading: dict[str, Progress] = {}
+        self.unreadable: dict[str, Sectors] = {}
+        self._reader = asyncio.Lock()
         self._group = group
         self._tools = tools
         self._changed = changed
@@ -95,10 +101,25 @@ class Volumes:
         await group.call("lvremove", "--yes", self._full(spare))
         await group.call("lvextend", "--size", f"+{group.volumes[spare].size}b", self._full(names.volume(row.name)), *extents)
 
+    async def read(self, row: Mirror) -> None:
+        """Search the data volume for unreadable sectors. One volume is read at a time, to spare the guests."""
+        path = Path("/dev", self._full(names.volume(row.name)))
+        self.unreadable.pop(row.id, None)
+        self.reading[row.id] = progress = Progress()
+        self._changed()
+        try:
+            async with self._reader, self._alone(row) as stop:
+                if row.id not in self._group.complete() or row.id in self._abandoned:
+                    raise failure(f"the volume {self._full(names.volume(row.name))} is missing")
+                self.unreadable[row.id] = await detached(lambda: surface.unreadable(path, row.sector, progress, stop))
+        finally:
+            del self.reading[row.id]
+
     async def delete(self, row: Mirror) -> None:
         async with self._alone(row), self._group.changing():
             await self._remove(row)
             udev.forget(row.name)
+            self.unreadable.pop(row.id, None)
 
     async def activate(self, row: Mirror) -> None:
         """Make the volumes' devices. A boot skips them, because udev has no rule for them yet."""

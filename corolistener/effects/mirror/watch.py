@@ -9,13 +9,15 @@ import os
 import time
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from corolistener.core.mirrors import trust
 from corolistener.core.model.health import WHY_MOST
-from corolistener.core.model.mirrors import MIRRORS_MOST, SECTOR, CopyState, Disk, Link, MirrorHost
+from corolistener.core.model.mirrors import ATTACHED, MIRRORS_MOST, SECTOR, CopyState, Disk, Link, MirrorHost
+from corolistener.core.model.upkeep import DAY_S
 from corolistener.core.protocol.mirrors import MirrorsSeen
-from corolistener.effects.mirror import helper, listing, names, network, run_files
+from corolistener.effects.mirror import helper, latency, listing, names, network, run_files
 from corolistener.effects.mirror.group import Group
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.progress import EVERY_S, Progress
@@ -23,7 +25,7 @@ from corolistener.effects.mirror.run_files import Record
 from corolistener.effects.mirror.tools import Tools, failure
 from corolistener.effects.mirror.volumes import Volumes
 from corolistener.errors import EffectError
-from corolistener.host import files
+from corolistener.host import drbd_kernel, files
 from corolistener.host.programs import Programs
 from corolistener.host.threads import detached
 
@@ -40,6 +42,10 @@ def _is_loaded() -> bool:
     return MODULE.exists()
 
 
+def _gets_writes(resource: Resource) -> bool:
+    return resource.disk in ATTACHED and (resource.primary or resource.link is Link.CONNECTED)
+
+
 class Watch:
     """`records`: our resources, by the mirror's name. `resources`: all those of the last listing, by DRBD's name."""
 
@@ -54,8 +60,11 @@ class Watch:
         self._post = post
         self._waiting: list[asyncio.Future[str]] = []
         self._resyncs: dict[str, Progress] = {}
+        self._latencies: dict[str, latency.Latency] = {}
         self._posted: MirrorsSeen | None = None
         self._address = ""
+        self._interface = ("", 0)
+        self._fragile = bool(drbd_kernel.read_error_risk())
         self._no_address = ""
         self.no_listing = ""
         self._ports: set[int] = set()
@@ -126,6 +135,7 @@ class Watch:
             self._ports = await detached(network.busy_slots) - {each.slot for each in self.records.values()}
             try:
                 self._address = await detached(self._find_address)
+                self._interface = await detached(partial(network.interface, self._address))
                 self._no_address = ""
             except EffectError as error:
                 self._no_address = error.why
@@ -133,6 +143,22 @@ class Watch:
             if self._posted is None or self._host() != self._posted.host:
                 self._due.set()
             await asyncio.sleep(AGAIN_S if self._no_address else LOOK_S)
+
+    async def follow_latency(self) -> None:
+        """A copy that is detached or kept apart gets no writes, so it is judged anew afterwards."""
+        while True:
+            await asyncio.sleep(latency.LOOK_S)
+            before = self._slow()
+            written = [each for each in self.records.values() if _gets_writes(self.resource(each.name))]
+            self._latencies = {each.id: self._latencies.get(each.id) or latency.Latency() for each in written}
+            for record in written:
+                with contextlib.suppress(OSError):  # the volume has just gone
+                    self._latencies[record.id].note(latency.counters(names.volume_path(self.group.name, record.name)))
+            if self._slow() != before:
+                self._due.set()
+
+    def _slow(self) -> dict[str, int]:
+        return {key: each.slow_ms for key, each in self._latencies.items() if each.slow_ms}
 
     def _heard(self, descriptor: int) -> None:
         os.read(descriptor, 1 << 16)
@@ -150,7 +176,7 @@ class Watch:
             return AGAIN_S
         connected = (each for each in self.records.values() if self.resource(each.name).link is Link.CONNECTED)
         grows = any(self.resource(each.name).size < each.size for each in connected)
-        return EVERY_S if grows or self._resyncs or self.volumes.zeroing else None
+        return EVERY_S if grows or self._resyncs or self.volumes.zeroing or self.volumes.reading else None
 
     # -- one listing
 
@@ -211,17 +237,29 @@ class Watch:
         if not why and not self._address:
             why = "the ring address is not resolved yet; try again"
         sector = max(self.group.sectors, default=SECTOR)
+        device, mtu = self._interface
         return MirrorHost(
-            self.group.name, self._address, self.group.free, taken, why[:WHY_MOST], sector, self.group.fingerprint
+            group=self.group.name,
+            address=self._address,
+            free=self.group.free,
+            taken=taken,
+            why=why[:WHY_MOST],
+            sector=sector,
+            fingerprint=self.group.fingerprint,
+            device=device,
+            mtu=mtu,
+            day=int(time.time()) // DAY_S,
+            fragile=self._fragile,
         )
 
     def _copies(self, permits: set[str]) -> tuple[CopyState, ...]:
         complete = self.group.complete()
         records = {each.id: each for each in self.records.values()}
         begun = {each.id for each in self.group.volumes.values()}
+        slow = self._slow()
         copies = []
         for key in sorted({*begun, *records, *permits} - {""}):
-            copy = CopyState(key, permit=key in permits)
+            copy = CopyState(key, permit=key in permits, write_ms=slow.get(key, 0))
             if key in complete:
                 copy = replace(copy, serial=complete[key].serial, volume_size=complete[key].size)
             progress = self.volumes.zeroing.get(key)
@@ -230,8 +268,14 @@ class Watch:
                 progress = self._resyncs.get(records[key].name, progress)
             if progress is not None:
                 copy = replace(copy, percent=progress.percent, left_s=progress.left_s)
-            copies.append(copy)
+            copies.append(self._with_reading(copy))
         return tuple(copies)
+
+    def _with_reading(self, copy: CopyState) -> CopyState:
+        progress = self.volumes.reading.get(copy.id)
+        if progress is None:
+            return replace(copy, unreadable=self.volumes.unreadable.get(copy.id, ()))
+        return replace(copy, read_percent=progress.percent, read_left_s=progress.left_s)
 
     def _with_device(self, copy: CopyState, record: Record) -> CopyState:
         resource = self.resource(record.name)
@@ -249,5 +293,7 @@ class Watch:
             awaits_handler=resource.awaits_handler,
             published=run_files.is_published(record.name),
             resyncing=resource.resyncing,
+            verifying=resource.verifying,
+            differing=resource.behind if resource.is_whole else 0,
             route="" if resource.link is Link.ALONE else record.route,
         )

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from enum import Enum
 
-from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link
+from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Sectors
 from corolistener.ids import NodeId
 from corolistener.sim.drbd.volume import Volume
 
@@ -46,6 +46,7 @@ class Device:
     - `pending`: the writes that are not acknowledged yet.
     - `timer`: when it gives a silent peer up, or meets a waiting one.
     - `sync_ms`: how much of the resync is left.
+    - `unreadable`: what the last step READ has found.
     - `at_death`: the volume as it was when its disk died. DRBD notices that only at its next request.
     """
 
@@ -71,6 +72,7 @@ class Device:
     timer: int | None = None
     sync_ms: int = 0
     published: bool = False
+    unreadable: Sectors = ()
     at_death: Volume | None = None
 
     @property
@@ -118,11 +120,20 @@ class Device:
         if self.at_death is None:
             return True
         self.volume = replace(self.at_death)
+        self._fail()
+        return False
+
+    def reads_all(self) -> bool:
+        """Like `uses_disk`, for a request that meets a bad sector."""
+        if self.uses_disk() and self.backing.bad:
+            self._fail()
+        return self.attached
+
+    def _fail(self) -> None:
         self.detach()
         if self.link is not Link.ALONE and not (self.files.paired and self.connected):
             self.files.failed_source |= self.peer_disk is Disk.INCONSISTENT
             self.disconnect(Link.ALONE)
-        return False
 
     def store(self) -> None:
         """Write the state to the metadata."""
@@ -187,6 +198,7 @@ class Device:
         forced = not self.good
         alone = not self.connected or self.peer_disk is Disk.DISKLESS
         self.disk = Disk.UP_TO_DATE
+        self.backing.blank = False
         self.primary = True
         if forced or (alone and not self.backing.bitmap):
             self.begin_generation()

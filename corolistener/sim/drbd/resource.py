@@ -18,13 +18,16 @@ TICK_MS = 100
 SILENCE_MS = (3500, 500, 6500)
 """How long one side takes to give a silent peer up."""
 STUCK_MS = 14_000
-"""How long a primary waits for a peer whose disk hangs."""
+"""How long a primary waits for a peer that gets no data to its disk."""
 MEETING_MS = (500, 100, 6000)
 
 
 @dataclass(slots=True)
 class Hardware:
-    """What all mirrors depend on. `disks` says of each broken disk whether it "fails" or "hangs"."""
+    """What all mirrors depend on. `disks` says of each broken disk whether it "fails" or "hangs".
+
+    `lossy`: the hosts whose link drops large frames. `holding`: those on which another program has all open mirrors open.
+    """
 
     heap: Heap
     chance: Chance
@@ -32,6 +35,8 @@ class Hardware:
     wired: Callable[[NodeId, NodeId], bool]
     resync_ms: int
     disks: dict[NodeId, str] = field(default_factory=dict)
+    lossy: set[NodeId] = field(default_factory=set)
+    holding: set[NodeId] = field(default_factory=set)
     files: defaultdict[tuple[NodeId, str], RunFiles] = field(default_factory=lambda: defaultdict(RunFiles))
 
 
@@ -95,6 +100,10 @@ class Resource:
     def _hangs(self, device: Device) -> bool:
         return device.attached and self.hardware.disks.get(device.node) == "hangs"
 
+    def _stalls(self, device: Device, peer: Device) -> bool:
+        """Return whether the connection lives, but no data arrives at the peer's disk."""
+        return self._hangs(peer) or not self.hardware.lossy.isdisjoint((device.node, peer.node))
+
     def _has_waited(self, device: Device, span_ms: tuple[int, int, int]) -> bool:
         if device.timer is None:
             device.timer = self.hardware.heap.now + self.hardware.chance.vary(*span_ms)
@@ -108,7 +117,7 @@ class Resource:
                 device.disconnect(Link.WAITING)
             return
         hear(device, peer)
-        if not (device.pending and self._hangs(peer)):
+        if not (device.pending and self._stalls(device, peer)):
             device.timer = None
         elif self._has_waited(device, (STUCK_MS, STUCK_MS, STUCK_MS)):
             device.disconnect(Link.WAITING)
@@ -170,7 +179,9 @@ class Resource:
             return
         if target.sync is Sync.TARGET_WAITS and source.permit:
             self._begin_resync(source, target)
-        elif target.sync is Sync.TARGET:
+        elif target.sync is Sync.TARGET and not self._stalls(source, target):
+            if target.backing.blank and not source.reads_all():
+                return
             source.sync_ms = target.sync_ms = target.sync_ms - TICK_MS
             if target.sync_ms <= 0:
                 _end_resync(source, target)
@@ -196,7 +207,7 @@ class Resource:
             device.backing.data |= device.pending
         if device.peer_disk is Disk.UP_TO_DATE or device.sync is Sync.SOURCE:
             peer = self.reached(device)
-            if peer is None or not peer.attached or self._hangs(peer) or not peer.uses_disk():
+            if peer is None or not peer.attached or self._stalls(device, peer) or not peer.uses_disk():
                 return
             peer.backing.data |= device.pending
         self.acknowledged |= device.pending
@@ -245,6 +256,7 @@ def _age(one: Device, other: Device) -> Age:
 def _end_resync(source: Device, target: Device) -> None:
     target.sync = Sync.NONE
     target.disk = Disk.UP_TO_DATE
+    target.backing.blank = False
     target.backing.data = source.backing.data
     target.backing.device_size = source.backing.device_size
     target.backing.history = (target.backing.current, *source.backing.history[:1])

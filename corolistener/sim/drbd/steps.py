@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from corolistener.core.mirrors import trust
-from corolistener.core.model.mirrors import WHOLE, Disk, Link, Mirror, MirrorStage
+from corolistener.core.model.mirrors import ATTACHED, WHOLE, Disk, Link, Mirror, MirrorStage
 from corolistener.core.protocol.mirrors import MirrorStep
 from corolistener.ids import NodeId
 from corolistener.sim.drbd.device import BEHIND, Device, Sync
@@ -12,6 +12,7 @@ from corolistener.sim.drbd.resource import Resource, hear
 from corolistener.sim.drbd.volume import BLANK, Volume
 
 NO_DATA = "Need access to UpToDate data"
+BAD_SECTORS = ((24_000, 8),)
 
 
 class Refused(Exception):
@@ -129,6 +130,7 @@ class Call:
         uuid = next(self.resource.uuids)
         for each in (self.device, peer):
             each.backing.current = uuid
+            each.backing.blank = False
             each.disk = each.peer_disk = Disk.UP_TO_DATE
 
     def _promote(self) -> None:
@@ -140,7 +142,8 @@ class Call:
             self.device.published = True
 
     def _force(self) -> None:
-        if self.device.disk not in WHOLE or self.device.connected or not self.device.permit:
+        usable = ATTACHED if self.row.stage is MirrorStage.CREATING else WHOLE
+        if self.device.disk not in usable or self.device.connected or not self.device.permit:
             raise Refused(NO_DATA)
         self._become_primary()
 
@@ -156,7 +159,8 @@ class Call:
             hear(peer, device)
 
     def _demote(self) -> None:
-        if self.device.primary and (self.opened or self.device.pending):
+        held = self.device.published and self.node in self.resource.hardware.holding
+        if self.device.primary and (self.opened or held or self.device.pending):
             raise Refused("Device is held open by someone")
         self.device.primary = False
         self.device.published = False
@@ -167,6 +171,18 @@ class Call:
             raise Refused("a volume is missing or too small")
         for each in (self.device, peer):
             each.backing.device_size = self.row.size
+
+    def _read(self) -> None:
+        self._use_disk()
+        if self.device.volume is None:
+            raise Refused("the volume is missing")
+        self.device.unreadable = BAD_SECTORS if self.device.volume.bad else ()
+
+    def _verify(self) -> None:
+        """The copies of a whole mirror never differ here."""
+        peer = self._peer()
+        if peer is None or not all(each.good and each.reads_all() for each in (self.device, peer)):
+            raise Refused("a disk or the link has failed")
 
     def _close(self) -> None:
         if self.named_by:

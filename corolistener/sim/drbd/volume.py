@@ -19,6 +19,7 @@ class Volume:
     - `connected`: True if it had a connection when the metadata was last written.
     - `crashed`: True if its next attach is that of a crashed primary.
     - `current`, `bitmap`, `history`: the generation UUIDs; 0 stands for none.
+    - `blank`: True until it has got its first data. `bad`: True if a sector that no guest uses cannot be read.
     """
 
     serial: int
@@ -32,6 +33,8 @@ class Volume:
     current: int = BLANK
     bitmap: int = 0
     history: tuple[int, ...] = ()
+    blank: bool = True
+    bad: bool = False
 
     @property
     def metadata(self) -> Metadata:

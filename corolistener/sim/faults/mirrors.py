@@ -3,6 +3,7 @@
 from collections.abc import Callable, Sequence
 from functools import partial
 
+from corolistener.core.mirrors import knowledge
 from corolistener.core.model import mirrors
 from corolistener.core.model.mirrors import Disk
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
@@ -25,12 +26,15 @@ def _vm_world(world: World) -> VmWorld:
 
 
 def command(world: World, node: NodeId, words: Sequence[str]) -> None:
-    """Give a command on this node: `VERB NAME [size=1G] [with=n2] [from=IMAGE] [of=n2]`. `of` names the copy to discard."""
+    """Give a command on this node: `VERB NAME [size=1G] [with=n2] [from=IMAGE] [of=n2] [degraded]`.
+
+    `of` names the copy to discard, or to take offline.
+    """
     vm_world = _vm_world(world)
     vocabulary.check(words[:1], " ".join(each.value for each in MirrorVerb))
     verb = MirrorVerb(words[0])
     name = words[1]
-    named = dict(word.split("=", 1) for word in words[2:])
+    named = dict(word.split("=", 1) for word in words[2:] if "=" in word)
     row = mirrors.row_of(vm_world.newest(), name)
     request = MirrorRequest(
         verb,
@@ -40,6 +44,7 @@ def command(world: World, node: NodeId, words: Sequence[str]) -> None:
         node=NodeId(int(named.get("of", str(node)).removeprefix("n"))),
         peer=NodeId(int(named.get("with", "0").removeprefix("n"))),
         source=named.get("from", ""),
+        degraded="degraded" in words[2:],
     )
     vm_world.request(node, request)
     resource = vm_world.mirrors.resources.get(request.id)
@@ -83,6 +88,27 @@ def _idle(world: World, node: NodeId, words: Sequence[str]) -> Undo:
     return partial(idle.discard, node)
 
 
+def _bad_sector(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """Only a scrub and a whole resync read that sector."""
+    found = _vm_world(world).mirrors
+    found.set_bad_sectors(node, True)
+    return partial(found.set_bad_sectors, node, False)
+
+
+def _lossy(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """DRBD connects, and gives the connection up when a write has waited too long."""
+    lossy = _vm_world(world).mirrors.hardware.lossy
+    lossy.add(node)
+    return partial(lossy.discard, node)
+
+
+def _held_open(world: World, node: NodeId, words: Sequence[str]) -> Undo:
+    """A program that no migration notices keeps the host primary."""
+    holding = _vm_world(world).mirrors.hardware.holding
+    holding.add(node)
+    return partial(holding.discard, node)
+
+
 def _wiped(world: World, node: NodeId, words: Sequence[str]) -> None:
     """Switch the host off, and give it an empty volume group."""
     world.power_off(node)
@@ -91,7 +117,10 @@ def _wiped(world: World, node: NodeId, words: Sequence[str]) -> None:
 
 
 def repair(world: World) -> None:
-    """Run `mirror repair` for each detached copy whose disk works again. Reset a host whose guest waits in spite of that."""
+    """Run `mirror repair` for each detached copy whose disk works again. Reset a host whose guest waits in spite of that.
+
+    It is also run for a copy that is kept apart, or waits for sectors that were unreadable.
+    """
     if world.vm_world is None:
         return
     found = world.vm_world.mirrors
@@ -105,6 +134,11 @@ def repair(world: World) -> None:
                 world.power_on(node)
             else:
                 command(world, node, ["repair", resource.name])
+    for node, daemon in world.daemons.items():
+        s = daemon.pump.core.state
+        for row in s.mirrors.rows.values():
+            if node == row.sole and knowledge.is_held_up(s, row):
+                command(world, node, ["repair", row.name])
 
 
 def _host_with(test: Callable[[Device], bool]) -> Predicate:
@@ -116,9 +150,12 @@ def _host_with(test: Callable[[Device], bool]) -> Predicate:
 
 
 MIRROR_FAULTS = {
+    "mirror-bad-sector": Fault(_bad_sector),
     "mirror-cut": Fault(_cut),
     "mirror-disk-fails": Fault(partial(_disk, "fails")),
     "mirror-disk-hangs": Fault(partial(_disk, "hangs")),
+    "mirror-drops-frames": Fault(_lossy),
+    "mirror-held-open": Fault(_held_open),
     "mirror-idle": Fault(_idle),
     "mirror-wiped": Fault(_wiped),
     "operator-mirrors": Fault(command),

@@ -11,7 +11,10 @@ class MirrorVerbs(VmVerbs):
     """The commands of `Teller` that concern mirrors."""
 
     def do_mirror(self, name: str, verb: str, mirror: str, *words: str) -> None:
-        """`mirror n1 create|filled|grow|remove|repair|discard NAME [size=1G] [with=n2] [from=IMAGE] [of=n2]`"""
+        """`mirror n1 VERB NAME [size=1G] [with=n2] [from=IMAGE] [of=n2] [degraded]`
+
+        VERB is create, filled, grow, remove, repair, discard, offline, verify or cancel-verify.
+        """
         if self.world is None:
             raise ValueError("a story begins with `nodes`")
         command(self.world, NodeId(int(name.removeprefix("n"))), [verb, mirror, *words])

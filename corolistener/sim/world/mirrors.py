@@ -11,6 +11,7 @@ from corolistener.core.model.needs import mirrors_of
 from corolistener.core.protocol.actions import Answer
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
+from corolistener.engine.lanes import LONG_STEPS
 from corolistener.engine.ports import Finish
 from corolistener.ids import NodeId
 from corolistener.sim.drbd.device import Device, Sync
@@ -34,6 +35,9 @@ WRITE_MS = (500, 100, 1000)
 PROBE_MS = 5000
 IDLE_SHARE = 0.02
 IDLE_MS = 20_000
+FIRST_DAY = 20_454
+DAY_MS = 600_000
+"""The days by which scrubs are scheduled are short, so that a story can wait for one."""
 _copy_state = lru_cache(CopyState)
 """Each tick lists all copies, and few have changed."""
 
@@ -124,6 +128,7 @@ class Mirrors:
 
     def power_off(self, node: NodeId) -> None:
         if node in self.hypervisors:
+            self.hardware.holding.discard(node)
             for resource in self.resources.values():
                 resource.remove(node).files.permit = ""
             self._offer(node)
@@ -139,10 +144,19 @@ class Mirrors:
             if fault == "fails" and device.volume is not None:
                 device.at_death = replace(device.volume)
 
+    def set_bad_sectors(self, node: NodeId, bad: bool) -> None:
+        """Spoil or mend a sector that no guest uses, in each volume that the host has now."""
+        for device in (each.devices[node] for each in self.resources.values() if node in each.devices):
+            for volume in filter(None, (device.volume, device.at_death)):
+                volume.bad = bad
+
     def heal(self) -> None:
         self.cuts.clear()
         self.idle.clear()
+        self.hardware.lossy.clear()
+        self.hardware.holding.clear()
         for node in self.hypervisors:
+            self.set_bad_sectors(node, False)
             self.set_disk(node, "")
 
     def override(self, resource: Resource, staying: NodeId) -> None:
@@ -227,7 +241,8 @@ class Mirrors:
         else:
             self.informed.add(daemon)
         free = GROUP_SIZE - sum(each.volume_size for each in copies)
-        listing = MirrorsSeen(MirrorHost("vg0", f"172.31.224.{node}", free, why=why), copies)
+        day = FIRST_DAY + self.world.heap.now // DAY_MS
+        listing = MirrorsSeen(MirrorHost("vg0", f"172.31.224.{node}", free, why=why, device="eth1", mtu=1500, day=day), copies)
         if listing != self.shown.get(daemon):
             self.shown[daemon] = listing
             self._post(daemon, partial(daemon.take, listing))
@@ -262,6 +277,7 @@ class Mirrors:
             percent=100 - 10 * tenths_left if resyncing else None,
             left_s=tenths_left * self.options.resync_ms // 10_000 if resyncing else None,
             route="" if device.link is Link.ALONE else device.route,
+            unreadable=device.unreadable,
         )
 
     def start(self, daemon: Daemon, action: ChangeMirror, finish: Finish) -> None:
@@ -310,6 +326,6 @@ class Mirrors:
 
 
 def _takes_ms(step: MirrorStep) -> tuple[int, int, int]:
-    if step in (MirrorStep.MAKE, MirrorStep.EXTEND):
+    if step in LONG_STEPS:
         return ZEROS_MS
     return PERMIT_MS if step.lane == "permit" else STEP_MS

@@ -96,6 +96,7 @@ class VmOptions:
     mirrors: tuple[NodeId, ...] = ()
     mirror_link: bool = False
     resync_ms: int = 3000
+    verify_days: int = 0
 
     def applied(self, vms: VmConfig) -> VmConfig:
         """Return `vms` with the settings that are the same on all nodes."""
@@ -104,6 +105,7 @@ class VmOptions:
             vms,
             migration=MigrationConfig(watched=self.progress, latched=self.latch),
             hold_ms=self.hold_ms,
+            verify_days=self.verify_days,
             weak=self.weak,
             weak_watchdogs=self.weak_watchdogs,
             shutdown_ms=self.shutdown_ms,
@@ -168,7 +170,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
     [shutdown=migrate|stop|refuse] [disallowed=kill|hold] [locks[=90s|never]] [release] [weak[=known]] [witness=30s] [lvm]
     [storage-timeout=60s|never] [two-storages] [disk-on-storage] [tolerate=N] [only-warn] [progress] [return]
     [balance=rules|memory] [hold-off=60s] [overcommit=150] [state] [isolation=10s] [disk-elsewhere] [hold=60s|off]
-    [shutdown-timeout=60s] [mirrors[=n1,n2]] [mirror-link] [resync=3s] [no-latch]`
+    [shutdown-timeout=60s] [mirrors[=n1,n2]] [mirror-link] [resync=3s] [verify-days=30] [no-latch]`
     """
     vocabulary.check(words, vocabulary.VMS)
     named = dict(word.partition("=")[::2] for word in words)
@@ -210,6 +212,7 @@ def read_options(words: Sequence[str]) -> VmOptions:
         witness_hold_ms=span_ms(named.get("witness", "off")) or 0,
         mirrors=_mirror_hosts(named.get("mirrors")),
         mirror_link="mirror-link" in named,
+        verify_days=int(named.get("verify-days", "0")),
         resync_ms=max(1, milliseconds(named.get("resync", f"{usual.resync_ms}ms"))),
     )
 

@@ -25,7 +25,7 @@ VMS = (
     "watchdog= agents proofs= boots= memory= limit= parallel= shutdown= disallowed= locks locks= release weak weak=known"
     " witness= lvm no-latch storage-timeout= two-storages disk-on-storage tolerate= only-warn progress return balance=off"
     " balance=rules balance=memory hold-off= overcommit= state isolation= disk-elsewhere hold= shutdown-timeout="
-    " mirrors mirrors= mirror-link resync="
+    " mirrors mirrors= mirror-link resync= verify-days="
 )
 NODES = (
     "priority= replication= seed= later= keep database commits= two_node xapi xapi= repeats= votes= expected= device= disk"
@@ -45,7 +45,7 @@ HANGS = " ".join(
     )
 )
 STORAGE = "writing forgotten notice="
-MIRROR = "_ _ size= with= from= of="
+MIRROR = "_ _ size= with= from= of= degraded"
 COMMANDS = {
     "nodes": f"_ {NODES}",
     "power": "_ no-pull no-daemon",

@@ -6,7 +6,7 @@ from corolistener.core.model.mirrors import NAME, SIZE_LEAST, SIZE_MOST, SIZE_UN
 from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
 from corolistener.errors import RequestRefused
 from corolistener.ids import NodeId
-from corolistener.wire.control.arguments import Frame, choice_in, node_in, number_in, shown
+from corolistener.wire.control.arguments import Frame, choice_in, node_in, number_in, shown, yes_in
 
 NAME_RULE = "1 to 48 letters, digits, - and _, beginning with a letter or digit"
 LVM_RESERVED = re.compile(r"_([ctv]data|[cirt]meta|(c|i|wc)orig|cpool|cvol|[mr]image|mlog|pmspare|vorigin)")
@@ -24,14 +24,16 @@ def request_in(args: Frame, me: NodeId) -> MirrorRequest:
     mirror_id = _matching(args, "id", ID, "16 hexadecimal digits in lower case")
     match verb:
         case MirrorVerb.CREATE:
-            return MirrorRequest(verb, name, mirror_id, _size(args), me, node_in(args, "peer", optional=True), _source(args))
+            size = _size(args)
+            peer = node_in(args, "peer", optional=True)
+            return MirrorRequest(verb, name, mirror_id, size, me, peer, _source(args), yes_in(args, "degraded", False))
         case MirrorVerb.FILLED:
             return MirrorRequest(verb, name, mirror_id, node=me)
         case MirrorVerb.GROW:
             return MirrorRequest(verb, name, mirror_id, _size(args))
-        case MirrorVerb.DISCARD:
+        case MirrorVerb.DISCARD | MirrorVerb.OFFLINE:
             return MirrorRequest(verb, name, mirror_id, node=node_in(args, "node"))
-        case MirrorVerb.REMOVE | MirrorVerb.REPAIR:
+        case MirrorVerb.REMOVE | MirrorVerb.REPAIR | MirrorVerb.VERIFY | MirrorVerb.CANCEL_VERIFY:
             return MirrorRequest(verb, name, mirror_id)
 
 

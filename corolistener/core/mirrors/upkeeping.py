@@ -1,0 +1,99 @@
+"""The master's changes of the mirrors' upkeep: it begins and ends scrubs, and drops what no longer applies."""
+
+from dataclasses import replace
+
+from corolistener.core.membership import presence
+from corolistener.core.mirrors import checking, knowledge
+from corolistener.core.mirrors.scope import MirrorsScope
+from corolistener.core.model import upkeep
+from corolistener.core.model.later import Extra
+from corolistener.core.model.levels import UPKEEP_SINCE
+from corolistener.core.model.mirrors import Mirror, MirrorStage
+from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
+from corolistener.core.model.upkeep import ScrubStage, Upkeep
+from corolistener.core.protocol.log_codes import NoteCode
+
+NOT_CURRENT = "one copy was not current"
+
+
+def next_rows(s: MirrorsScope) -> Rows:
+    """Return the next changes. A scrub begins in a commit of its own, so only one runs."""
+    if s.group.level < UPKEEP_SINCE:
+        return EMPTY
+    ids = {row.id for row in s.mirrors.rows.values()}
+    changes = [Extra(upkeep.KIND, key) for key in s.mirrors.upkeep if key not in ids]
+    for row in s.mirrors.rows.values():
+        found = knowledge.upkeep_of(s, row)
+        if changed := _online(s, row, found) or _ended(s, row, found) or _scheduled(s, row, found):
+            changes.append(upkeep.stored(changed))
+    if not changes and (changed := _begun(s)):
+        changes.append(upkeep.stored(changed))
+    return Rows(extras=tuple(changes))
+
+
+def _online(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
+    """A failover or a move has overtaken `mirror offline`. The order must not take effect weeks later."""
+    node = found.offline
+    if node and (node not in row.hosts or node == row.sole or node in knowledge.owners(s, row)):
+        return replace(found, offline=NO_NODE)
+    return None
+
+
+def today(s: MirrorsScope, row: Mirror) -> int:
+    """Return the day by the clock of the host that scrubs this mirror; 0 without its report."""
+    host = knowledge.offers(s).get(checking.verifier(row))
+    return 0 if host is None else host.day
+
+
+def ended(s: MirrorsScope, row: Mirror, found: Upkeep, broken: str) -> Upkeep:
+    """Return the upkeep after a scrub. A cancelled one is not `broken`, so the schedule does not repeat it tomorrow."""
+    return replace(found, scrub=ScrubStage.IDLE, day=today(s, row) or found.day, broken=broken)
+
+
+def _ended(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
+    if found.scrub is ScrubStage.IDLE:
+        return None
+    report = knowledge.report_of(s, row, checking.verifier(row))
+    scrub = None if report is None else report.scrub
+    if scrub is not None and scrub.number == found.scrubs and scrub.done:
+        if not scrub.broken:
+            s.out.note(NoteCode.MIRROR_VERIFIED, mirror=row.name, differing=scrub.differing)
+            done = ended(s, row, found, "")
+            return replace(done, verified=scrub.number, verified_day=done.day, differing=scrub.differing)
+        broken = scrub.broken
+    elif row.sole or not all(presence.here(s, node) for node in row.hosts):
+        broken = NOT_CURRENT
+    else:
+        return None
+    s.out.note(NoteCode.MIRROR_NOT_VERIFIED, mirror=row.name, why=broken)
+    return ended(s, row, found, broken)
+
+
+def _scheduled(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
+    """The first scrub comes a whole period later. A day in the future is that of a wrong clock."""
+    day = today(s, row)
+    if s.config.vms.verify_days and day and row.stage is MirrorStage.READY and not 0 < found.day <= day:
+        return replace(found, day=day)
+    return None
+
+
+def _begun(s: MirrorsScope) -> Upkeep | None:
+    """An operator's order comes first, and then the mirror that has waited longest."""
+    if any(each.scrub is ScrubStage.RUNNING for each in s.mirrors.upkeep.values()):
+        return None
+    due = [knowledge.upkeep_of(s, row) for row in s.mirrors.rows.values() if _is_due(s, row)]
+    first = min(due, key=lambda each: (each.scrub is not ScrubStage.WANTED, each.day), default=None)
+    if first is None:
+        return None
+    number = first.scrubs if first.scrub is ScrubStage.WANTED else first.scrubs + 1
+    return replace(first, scrub=ScrubStage.RUNNING, scrubs=number)
+
+
+def _is_due(s: MirrorsScope, row: Mirror) -> bool:
+    found = knowledge.upkeep_of(s, row)
+    if found.scrub is ScrubStage.WANTED:
+        return True
+    days = s.config.vms.verify_days
+    if not (days and found.day) or today(s, row) < found.day + (1 if found.broken else days):
+        return False
+    return knowledge.is_whole(s, row) and not knowledge.fragile_hosts(s, row)

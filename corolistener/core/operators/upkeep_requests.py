@@ -1,0 +1,56 @@
+"""The master's answers to `mirror offline` and `mirror verify`, and the part of `mirror repair` that ends an upkeep."""
+
+from dataclasses import replace
+
+from corolistener.core.membership import presence
+from corolistener.core.mirrors import knowledge, upkeeping
+from corolistener.core.model.levels import UPKEEP_SINCE
+from corolistener.core.model.mirrors import Mirror, MirrorStage
+from corolistener.core.model.rows import NO_NODE
+from corolistener.core.model.upkeep import ScrubStage, Upkeep
+from corolistener.core.operators.pending import Refusal
+from corolistener.core.operators.scope import OperatorsScope
+from corolistener.core.protocol.mirrors import MirrorRequest, MirrorVerb
+from corolistener.ids import NodeId
+
+
+def changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
+    """Return the mirror's upkeep after a request. Raises Refusal."""
+    found = knowledge.upkeep_of(s, row)
+    match request.verb:
+        case MirrorVerb.OFFLINE:
+            return _offline(s, row, found, request.node)
+        case MirrorVerb.VERIFY:
+            return _wanted(s, row, found)
+        case MirrorVerb.CANCEL_VERIFY if found.scrub is not ScrubStage.IDLE:
+            return upkeeping.ended(s, row, found, "")
+        case MirrorVerb.REPAIR | MirrorVerb.DISCARD if s.group.level >= UPKEEP_SINCE and knowledge.is_held_up(s, row):
+            return replace(found, offline=NO_NODE, retries=found.retries + 1)
+        case _:
+            return found
+
+
+def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upkeep:
+    name = presence.called(s, node)
+    if node not in row.hosts:
+        raise Refusal("refused", f"{name} has no copy of {row.name}")
+    if row.stage is not MirrorStage.READY:
+        raise Refusal("refused", f"{row.name} is unfinished; repeat the command that creates it")
+    if found.offline == node:
+        return found
+    other = presence.called(s, row.other(node))
+    if found.offline or not knowledge.counts(s, row, row.other(node)):
+        raise Refusal("refused", f"{other} has no current copy of {row.name} to go on with; see `corolistener status`")
+    if node in knowledge.owners(s, row) or knowledge.state_of(s, row, node).primary:
+        user = knowledge.user_of(s, row)
+        remedy = f"repeat its `corolistener mirror create` on {other}" if user is None else f"move {user.vm.name} to {other}"
+        raise Refusal("refused", f"{row.name} is in use on {name}; {remedy} first")
+    return replace(found, offline=node)
+
+
+def _wanted(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:
+    if found.scrub is not ScrubStage.IDLE:
+        return found
+    if not knowledge.is_whole(s, row):
+        raise Refusal("refused", f"{row.name} can be verified only while both copies are current; see `corolistener status`")
+    return replace(found, scrub=ScrubStage.WANTED, scrubs=found.scrubs + 1)
