@@ -106,6 +106,7 @@ def _mend(mirror: MirroredDisk, copy: MirrorCopy, names: Names) -> str:
     remedy = f"mend the disk of {host}, then run `corolistener mirror repair {mirror['name']}`"
     if mirror_text.has_failed_source(mirror):
         remedy += f", but {mirror_text.FAILED_SOURCE}"
+    remedy += f"; if only some sectors are bad, add --zero-unreadable, on {host}"
     if frozen := [each["node"] for each in mirror["copies"] if each["frozen"]]:
         remedy += f"; if the writes stay frozen, migrate the other VMs off {names.listed(frozen)}, and reset it"
     return remedy
@@ -184,6 +185,48 @@ def _disk_failed(answers: Answers, names: Names) -> Iterator[Fault]:
         yield Fault(text, f"see `journalctl -k` there, mend or replace the disk, then run {repair}{_likewise(found)}", node)
 
 
+@rule("mirror-unreadable", ERROR)
+def _unreadable(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, lambda it: bool(it.copy["unreadable"])):
+        first = found[0]
+        name = first.mirror["name"]
+        text = f"{names(node)}'s copy of {name} has unreadable sectors, so {names(first.other['node'])}'s is not rebuilt"
+        remedy = mirror_text.past_unreadable(name, names(node)) + _likewise(found)
+        yield Fault(f"{text}: {mirror_text.sectors(mirror_text.unreadable(first.copy))}", remedy, node)
+
+
+@rule("mirror-disk-slow", WARNING)
+def _disk_slow(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, lambda it: bool(it.copy["write_ms"])):
+        slowest = max(found, key=lambda each: each.copy["write_ms"])
+        takes = f"a write takes {slowest.copy['write_ms'] / 1000:g} s, and the guests wait for it"
+        remedy = f"see `smartctl -a` and `iostat -x` there{_around_slow(slowest, names)}{_likewise(found)}"
+        yield Fault(f"the disk of {_listed(found)} on {names(node)} is slow: {takes}", remedy, node)
+
+
+def _around_slow(seen: Seen, names: Names) -> str:
+    """Return how to go on without a slow copy, if the other is better."""
+    if seen.other["state"] != "current" or seen.other["write_ms"]:
+        return ""
+    offline = f"`corolistener mirror offline {seen.mirror['name']} --on {names.word(seen.copy['node'])}`"
+    if seen.copy["primary"]:
+        offline = f"migrate its VM to {names(seen.other['node'])}; then {offline}"
+    return f"; meanwhile, {offline} goes on with one copy"
+
+
+@rule("mirror-differs", WARNING)
+def _differs(answers: Answers, names: Names) -> Iterator[Fault]:
+    """The problem belongs to the host whose blocks a resync would overwrite."""
+    for node, found in _by_host(answers, lambda it: it.mirror["scrub"]["differs"] and it.copy["node"] != it.mirror["owner"]):
+        first = found[0]
+        name = first.mirror["name"]
+        amount = mirror_text.amount(sum(each.mirror["scrub"]["differing"] for each in found))
+        text = f"a scrub has found that the copies of {_listed(found)} differ: in {amount}; `journalctl -k` has the sectors"
+        resync = f"`corolistener mirror offline {name} --on {names.word(node)}` and `corolistener mirror repair {name}`"
+        remedy = f"swap and discards cause that too; if the guest's data is sound, {resync} overwrite them on {names(node)}"
+        yield Fault(text, remedy + _likewise(found), node)
+
+
 @rule("mirror-apart", WARNING)
 def _apart(answers: Answers, names: Names) -> Iterator[Fault]:
     pairs = defaultdict[tuple[int, ...], list[Seen]](list)
@@ -201,9 +244,18 @@ def _apart(answers: Answers, names: Names) -> Iterator[Fault]:
 
 
 def _are_apart(seen: Seen) -> bool:
-    if _is_deposed(seen.copy) or _is_deposed(seen.other):
+    if _is_deposed(seen.copy) or _is_deposed(seen.other) or _is_kept_apart(seen) or _is_kept_apart(_turned(seen)):
         return False
     return all(each["reported"] and each["state"] in MEETING and not each["connected"] for each in seen.mirror["copies"])
+
+
+def _turned(seen: Seen) -> Seen:
+    return Seen(seen.mirror, seen.other, seen.copy)
+
+
+def _is_kept_apart(seen: Seen) -> bool:
+    """Without a current copy beside it, the daemons connect the copies in spite of an order."""
+    return bool(seen.copy["apart"]) and seen.copy["state"] == "behind" and seen.other["state"] == "current"
 
 
 def _after_split(seen: Seen, names: Names) -> str:
@@ -211,7 +263,7 @@ def _after_split(seen: Seen, names: Names) -> str:
     if seen.mirror["sole"] is None:
         return "; `journalctl -k` has DRBD's reason"
     if seen.mirror["sole"] == seen.copy["node"]:
-        seen = Seen(seen.mirror, seen.other, seen.copy)
+        seen = _turned(seen)
     cost = f"ends it, and LOSES every write that only {names(seen.copy['node'])} has"
     split = f"; only if `journalctl -k` reports a split brain, {_discard(seen, names)} {cost}"
     if seen.copy["disk"] == "up-to-date" and seen.other["disk"] == "consistent":  # a secondary may still be frozen
@@ -219,9 +271,25 @@ def _after_split(seen: Seen, names: Names) -> str:
     return split
 
 
+@rule("mirror-kept-apart", WARNING)
+def _kept_apart(answers: Answers, names: Names) -> Iterator[Fault]:
+    for node, found in _by_host(answers, _is_kept_apart):
+        first = max(found, key=lambda each: each.copy["apart"] == "breaking")
+        alike = [each for each in found if each.copy["apart"] == first.copy["apart"]]
+        repair = f"`corolistener mirror repair {first.mirror['name']}`"
+        why = "an operator has taken it offline"
+        remedy = f"{repair} puts it back"
+        if first.copy["apart"] == "breaking":
+            why = f"the resyncs keep breaking, and pause for {render.duration(1000 * first.copy['pause_s'])}"
+            disk = f"if it does, see `journalctl -k` for a hanging disk on {names(node)}"
+            remedy = f"{mirror_text.link_test(first.mirror, names.by_id)}; {disk}; then {repair} ends the pause"
+        hosts = tuple(sorted({each.other["node"] for each in found}))
+        yield Fault(f"{_copies_are(alike, names)} kept apart: {why}", remedy + _likewise(found), node, hosts=hosts)
+
+
 @rule("mirror-behind", WARNING)
 def _behind(answers: Answers, names: Names) -> Iterator[Fault]:
-    for node, found in _by_host(answers, lambda it: it.copy["state"] == "behind"):
+    for node, found in _by_host(answers, lambda it: it.copy["state"] == "behind" and not _is_kept_apart(it)):
         text = f"{_copies_are(found, names)} behind"
         remedy = f"if no resync begins, see {LIST} and `journalctl -k`"
         sources = sorted({each.other["node"] for each in found})
@@ -248,6 +316,10 @@ def _missing(answers: Answers, names: Names) -> Iterator[Fault]:
         if not found[0].copy["reported"]:
             why = "its daemon reports no mirrors"
             remedy = "run `corolistener check` there: it needs [vms] mirror_group, and LVM must answer"
+        elif sources := [each.other for each in found if each.other["read_percent"] is not None]:
+            furthest = max(sources, key=lambda each: each["read_percent"] or 0)
+            why = f"{names(furthest['node'])} first reads the source: {mirror_text.read_progress(furthest)}"
+            remedy = f"wait, and keep {names(furthest['node'])} running until the resync has ended"
         yield Fault(f"{_copies_are(found, names)} missing: {why}", remedy, node)
 
 

@@ -62,6 +62,8 @@ GAUGES = {
     "node_vms": ("node", "VMs that should run on the node."),
     "node_mirror_copies": ("node state", "The node's copies of finished mirrors."),
     "node_mirror_resync_seconds": ("node", "The time that the slowest resync to the node still needs."),
+    "mirror_verified_timestamp_seconds": ("mirror", "The day of the mirror's last complete scrub, as Unix time."),
+    "mirror_differing_bytes": ("mirror", "The bytes in which that scrub has found the copies to differ."),
     "database_primary": ("node", "Whether the node's server is the primary."),
     "database_replica_healthy": ("node", "Whether the node's server is the primary, or streams without delay."),
     "database_replica_lag_bytes": ("node", "WAL of the primary that the standby has not received."),
@@ -301,6 +303,10 @@ def _mirrors(status: Status, names: dict[int, str]) -> Iterator[Sample]:
         for state in mirror_text.STATES:
             yield "node_mirror_copies", [label, state], sum(each["state"] == state for each in own)
         yield "node_mirror_resync_seconds", [label], max((each["left_s"] or 0 for each in own if each["resyncing"]), default=0)
+    for mirror in status.get("mirrors", ()):
+        if mirror["scrub"]["verified_s"] is not None:
+            yield "mirror_verified_timestamp_seconds", [mirror["name"]], mirror["scrub"]["verified_s"]
+            yield "mirror_differing_bytes", [mirror["name"]], mirror["scrub"]["differing"]
 
 
 def _carriers(snapshot: Snapshot, names: Mapping[int, str]) -> Iterator[Sample]:

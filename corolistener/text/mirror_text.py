@@ -1,5 +1,6 @@
 """Describes the copies of mirrored disks, for `mirror list`, the diagnosis and the progress of commands."""
 
+import time
 from collections.abc import Sequence
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
@@ -33,11 +34,20 @@ def time_left(seconds: int) -> str:
 
 def progress(copy: MirrorCopy) -> str:
     """Return how far a resync or the zeroing has come, such as `43 %, 4 minutes left`; '' without such work."""
-    if copy["percent"] is None:
+    return _progress(copy["percent"], copy["left_s"])
+
+
+def read_progress(copy: MirrorCopy) -> str:
+    """Likewise, for the reading of a copy before the other is rebuilt."""
+    return _progress(copy["read_percent"], copy["read_left_s"])
+
+
+def _progress(percent: int | None, left_s: int | None) -> str:
+    if percent is None:
         return ""
-    if copy["left_s"] is None:
-        return f"{copy['percent']} %"
-    return f"{copy['percent']} %, {time_left(copy['left_s'])}"
+    if left_s is None:
+        return f"{percent} %"
+    return f"{percent} %, {time_left(left_s)}"
 
 
 def joint_progress(copies: Sequence[MirrorCopy]) -> str:
@@ -67,6 +77,10 @@ def state(mirror: MirroredDisk, copy: MirrorCopy) -> str:
         word = "being made"
     elif word == "current" and copy["percent"] is not None and not copy["resyncing"]:
         word = "growing"
+    elif word == "behind" and copy["apart"]:
+        word = "offline" if copy["apart"] == "offline" else "kept apart"
+    elif copy["read_percent"] is not None:
+        return f"{word}, being read: {read_progress(copy)}"
     return ": ".join(filter(None, (word, progress(copy))))
 
 
@@ -74,6 +88,58 @@ def sentence(mirror: MirroredDisk, copy: MirrorCopy, names: dict[int, str]) -> s
     """Return a copy's state as a sentence: `n2's copy of web is behind: 43 %, 4 minutes left`."""
     headline = f"{vm_text.called(names, copy['node'])}'s copy of {mirror['name']} {render.word(STATES, copy['state'])}"
     return ": ".join(filter(None, (headline, progress(copy))))
+
+
+def amount(size: int) -> str:
+    return f"{size >> 10} KiB" if size < 1 << 20 else vm_text.memory(size >> 20)
+
+
+def scrub(mirror: MirroredDisk) -> str:
+    """Return the present or the last scrub for a table, such as `2027-01-03: equal`."""
+    found = mirror["scrub"]
+    if found["state"] == "wanted":
+        return "waiting"
+    if found["state"] == "running":
+        return _progress(found["percent"] or 0, found["left_s"])
+    last = "never"
+    if found["verified_s"] is not None:
+        result = f"{amount(found['differing'])} differed" if found["differing"] else "equal"
+        last = f"{time.strftime('%Y-%m-%d', time.gmtime(found['verified_s']))}: {result}"
+    return f"{last}; the last try broke off" if found["broken"] else last
+
+
+def unreadable(copy: MirrorCopy) -> tuple[tuple[int, int], ...]:
+    """Return the first sector and the count of each unreadable run."""
+    return tuple((each["first"], each["count"]) for each in copy["unreadable"])
+
+
+def sectors(runs: Sequence[tuple[int, int]], most: int = vm_text.NAMED_MOST) -> str:
+    """Return these runs as a text, such as `24000 to 24007 and 31000`."""
+    named = [str(first) if count == 1 else f"{first} to {first + count - 1}" for first, count in runs]
+    return vm_text.enumerated(named, most)
+
+
+def cannot_read(host: str, name: str, runs: Sequence[tuple[int, int]]) -> str:
+    return f"{host} cannot read the sectors {sectors(runs, len(runs))} of {name}"
+
+
+def past_unreadable(name: str, host: str) -> str:
+    """Return the ways on from unreadable sectors."""
+    repair = f"corolistener mirror repair {name}"
+    return f"if they work again, run `{repair}`; otherwise `{repair} --zero-unreadable` on {host} LOSES only these sectors"
+
+
+def link_test(mirror: MirroredDisk, names: dict[int, str]) -> str:
+    """Return the ends of a mirror's link with their MTUs, and how to test it with the largest frame."""
+    ends = []
+    for each in mirror["copies"]:
+        device = f"{each['device']}, MTU {each['mtu']}" if each["mtu"] else "MTU unknown"
+        ends.append(f"{vm_text.called(names, each['node'])} ({each['address']}, {device})")
+    sender, receiver = sorted(mirror["copies"], key=lambda each: -each["mtu"])
+    headers = 48 if ":" in receiver["address"] else 28
+    ping = f"`ping -M do -s {(sender['mtu'] or 1500) - headers} {receiver['address']}`"
+    test = f"{ping} on {vm_text.called(names, sender['node'])} must get answers"
+    return f"the link between {' and '.join(ends)} may drop large frames: {test}"
 
 
 def has_failed_source(mirror: MirroredDisk) -> bool:
