@@ -29,6 +29,7 @@ def checks(found: Found) -> list[Check]:
         Check(TOPIC, _dead_disks, "DRBD"),
         Check(TOPIC, _bad_sectors),
         Check(TOPIC, _tie),
+        Check(TOPIC, _scrubs),
         Check(TOPIC, _vms, "libvirt"),
     ]
 
@@ -77,6 +78,12 @@ def _tie(found: Found) -> Iterator[Finding]:
     facts = found.facts
     if facts is not None and len(facts.nodes) == 2 and lacks_tie_breaker(found.settings, 2, facts.qdevice):
         yield Finding(WARNING, TOPIC, f"without a tie-breaker, {UNTIED}: add fence agents, or run `{QDEVICE}`")
+
+
+def _scrubs(found: Found) -> Iterator[Finding]:
+    if found.settings.vms.mirror_verify_days is None:
+        mend = "`corolistener settings set vms.mirror_verify_days=30` does that monthly"
+        yield Finding(NOTE, TOPIC, f"nothing scrubs the mirrors, so a bad sector is found only when it is needed: {mend}")
 
 
 def _vms(found: Found) -> Iterator[Finding]:

@@ -13,7 +13,7 @@ import time
 from collections.abc import Iterator
 from functools import partial
 
-from corolistener.answers.mirrors import MirroredDisk
+from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.cli.common import session
 from corolistener.cli.common.parser import complain
 from corolistener.cli.mirror import changing, images, sizes, writers
@@ -28,6 +28,8 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
     wanted = {"size": args.size, "source": args.source or ""}
     if args.peer is not None:
         wanted["peer"] = session.node_id(args.config, args.peer)
+    if args.degraded:
+        wanted["degraded"] = True
     follower.ask("create", own_id, dry_run=True, **wanted)
     before = follower.find()
     finished = before is not None and before["stage"] == "ready"
@@ -70,7 +72,7 @@ def _lock(directory: str, name: str) -> Iterator[int]:
 def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, begun_here: bool, lock: int) -> str:
     untouched = not begun_here and mirror["stage"] == "ready"
     try:
-        _await_copies(follower, mirror["id"])
+        _await_copies(follower, mirror["id"], args.degraded)
     except HostFails as failure:
         if not begun_here:
             raise
@@ -84,7 +86,11 @@ def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, 
     ready = f"{mirror['path']} is ready on {follower.called(follower.me)}"
     if untouched:
         return f"{ready}: it existed already, and nothing was written"
-    return f"{ready}: {sizes.typed(mirror['size'])}, with copies on {follower.hosts(mirror)}"
+    ready += f": {sizes.typed(mirror['size'])}"
+    if mirror["sole"] == follower.me:
+        (other,) = (each["node"] for each in mirror["copies"] if each["node"] != follower.me)
+        return f"{ready}, with ONE current copy; that on {follower.called(other)} follows by itself"
+    return f"{ready}, with copies on {follower.hosts(mirror)}"
 
 
 def _owned(follower: Follower, mirror_id: str) -> Iterator[MirroredDisk]:
@@ -94,13 +100,19 @@ def _owned(follower: Follower, mirror_id: str) -> Iterator[MirroredDisk]:
         yield mirror
 
 
-def _await_copies(follower: Follower, mirror_id: str) -> None:
+def _await_copies(follower: Follower, mirror_id: str, degraded: bool) -> None:
     for mirror in _owned(follower, mirror_id):
         if mirror["stage"] != "creating":
             return
-        follower.check_hosts(mirror["copies"])
-        follower.check_link(mirror)
+        follower.check_hosts(_needed(mirror, degraded))
+        if not (degraded and mirror["sole"]):
+            follower.check_link(mirror)
         follower.show_slowest(f"making {follower.name} on {follower.hosts(mirror)}", mirror)
+
+
+def _needed(mirror: MirroredDisk, degraded: bool) -> list[MirrorCopy]:
+    """Return the copies whose hosts must work."""
+    return [each for each in mirror["copies"] if not degraded or mirror["sole"] in (None, each["node"])]
 
 
 def _undo(follower: Follower, mirror: MirroredDisk) -> str:
@@ -119,7 +131,7 @@ def _await_device(follower: Follower, mirror_id: str) -> MirroredDisk:
         usable = mine["primary"] if mirror["stage"] == "filling" else mine["published"]
         if usable and mirror["committed"]:
             break
-        follower.check_hosts(each for each in mirror["copies"] if follower.is_member(each["node"]))
+        follower.check_hosts(each for each in _needed(mirror, degraded=True) if follower.is_member(each["node"]))
         if follower.lasts("secondary", not mine["resyncing"], STALL_S):
             raise RequestRefused("failed", f"this host cannot use {follower.name}; see `corolistener status`, then {REPEAT}")
         if mine["resyncing"]:

@@ -144,6 +144,39 @@ class Follower:
             remedy = f"allow TCP port {names.port(mirror['slot'])} between {addresses}"
             raise HostFails("failed", f"the copies of {self.name} do not connect: {remedy}")
 
+    def check_pair(self, mirror: MirroredDisk) -> None:
+        """Give up on work that needs both disks and their link."""
+        self.check_hosts(mirror["copies"])
+        for copy in mirror["copies"]:
+            self._check_disk(copy)
+            self._check_apart(mirror, copy)
+        self.check_link(mirror)
+        idle = all(each["connected"] and not _works(each) for each in mirror["copies"])
+        if self.lasts("idle", idle, STALL_S):
+            raise RequestRefused("failed", f"{self.name} makes no progress; `corolistener status` shows what it waits for")
+
+    def _check_disk(self, copy: MirrorCopy) -> None:
+        host = self.called(copy["node"])
+        if copy["unreadable"]:
+            why = f"{self.unreadable(self.name, copy)}, so the other copy is left as it is"
+            raise RequestRefused("failed", f"{why}; {mirror_text.past_unreadable(self.name, host)}")
+        if self.lasts(f"disk {host}", copy["state"] == "failed"):
+            remedy = f"see `dmesg` there, mend the disk, and run `corolistener mirror repair {self.name}`"
+            if copy["frozen"]:
+                remedy += f"; if the disk works, migrate the other VMs off {host}, and reset it"
+            raise RequestRefused("failed", f"the disk of {self.name} on {host} fails: {remedy}")
+
+    def unreadable(self, name: str, copy: MirrorCopy) -> str:
+        return mirror_text.cannot_read(self.called(copy["node"]), name, mirror_text.unreadable(copy))
+
+    def _check_apart(self, mirror: MirroredDisk, copy: MirrorCopy) -> None:
+        host = self.called(copy["node"])
+        if not self.lasts(f"kept {host}", bool(copy["apart"]) and not copy["connected"]):
+            return
+        if copy["apart"] == "offline":
+            raise RequestRefused("failed", f"another command has taken the copy of {self.name} on {host} offline")
+        raise RequestRefused("failed", f"the resyncs of {self.name} keep breaking; {mirror_text.link_test(mirror, self.names)}")
+
     def show_slowest(self, work: str, mirror: MirroredDisk) -> None:
         working = [each for each in mirror["copies"] if each["percent"] is not None]
         slowest = min(working or mirror["copies"], key=lambda each: each["percent"] or 0)
@@ -159,6 +192,10 @@ class Follower:
         elif work != logged or time.monotonic() >= at + LOG_EVERY_S:
             self._logged = (work, time.monotonic())
             self.progress.tell(waiting.Seen(self.doing))
+
+
+def _works(copy: MirrorCopy) -> bool:
+    return copy["resyncing"] or copy["percent"] is not None or copy["read_percent"] is not None
 
 
 def copy_on(mirror: MirroredDisk, node: int) -> MirrorCopy:

@@ -1,4 +1,4 @@
-"""Create, list, grow, remove and repair disks that two hosts mirror with DRBD."""
+"""Create, list, grow, remove, verify and repair disks that two hosts mirror with DRBD."""
 
 import argparse
 import json
@@ -9,7 +9,7 @@ from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain
 from corolistener.cli.common.printing import print_lines
-from corolistener.cli.mirror import changing, creating, images, sizes
+from corolistener.cli.mirror import changing, creating, images, repairing, sizes, upkeep
 from corolistener.cli.mirror.following import REPEAT, Follower, Late
 from corolistener.client import ClientError
 from corolistener.core.model.mirrors import DIRECTORY, NAME
@@ -21,10 +21,12 @@ CHANGES = {
     "create": creating.create,
     "grow": changing.grow,
     "remove": changing.remove,
-    "repair": changing.repair,
-    "discard": changing.discard,
+    "repair": repairing.repair,
+    "discard": repairing.discard,
+    "verify": upkeep.verify,
+    "offline": upkeep.offline,
 }
-HEADINGS = ("mirror", "size", "stage", "vm", "primary", "copies")
+HEADINGS = ("mirror", "size", "stage", "vm", "primary", "copies", "verified")
 LIMIT_S = 7 * 86400.0
 """A large disk takes days. A command notices by itself that its work cannot go on."""
 
@@ -42,13 +44,19 @@ def arguments(parser: Parser) -> None:
     create.add_argument("--from", dest="source", metavar="FILE", type=os.path.abspath, help="write this image to the disk")
     create.add_argument("--format", choices=images.FORMATS, help="the image's format (default: detect it, if that is safe)")
     create.add_argument("--with", dest="peer", metavar="NODE", help="the other host (default: the only one that can)")
+    create.add_argument("--degraded", action="store_true", help="begin with one copy if the other host is down")
     grow = _change(verbs, "grow", "enlarge a mirror, also while its VM runs")
     grow.add_argument("size", metavar="SIZE", type=sizes.parsed, help="the new total size, such as 30G")
     remove = _change(verbs, "remove", "destroy a mirror that no VM names, on both hosts")
-    _change(verbs, "repair", "bring a copy back after its disk has failed")
+    repair = _change(verbs, "repair", "bring a copy back that has failed, or is kept apart")
+    repair.add_argument("--zero-unreadable", action="store_true", help="overwrite this host's unreadable sectors with zeros")
     discard = _change(verbs, "discard", "destroy one copy, and replace it by the other; this can lose writes")
     discard.add_argument("--on", metavar="NODE", required=True, help="the host whose copy is destroyed")
-    for each in (remove, discard):
+    verify = _change(verbs, "verify", "scrub a mirror: read both copies, and compare them")
+    verify.add_argument("--cancel", action="store_true", help="end the scrub instead")
+    offline = _change(verbs, "offline", "disconnect one copy until `mirror repair`, such as that on a slow disk")
+    offline.add_argument("--on", metavar="NODE", required=True, help="the host whose copy falls behind")
+    for each in (remove, repair, discard, verify):
         each.add_argument("--yes", action="store_true", help="do not ask for confirmation")
 
 
@@ -125,8 +133,16 @@ def _row(follower: Follower, mirror: MirroredDisk) -> tuple[str, ...]:
     primaries = ",".join(follower.called(each["node"]) for each in mirror["copies"] if each["primary"])
     copies = "; ".join(f"{follower.called(each['node'])} {mirror_text.state(mirror, each)}" for each in mirror["copies"])
     vms = ",".join(mirror["vms"])
-    return mirror["name"], sizes.typed(mirror["size"]), mirror["stage"], vms or "-", primaries or "-", copies
+    size = sizes.typed(mirror["size"])
+    return mirror["name"], size, mirror["stage"], vms or "-", primaries or "-", copies, mirror_text.scrub(mirror)
 
 
 def _failures(follower: Follower, mirrors: list[MirroredDisk]) -> list[str]:
-    return [follower.failure(mirror["name"], copy) for mirror in mirrors for copy in mirror["copies"] if copy["step"]]
+    lines = []
+    for mirror in mirrors:
+        for copy in mirror["copies"]:
+            if copy["step"]:
+                lines.append(follower.failure(mirror["name"], copy))
+            if copy["unreadable"]:
+                lines.append(follower.unreadable(mirror["name"], copy))
+    return lines

@@ -14,6 +14,7 @@ from corolistener.settings.words import NONE, clears
 
 GROUP = "vms.mirror_group"
 USED = ("vms", "mirrors")
+VERIFY_DAYS = 30
 
 
 def group_or_none(text: str) -> str:
@@ -62,6 +63,8 @@ def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, 
     settings: dict[tuple[str, str], Any] = {}
     if not found.vms.mirrors:
         settings[USED] = True
+    if not found.vms.has_mirrors() and found.vms.mirror_verify_days is None:
+        settings["vms", "mirror_verify_days"] = VERIFY_DAYS
     storages = given.get(("vms", "shared_storage"), found.vms.shared_storage)
     if found.vms.mirror_group is None and (why := mirror_host.not_own(args.mirror, storages)):
         raise RequestRefused("unfit", why)

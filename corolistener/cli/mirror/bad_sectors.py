@@ -1,0 +1,62 @@
+"""`mirror repair --zero-unreadable`. A disk replaces a bad sector when it is written.
+
+The zeros bypass DRBD, which would detach the disk if that fails.
+"""
+
+import argparse
+from pathlib import Path
+from threading import Event
+
+from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
+from corolistener.cli.mirror.changing import UNCHANGED, confirm
+from corolistener.cli.mirror.following import REPEAT, Follower, copy_on
+from corolistener.core.model.mirrors import Sectors
+from corolistener.effects.mirror import names, surface
+from corolistener.effects.mirror.progress import Progress
+from corolistener.errors import RequestRefused
+from corolistener.text import mirror_text
+
+
+def zero(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk) -> None:
+    """Overwrite the unreadable sectors of the copy that is needed. Raises RequestRefused."""
+    copy = _needed_copy(follower, mirror)
+    volume = Path(names.volume_path(copy["group"], args.name))
+    sectors = mirror_text.unreadable(copy) or _searched(volume, mirror)
+    if not sectors:
+        print(f"all sectors of {volume} can be read", flush=True)
+        return
+    print(mirror_text.cannot_read(follower.called(follower.me), args.name, sectors))
+    print("this destroys what the guest has in these sectors, or writes to them at this moment", flush=True)
+    if args.dry_run:
+        return
+    confirm(args, "Overwrite them with zeros?")
+    follower.refresh()
+    if copy_on(follower.same(mirror["id"]), follower.me)["unreadable"] != copy["unreadable"]:
+        raise RequestRefused("refused", f"the state of {args.name} is different now, so {UNCHANGED}; {REPEAT}")
+    try:
+        size = surface.overwrite(volume, mirror["sector"], sectors)
+    except OSError as error:
+        why = f"the disk does not take the zeros either: {error.strerror}"
+        raise RequestRefused("failed", f"{volume}: {why}; copy the rest to a new disk, such as with ddrescue") from None
+    print(f"{size} bytes are zeros now; check the guest's file systems", flush=True)
+
+
+def _needed_copy(follower: Follower, mirror: MirroredDisk) -> MirrorCopy:
+    """Return the source of a rebuild, or a failed copy without a current one beside it. It must be this host's."""
+    has_current = any(each["state"] == "current" for each in mirror["copies"])
+    found = [each for each in mirror["copies"] if each["unreadable"] or (each["state"] == "failed" and not has_current)]
+    if not found:
+        raise RequestRefused("refused", f"no unreadable sector keeps {follower.name} from a repair; omit --zero-unreadable")
+    for copy in found:
+        if copy["node"] == follower.me:
+            return copy
+    raise RequestRefused("refused", f"the failing disk is that of {follower.called(found[0]['node'])}; {REPEAT} there")
+
+
+def _searched(volume: Path, mirror: MirroredDisk) -> Sectors:
+    """The daemon reads only an attached copy."""
+    print(f"reading all of {volume}", flush=True)
+    try:
+        return surface.unreadable(volume, mirror["sector"], Progress(), Event())
+    except OSError as error:
+        raise RequestRefused("failed", f"{volume}: {error.strerror}; see `dmesg`") from None

@@ -1,0 +1,100 @@
+"""`mirror repair` and `discard`. Each returns its last line, or raises RequestRefused."""
+
+import argparse
+from collections.abc import Sequence
+
+from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
+from corolistener.cli.common import session
+from corolistener.cli.common.printing import print_lines
+from corolistener.cli.mirror import bad_sectors, losses
+from corolistener.cli.mirror.changing import UNCHANGED, confirm
+from corolistener.cli.mirror.following import REPEAT, Follower, copy_on
+from corolistener.errors import RequestRefused
+from corolistener.text import mirror_text
+
+
+def repair(args: argparse.Namespace, follower: Follower) -> str:
+    before = follower.existing()
+    follower.ask("repair", before["id"], dry_run=True)
+    failed = [each for each in before["copies"] if each["state"] == "failed"]
+    held_up = any(each["apart"] or each["unreadable"] for each in before["copies"])
+    if args.zero_unreadable:
+        bad_sectors.zero(args, follower, before)
+    if not (failed or held_up or _catches_up(follower, before)):
+        return _nothing_to_repair(follower, before)
+    if mirror_text.has_failed_source(before):
+        print(mirror_text.FAILED_SOURCE, flush=True)
+    if args.dry_run:
+        return _prospect(follower, failed, held_up)
+    if failed or held_up:
+        follower.ask("repair", before["id"])
+        follower.stored(lambda found: _are_renewed(found, failed) and not _is_held_up_as(found, before))
+    return _await_current(args, follower, before)
+
+
+def _prospect(follower: Follower, failed: Sequence[MirrorCopy], held_up: bool) -> str:
+    if failed:
+        return f"{follower.name} would be repaired on {' and '.join(follower.called(each['node']) for each in failed)}"
+    return f"{follower.name} would try to catch up" if held_up else f"{follower.name} is catching up already"
+
+
+def _is_held_up_as(mirror: MirroredDisk, before: MirroredDisk) -> bool:
+    return mirror["retries"] == before["retries"] and any(each["apart"] or each["unreadable"] for each in mirror["copies"])
+
+
+def _catches_up(follower: Follower, mirror: MirroredDisk) -> bool:
+    states = sorted(each["state"] for each in mirror["copies"] if follower.is_member(each["node"]))
+    return states in (["behind", "current"], ["current", "missing"])
+
+
+def _nothing_to_repair(follower: Follower, mirror: MirroredDisk) -> str:
+    if all(each["state"] == "current" for each in mirror["copies"]):
+        return f"there is nothing to repair: both copies of {follower.name} are current"
+    why = f"no member reports a failed disk of {follower.name}"
+    raise RequestRefused("refused", f"there is nothing to repair: {why}; `corolistener status` shows what it waits for")
+
+
+def _are_renewed(mirror: MirroredDisk, copies: Sequence[MirrorCopy]) -> bool:
+    return all(copy_on(mirror, each["node"])["renewals"] > each["renewals"] for each in copies)
+
+
+def _await_current(args: argparse.Namespace, follower: Follower, before: MirroredDisk) -> str:
+    if not args.wait:
+        return f"the copies of {args.name} will be brought up to date"
+    for mirror in follower.states(before["id"]):
+        if mirror["committed"] and all(each["state"] == "current" for each in mirror["copies"]):
+            break
+        follower.check_pair(mirror)
+        if source := next((each for each in mirror["copies"] if each["read_percent"] is not None), None):
+            work = f"reading the copy of {args.name} on {follower.called(source['node'])}"
+            follower.show(work, source["read_percent"], source["read_left_s"])
+        else:
+            follower.show_slowest(f"bringing the copies of {args.name} up to date", mirror)
+    return f"both copies of {args.name} are current"
+
+
+def discard(args: argparse.Namespace, follower: Follower) -> str:
+    before = follower.existing()
+    hosts = {each["node"]: "" for each in before["copies"]}  # a removed host is not in the nodelist
+    node = session.meant(args.on, list((hosts | follower.names).items()))
+    follower.ask("discard", before["id"], node=node, dry_run=True)
+    if _is_overwritten(before, node):
+        print(f"the copy on {follower.called(node)} is being overwritten already", flush=True)
+        return UNCHANGED if args.dry_run else _await_current(args, follower, before)
+    prospect = losses.of_discard(before, node, follower.names)
+    print_lines(prospect)
+    if args.dry_run:
+        return UNCHANGED
+    confirm(args, f"Destroy the copy of {args.name} on {follower.called(node)}?")
+    follower.refresh()
+    if losses.of_discard(follower.same(before["id"]), node, follower.names) != prospect:
+        raise RequestRefused("refused", f"the state of {args.name} is different now, so {UNCHANGED}; {REPEAT}")
+    follower.ask("discard", before["id"], node=node)
+    follower.stored(lambda found: _are_renewed(found, [copy_on(before, node)]) or _is_overwritten(found, node))
+    if not follower.is_member(node):
+        return f"the copy of {args.name} on {follower.called(node)} no longer counts, and is overwritten if that host returns"
+    return _await_current(args, follower, before)
+
+
+def _is_overwritten(mirror: MirroredDisk, node: int) -> bool:
+    return copy_on(mirror, node)["resyncing"] and mirror["sole"] not in (None, node)
