@@ -17,6 +17,8 @@ OUTAGES_MS = (1500, 4500, 7000, 12_000, 26_000, 45_000, None)
 OUTAGES = ("mirror-cut", "mirror-cut", "mirror-cut", "power-off", "power-off", "cut", "port-down", "host-shuts-down")
 DAEMON_FAULTS = ("daemon-killed", "daemon-restarted", "daemon-crashes", "daemon-paused", "daemon-stays-away", "daemon-stopped")
 COMMANDS = ("grow a size=2G", "repair a", "remove b", "create d", "create d", "remove d", "discard a of=n2", "discard b of=n1")
+HALF_FAULTS = ("mirror-bad-sector", "mirror-drops-frames", "mirror-held-open")
+UPKEEP = ("offline a of=n2", "offline a of=n1", "offline b of=n1", "verify a", "verify c", "repair a", "create e degraded")
 
 
 def settings(dice: Random) -> tuple[str, ...]:
@@ -39,6 +41,7 @@ def entries(dice: Random, nodes: Sequence[NodeId]) -> Iterator[Entry]:
         yield from _event(dice, nodes, now, when)
         now += dice.randint(0, dice.choice(GAPS_MS))
     yield from _silent_death(Random(now), now)  # its own dice keep the other faults of a seed that has once failed
+    yield from _upkeep(Random(now + 1), now)
 
 
 def _silent_death(dice: Random, until: int) -> Iterator[Entry]:
@@ -49,6 +52,17 @@ def _silent_death(dice: Random, until: int) -> Iterator[Entry]:
         when = dice.choice((None, "mirror-permitted", "mirror-permitted", "mirror-frozen", "resync-runs"))
         yield Entry(at, "mirror-idle", host, (), dice.choice(OUTAGES_MS), when)
         yield Entry(at + dice.choice((0, 2000)), "mirror-disk-fails", host, (), dice.choice(OUTAGES_MS), when)
+
+
+def _upkeep(dice: Random, until: int) -> Iterator[Entry]:
+    """Half of the runs also have hardware that fails by halves, and an operator's answers to it."""
+    for _ in range(dice.choice((0, 0, 1, 3))):
+        at = dice.randint(BEGIN_MS, until)
+        host = dice.choice(HOSTS)
+        if dice.random() < 0.5:
+            yield Entry(at, dice.choice(HALF_FAULTS), host, (), dice.choice(OUTAGES_MS))
+        else:
+            yield Entry(at, "operator-mirrors", host, tuple(dice.choice(UPKEEP).split()))
 
 
 def _event(dice: Random, nodes: Sequence[NodeId], at: int, when: str | None) -> Iterator[Entry]:

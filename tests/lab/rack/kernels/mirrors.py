@@ -16,7 +16,7 @@ from corolistener.sim.world.mirrors import Mirrors
 from corolistener.sim.world.options import VmOptions
 from lab.rack.kernels import shadows
 from lab.rack.kernels.guests import Guest, writes_in
-from lab.rack.kernels.pair import OFFSETS
+from lab.rack.kernels.pair import OFFSETS, UNUSED_OFFSET
 
 SCALE = 64
 """A mirror of 1G has 16M here, because its zeros take time."""
@@ -84,6 +84,12 @@ class RealMirrors(Mirrors):
             self.bad_offsets[node].append(offset + OFFSETS[place])
             self.set_disk(node, self.hardware.disks.get(node, ""))
 
+    def set_bad_sectors(self, node, bad):
+        unused = [offset + UNUSED_OFFSET for (_, host), offset in self._offsets.items() if host == node]
+        others = [each for each in self.bad_offsets[node] if each not in unused]
+        self.bad_offsets[node] = others + unused if bad else others
+        self.set_disk(node, self.hardware.disks.get(node, ""))
+
     def mend_sectors(self, node):
         self.bad_offsets[node].clear()
         self.set_disk(node, self.hardware.disks.get(node, ""))
@@ -122,6 +128,7 @@ class RealMirrors(Mirrors):
             if node in self._observers:
                 assert self._observers[node].open, kernel.computer.sh("cat /run/agent.log")
             self._effect_of(node)
+            kernel.set_troubles(node in self.hardware.lossy, node in self.hardware.holding)
         linked = self._wired(*self.pair.kernels)
         if linked != self.pair.linked:
             self.pair.link(linked)

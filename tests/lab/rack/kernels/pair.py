@@ -28,6 +28,17 @@ CLEAN = f"""
     for name in $(dmsetup ls | grep -o '^vg0-[^[:space:]]*'); do dmsetup --noudevsync remove $name; done
     rm -rf {names.RUN} /dev/mirror /dev/vg0 /dev/mapper/vg0-*
 """
+UNUSED_OFFSET = 128 << 10
+"""A block between two of the guests'."""
+CARD = "vec1"
+LARGE_FRAMES_LOST = f"""
+    tc qdisc add dev {CARD} root handle 1: htb
+    tc class add dev {CARD} parent 1: classid 1:1 htb rate 1gbit
+    tc qdisc add dev {CARD} parent 1:1 pfifo limit 0
+    tc filter add dev {CARD} parent 1: prio 1 u32 match u16 0x0400 0x0400 at 2 flowid 1:1
+"""
+"""Packets of 1024 to 2047 bytes go to a queue without room."""
+HOLD = "for each in /dev/mirror/*; do (exec sleep 9999 <$each) >/dev/null 2>&1 & echo $!; done >/run/holders"
 CRASH = re.compile(r"^.*(?:BUG:|Oops|Kernel panic|Kernel mode fault).*", re.MULTILINE)
 
 
@@ -73,6 +84,7 @@ class Kernel:
         self._pool = pool
         self._fault = ""
         self._bad_offsets = ()
+        self._troubles = (False, False)
         self._blank = True
         self._boots = 0
         self._starting = pool.submit(self._start)
@@ -111,6 +123,7 @@ class Kernel:
         if self._starting is not None:
             return
         self.computer.power_off()
+        self._troubles = (False, False)
         for line in self.lines:
             line.close()
         self.computer.power_up()
@@ -132,6 +145,7 @@ class Kernel:
         self.replace_disk()
         if self._starting is None:
             self.set_disk("", ())
+            self.set_troubles(False, False)
             if not self.computer.succeeds(CLEAN, 30):
                 self.power_off()
         self.join()
@@ -147,6 +161,17 @@ class Kernel:
         self.computer.sh(f"echo '{table}' | dmsetup load disk; {switch} resume disk")
         if fault == "hangs":
             self.computer.sh(f"{switch} suspend disk")
+
+    def set_troubles(self, lossy, holding):
+        """Let the mirrors' link drop large frames, and a program hold the mirrors open. A boot ends both."""
+        if self._starting is not None or (lossy, holding) == self._troubles:
+            return
+        was_lossy, was_holding = self._troubles
+        if lossy != was_lossy:
+            self.computer.sh(LARGE_FRAMES_LOST if lossy else f"tc qdisc del dev {CARD} root")
+        if holding != was_holding:
+            self.computer.sh(HOLD if holding else "xargs kill </run/holders || true")
+        self._troubles = (lossy, holding)
 
     def connect(self, hear, *role):
         self.join()

@@ -22,6 +22,9 @@ HEALING_PAUSES_S = (1, 10, 10)
 FAULTS = ("port-down", "power-off", "mirror-disk-fails", "mirror-idle", "daemon-killed")
 """A fault that lasts already is ended instead."""
 KINDS = (*FAULTS, "cables", "dies-alone", "bad-sector", "move", "repair", "discard", "grow", "renew")
+UPKEEP = ("offline", "verify", "mirror-bad-sector", "mirror-drops-frames", "mirror-held-open")
+UPKEEP_FROM = 1000
+"""From this seed on, a run also has two of these kinds, and moves."""
 KINDS_IN_A_RUN = 4
 """Besides the cut of DRBD's link. With few kinds, each meets the others often."""
 LAST_FAULTS = ("", "mirror-cut", "", "mirror-disk-fails")
@@ -40,6 +43,8 @@ class Run:
         self.dice = Random(seed)
         self.names = NAMES[: self.dice.choice((1, 1, 2))]
         self.kinds = ("mirror-cut", *self.dice.sample(KINDS, KINDS_IN_A_RUN))
+        if seed >= UPKEEP_FROM:
+            self.kinds = (*self.kinds[:-2], "move", *self.dice.sample(UPKEEP, 2) * 2)
         self.last_fault = LAST_FAULTS[seed % len(LAST_FAULTS)]
         self.ends_unattended = seed % 3 == 1
         self.lasting = []
@@ -123,7 +128,7 @@ class Run:
         place = self.dice.randrange(len(OFFSETS))
         if kind == "mirror-cut":
             self._toggle(kind, "n1")
-        elif kind in FAULTS:
+        elif kind in FAULTS or kind.startswith("mirror-"):
             self._toggle(kind, node)
         elif kind == "cables":
             self._pull_cables(node)
@@ -170,8 +175,10 @@ class Run:
             self.say(f"mirror {at} discard {name} of={node}")
         elif kind == "grow":
             self.say(f"mirror {at} grow {name} size={(self._row(name).size >> 30) + 1}G")
-        elif kind == "repair":
-            self.say(f"mirror {at} repair {name}")
+        elif kind == "offline":
+            self.say(f"mirror {at} offline {name} of=n{self._row(name).other(self._row(name).home)}")
+        elif kind in ("repair", "verify"):
+            self.say(f"mirror {at} {kind} {name}")
 
     # -- the user
 

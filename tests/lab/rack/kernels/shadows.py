@@ -11,6 +11,8 @@ LINE = re.compile(r"cs:(\w+) ro:(\w+)/(\w+) ds:(\w+)/(\w+) . (.)")
 UNCONFIGURED = ("StandAlone", "Secondary", "Unknown", "Diskless", "DUnknown", "r")
 SYNCS = {
     "Connected": Sync.NONE,
+    "VerifyS": Sync.NONE,
+    "VerifyT": Sync.NONE,
     "WFBitMapS": Sync.SOURCE_WAITS,
     "WFBitMapT": Sync.TARGET_WAITS,
     "WFSyncUUID": Sync.TARGET_WAITS,

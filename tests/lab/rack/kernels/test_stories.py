@@ -9,6 +9,7 @@ from lab.rack.kernels.teller import RealTeller
 ONLY_SIMULATED = {
     "successor": "it needs a third kernel",
     "cut-at-end-of-resync": "it cuts the link between two packets",
+    "link-drops-large-frames": "its pauses begin when DRBD gives up, and that varies",
 }
 STORIES = [path for path in sorted(TESTS.glob("scenarios/mirrors/*.txt")) if path.stem not in ONLY_SIMULATED]
 LOOKS = 100
