@@ -464,8 +464,10 @@ inline repair() {
 
 /* A failed disk needs a repair. A frozen, excluded copy needs a boot if the named copy is only Consistent. */
 #define NEEDS_OPERATOR(n) (hosts[n].broken || (sole == 1 - n && hosts[n].frozen))
-#define HALF (apart != NOBODY || my.guest == HOLDER || its.guest == HOLDER)
-#define STUCK (HALF || NEEDS_OPERATOR(ME) || NEEDS_OPERATOR(OTHER) -> COUNTS && !WORKS : !HEALED)
+#define WAITS (apart != NOBODY || NEEDS_OPERATOR(ME) || NEEDS_OPERATOR(OTHER) -> COUNTS && !WORKS : !HEALED)
+
+/* Beside a HOLDER, no VM starts, but a running one must go on. */
+#define STUCK (my.guest == HOLDER || its.guest == HOLDER -> my.guest == RUNS && COUNTS && !WORKS : WAITS)
 
 #define FAILOVER (owner == 1 && WORKS && away == 0 && hosts[0].stale)
 #define TAKEOVER (my.guest == RUNS && its.guest == OLD && its.disk == DISKLESS)
