@@ -211,6 +211,7 @@ class Vms:
     mirror_group: Annotated[str | None, kinds.LVM_GROUP, RESTART | LOCAL] = None
     mirror_network: Annotated[str | None, kinds.NETWORK, RESTART | SAME] = None
     mirror_verify_days: Annotated[int | None, kinds.whole(0, 3650, "days"), LIVE | SAME] = None
+    resync_bandwidth_mib: Annotated[int | None, kinds.whole(1, 2500, "MiB per second"), LIVE | SAME] = None
     storage_hook: Annotated[str, kinds.PATH, RESTART] = shipped_hook("storage")
     release_locks: Annotated[bool, kinds.FLAG, RESTART | SAME] = False
     shutdown_timeout_s: Annotated[int, kinds.whole(10, 600), LIVE | SAME] = VmConfig().shutdown_ms // 1000

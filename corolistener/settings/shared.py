@@ -25,7 +25,7 @@ MOST = SETTINGS_MOST - 1024
 MARK = b"#0.4.0: "
 NEWER_KEY = (
     rb"(?=[ \t]*(?:\w+\.)?(?:isolation_watchdog_ms|self_check_s|hold_s|shutdown_timeout_s|mirrors|mirror_network"
-    rb"|mirror_verify_days)[ \t]*=)"
+    rb"|mirror_verify_days|resync_bandwidth_mib)[ \t]*=)"
 )
 
 

@@ -40,5 +40,13 @@ def site_of(me: NodeId, settings: Callable[[], Settings], cluster: Callable[[], 
 
             disk_users.grown(vms.uri, paths, size)
 
-    handler = shipped_hook("mirror")
-    return Site(me=me, group=vms.mirror_group or "", handler=handler, address=address, key=key, users=users, grown=grown)
+    return Site(
+        me=me,
+        group=vms.mirror_group or "",
+        handler=shipped_hook("mirror"),
+        address=address,
+        key=key,
+        users=users,
+        grown=grown,
+        limit_mib=lambda: settings().vms.resync_bandwidth_mib,
+    )

@@ -11,6 +11,7 @@ from corolistener.core.model.mirrors import Disk, Link, Mirror
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
 from corolistener.effects.mirror import names, run_files
+from corolistener.effects.mirror.pace import Pace
 from corolistener.effects.mirror.steps import Site, Steps
 from corolistener.effects.mirror.tools import Tools, failure
 from corolistener.effects.mirror.watch import AGAIN_S, Watch
@@ -27,6 +28,7 @@ class MirrorEffect:
         self._tools = Tools()
         self._watch = Watch(site.group, self._tools, site.address, post)
         self._steps = Steps(site, self._tools, self._watch)
+        self._pace = Pace(self._tools, self._watch, site.limit_mib)
         self._bug = bug
         self._lanes: defaultdict[tuple[str, str], asyncio.Lock] = defaultdict(asyncio.Lock)
         self._inherited: set[str] = set()
@@ -42,8 +44,9 @@ class MirrorEffect:
         except OSError as error:
             raise failure(files.words(error, names.RUN)) from None
         self._inherited = set(watch.records)
-        jobs = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, watch.follow_latency)
-        self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*jobs, self._revive_handlers, self._adopt_all)]
+        watching = (watch.keep_listing, watch.follow_events, watch.follow_group, watch.follow_network, watch.follow_latency)
+        tending = (self._revive_handlers, self._adopt_all, self._pace.keep)
+        self._tasks = [asyncio.create_task(self._lasting(job)) for job in (*watching, *tending)]
 
     async def close(self) -> None:
         """Stop watching. Devices and permits stay."""

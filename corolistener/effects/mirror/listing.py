@@ -14,6 +14,7 @@ DISKS = {
     "UpToDate": Disk.UP_TO_DATE,
 }
 RESYNCS = ("SyncSource", "SyncTarget", "PausedSyncS", "PausedSyncT")
+VERIFIES = ("VerifyS", "VerifyT")
 
 
 @dataclass(slots=True)
@@ -73,5 +74,5 @@ def _note(resource: Resource, kind: str, values: dict[str, str]) -> None:
             resource.link = Link.CONNECTED
             resource.peer_disk = DISKS.get(values.get("peer-disk", ""), Disk.UNKNOWN)
             resource.resyncing = values["replication"] in RESYNCS
-            resource.verifying = values["replication"] in ("VerifyS", "VerifyT")
+            resource.verifying = values["replication"] in VERIFIES
             resource.behind = int(values.get("out-of-sync", 0)) << 10

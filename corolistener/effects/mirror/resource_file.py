@@ -12,7 +12,8 @@ OPTIONS = "on-no-data-accessible suspend-io;"
 ON_IO_ERROR = "call-local-io-error"
 """DRBD 8.4 then calls the handler, and detaches the disk. The handler cannot read the state of DRBD 9."""
 DISK = "resync-rate 50M; c-fill-target 1M; c-min-rate 20M; c-max-rate 250M;"
-NET = "protocol C; allow-two-primaries yes; timeout 20; ping-int 3; ping-timeout 10; connect-int 3; max-buffers 8000;"
+BUFFERS = 8000
+NET = f"protocol C; allow-two-primaries yes; timeout 20; ping-int 3; ping-timeout 10; connect-int 3; max-buffers {BUFFERS};"
 FENCING = "fencing resource-and-stonith;"
 HERE = "_this_host"
 """drbdadm takes this name for the local host, so the handler still runs after the host's name or address has changed."""
@@ -62,8 +63,8 @@ resource "{names.resource(record.name)}" {{
 """
 
 
-def ends(record: Record) -> tuple[str, str]:
-    """Return how drbdsetup names the connection in DRBD 8.4: by this host's end, and the peer's."""
+def endpoints(record: Record) -> tuple[str, str]:
+    """Return this host's address and the peer's, by which drbdsetup 8.4 names the connection."""
     port = names.port(record.slot)
     both = [f"ipv6:[{each}]:{port}" if ":" in each else f"ipv4:{each}:{port}" for each in record.route.split()]
     return both[record.place], both[1 - record.place]

@@ -31,6 +31,7 @@ class Site:
     - `key`: returns the key that both hosts have.
     - `users`: returns the VMs that name one of these paths.
     - `grown`: tells running guests the new size of the disk with one of these paths.
+    - `limit_mib`: returns the MiB per second for all resyncs together, or None. It does not block.
     """
 
     me: NodeId
@@ -40,6 +41,7 @@ class Site:
     key: Callable[[], bytes]
     users: Callable[[set[str]], list[str]]
     grown: Callable[[set[str], int], None]
+    limit_mib: Callable[[], int | None] = lambda: None
 
 
 class Steps:
@@ -250,7 +252,7 @@ class Steps:
         await self._await_verify(row)  # an earlier daemon may have begun a slice
         record = self._record(row)
         if offset == 0:
-            await self._tools.run("drbdsetup", "net-options", *resource_file.ends(record), "--verify-alg=sha256")
+            await self._tools.run("drbdsetup", "net-options", *resource_file.endpoints(record), "--verify-alg=sha256")
         limits = (f"--start={offset // SECTOR}", f"--stop={(offset + SLICE) // SECTOR}")
         await self._tools.run("drbdsetup", "verify", str(names.minor(record.slot)), *limits)
         await self._await_verify(row)

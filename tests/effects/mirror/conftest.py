@@ -13,6 +13,7 @@ from corolistener.effects.mirror import (
     helper,
     names,
     network,
+    pace,
     resident,
     run_files,
     steps,
@@ -37,6 +38,7 @@ def places(tmp_path, monkeypatch):
     monkeypatch.setattr(udev, "CONTROL", tmp_path / "no-udev")
     monkeypatch.setattr(watch, "MODULE", tmp_path)
     monkeypatch.setattr(steps, "MODULE", tmp_path)
+    monkeypatch.setattr(pace, "MODULE", tmp_path)
     monkeypatch.setattr(helper, "PARAMETER", tmp_path / "parameter")
     return tmp_path
 

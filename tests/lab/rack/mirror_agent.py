@@ -6,12 +6,16 @@ A request is a pickled list of actions, which run at once. The answer has their 
 import asyncio
 import pickle
 import sys
+from pathlib import Path
 
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.effects.mirror import network
 from corolistener.effects.mirror.effect import MirrorEffect
 from corolistener.effects.mirror.steps import Site
 from corolistener.errors import EffectError
+
+LIMIT = Path("/run/resync_bandwidth_mib")
+"""Stands for that setting."""
 
 
 def effect_of(me, cidr, handler, post):
@@ -23,6 +27,7 @@ def effect_of(me, cidr, handler, post):
         key=lambda: b"the key of this rack",
         users=lambda paths: [],
         grown=lambda paths, size: None,
+        limit_mib=lambda: int(LIMIT.read_text()) if LIMIT.exists() else None,
     )
     return MirrorEffect(site, post, print)
 
