@@ -15,10 +15,12 @@ from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
 from corolistener.effects.mirror.watch import MODULE, Watch
 from corolistener.errors import EffectError
+from corolistener.host import device_holders
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
 TOO_SMALL = "(111)"
+HELD = "held open"
 SIZE_LOOKS = 50
 """The device grows only when the peer has answered."""
 VERIFY_LOOK_S = 0.5
@@ -229,7 +231,12 @@ class Steps:
 
     async def demote(self, row: Mirror) -> None:
         if self._state(row).primary:
-            await self._adm(row, "secondary")
+            try:
+                await self._adm(row, "secondary")
+            except EffectError as error:
+                if HELD in error.why and (holders := await detached(partial(device_holders.of, names.device(row.slot)))):
+                    raise failure(f"the mirror is {HELD} by {holders[0].words}") from None
+                raise
         if self._is_ours(row):
             run_files.unpublish(row.name)
 

@@ -52,6 +52,12 @@ def _status(name: str) -> str:
         return ""
 
 
+def pid_of(name: str) -> int | None:
+    """Return the pid of the instance's QEMU, or None."""
+    head = HEAD.search(_status(name))
+    return None if head is None else int(head["pid"])
+
+
 def hands_tpm_over(name: str) -> bool:
     """Return whether the instance's swtpm can pass shared state to the target of a migration."""
     return "can_migrate_shared_storage='yes'" in _status(name)

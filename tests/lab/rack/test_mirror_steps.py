@@ -110,7 +110,7 @@ def test_each_step_can_be_repeated_and_nothing_is_left(pair):
     assert "still primary" in a.why_not(web, "delete")
     assert "has its disk" in a.why_not(renewed(web, a), "make")
     reader = a.sh("exec 3</dev/mirror/web; sleep 200 >/dev/null 2>&1 & echo $!")
-    assert "held open" in a.why_not(web, "demote")
+    assert f"held open by process {reader.strip()} (sleep)" in a.why_not(web, "demote")
     a.sh(f"kill {reader}")
     for host in pair.hosts:
         assert host.do(web, "close close disconnect disconnect down down delete delete") == CopyState(web.id)

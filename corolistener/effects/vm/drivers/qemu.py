@@ -9,7 +9,7 @@ import libvirt
 from corolistener.core.protocol.actions import MigrateVm
 from corolistener.effects.vm import jobs, settings
 from corolistener.effects.vm.connections import Connection, Domain, code
-from corolistener.effects.vm.drivers import latch, leftovers
+from corolistener.effects.vm.drivers import latch, leftovers, open_mirrors
 from corolistener.effects.vm.settings import Target
 from corolistener.effects.vm.stop_causes import Ends
 from corolistener.host.hypervisor.baseline import Folders
@@ -118,11 +118,15 @@ class Qemu:
         self.abort(domain)
 
     def set_latch(self, domain: Domain, closed: bool) -> None:
-        """Close or release the latch (safety rule 54). Only QEMU has one."""
+        """Close or release the latch (safety rule 54). Only QEMU has one.
+
+        Every migration closes it before memory is sent. So this also refuses one that could not hand over the VM's mirrors.
+        """
         if self.kind is not settings.QEMU:
             return
         if closed:
             latch.close(domain)
+            open_mirrors.refuse(domain.name())  # second, because it may wait while a migration out of the cluster goes on
         else:
             latch.release(domain)
 

@@ -1,0 +1,56 @@
+"""Refuses the live migration of a VM whose mirror something else on this host holds open (design.md#drbd).
+
+DRBD does not demote an open device, so both hosts would stay primary.
+"""
+
+import contextlib
+import os
+import time
+
+from corolistener.core.model import mirrors
+from corolistener.effects.mirror import run_files
+from corolistener.effects.vm import jobs
+from corolistener.errors import EffectError
+from corolistener.host import device_holders
+from corolistener.host.device_holders import Holder
+
+LOOKS = 7
+PAUSE_S = 0.25
+"""A holder counts only if every look finds it. udev and libvirt open a device for a moment."""
+LOCK_DAEMON = "virtlockd"
+"""It holds a disk for QEMU, and closes it when the VM has left."""
+
+
+def refuse(vm: str) -> None:
+    """Raise EffectError if a mirror of this running VM has a lasting holder besides its QEMU. Blocks for about two seconds."""
+    names = _published()
+    if not names:
+        return
+    qemu = jobs.pid_of(vm)
+    holders = device_holders.find(names)
+    used = {each.device for each in holders if each.pid == qemu}
+    others = [each for each in holders if each.device in used and each.pid != qemu and each.program != LOCK_DAEMON]
+    if lasting := _lasting(others):
+        first = lasting[0]
+        raise EffectError("mirror", f"{first.words} holds the mirror {names[first.device]} open; end that first")
+
+
+def _lasting(holders: list[Holder]) -> list[Holder]:
+    for _ in range(LOOKS - 1):
+        if not holders:
+            break
+        time.sleep(PAUSE_S)
+        present = device_holders.find({each.device for each in holders})
+        holders = [each for each in holders if each in present]
+    return holders
+
+
+def _published() -> dict[int, str]:
+    """Return the name of each mirror that this host may open, by its device's number."""
+    found = {}
+    with contextlib.suppress(FileNotFoundError):
+        for name in os.listdir(mirrors.DIRECTORY):
+            number = device_holders.number_of(mirrors.path_of(name))
+            if number is not None and run_files.is_published(name):
+                found[number] = name
+    return found
