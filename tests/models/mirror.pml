@@ -44,6 +44,7 @@
 // fails: -DBUG=LOSES_TIE             DRBD alone chooses the source among two crashed primaries
 // fails: -DUPKEEP=1 -DBUG=SPARES_HOLDER  a primary without a guest keeps the guest's host from the row
 // fails: -DUPKEEP=1 -DBUG=SHUNS_OWNER    a host keeps a copy apart although the VM needs both
+// fails: -DUPKEEP=1 -DBUG=TAKES_FIRST    a host takes the row before it disconnects from an offline copy
 //
 // These states are reached:
 // fails: -DWITNESS=FAILOVER          the VM runs on the second host while the first is away
@@ -151,7 +152,7 @@ mtype = {
     DISKLESS_RETURNS, MEETS_FROZEN, MEETS_DISKLESS, MEETS_UNINVITED, MEETS_BEFORE_THAW, NAMED_MEETS_FROZEN, STAYS_FROZEN,
     OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, TRUSTS_SOURCE, DISKLESS_MEETS,
     ONLY_DETACHES, PERMIT_DISCONNECTS, STAYS_PAIRED, BLANK_MEETS, PRIMARY_ATTACHES, KEEPS_DEVICE, LOSES_TIE,
-    SPARES_HOLDER, SHUNS_OWNER
+    SPARES_HOLDER, SHUNS_OWNER, TAKES_FIRST
 };
 #ifndef BUG
 #define BUG 0
@@ -173,7 +174,7 @@ mtype = {
 #define TAKES_OVER (OWNS && my.peer_primary && away != NOBODY)
 #define GOES_ALONE (owner == ME || LINKED(my) || (HEARS && !its.said_good))
 #define PROMOTABLE (my.disk == GOOD || (BUG == PROMOTES_CONSISTENT && my.disk == CONSISTENT))
-#define NEEDS_ROW (KEEPS_APART || (PROMOTABLE && (PEER_GOOD(my) -> TAKES_OVER : GOES_ALONE)))
+#define NEEDS_ROW ((PROMOTABLE && (PEER_GOOD(my) -> TAKES_OVER : GOES_ALONE)) || (KEEPS_APART && BUG == TAKES_FIRST))
 #define MAY_RETURN (PEER_GOOD(my) && (WHOLE(my) || BUG == DISKLESS_RETURNS) && !NEEDS_ROW)
 #define STAND (HOLDING -> (MAY_RETURN -> 0 : HOLDS) : (EXCLUDED -> 0 : (NEEDS_ROW -> TAKES : (sole == ME -> RETURNS : 0))))
 
@@ -500,7 +501,7 @@ active [2] proctype host() {
     STEP("cannot attach", my.disk == DOWN && my.broken, my.disk = DISKLESS)
     STEP("connects", my.link == ALONE && my.disk != DOWN && !my.promoting && !PROMOTES && MAY_CONNECT, my.link = WAITING)
     STEP("disconnects", !my.promoting && (DISCONNECTS || STAYS_APART(ME)), drop_link(ALONE))
-    STEP("stays apart", !my.promoting && KEEPS_APART && PERMITTED && my.link != ALONE, drop_link(ALONE))
+    STEP("stays apart", !my.promoting && KEEPS_APART && (HEARS || PERMITTED) && my.link != ALONE, drop_link(ALONE))
     STEP("asks to promote", !my.promoting && PROMOTES, my.promoting = 1)
     STEP("promotes", my.promoting, promote())
     STEP("demotes", my.primary && !my.guest && (owner != ME || ((EXCLUDED || my.disk == DISKLESS) && !LINKED(my))), demote())

@@ -79,7 +79,7 @@ def needs_row(f: Facts) -> bool:
     """Return whether this copy must be the only one that counts: to write, to take over, or to let the other catch up."""
     if not f.made or not f.copy.good:
         return False
-    if keeps_apart(f) or (f.other is not None and not f.other_made):
+    if f.other is not None and not f.other_made:
         return True
     if f.copy.peer_good:
         return f.claim is MirrorClaim.OWNS and f.copy.peer_primary and not f.other_here
@@ -144,11 +144,11 @@ def must_stay_frozen(copy: CopyState) -> bool:
 def must_stay_apart(f: Facts) -> bool:
     """Return whether this host must drop its link.
 
-    Beside a copy that is kept apart, it waits for its permit, so that the guest does not. If the only copy that counts has
-    failed, DRBD would by itself serve the excluded one in its place.
+    A copy is kept apart as by a cut: the row comes afterwards. A row that came first could be returned on a dead link's word.
+    If the only copy that counts has failed, DRBD would by itself serve the excluded one in its place.
     """
     if keeps_apart(f):
-        return f.permitted and f.copy.link is not Link.ALONE
+        return f.copy.link is not Link.ALONE and (f.other is not None or f.permitted)
     return f.row.sole == f.me and f.copy.disk is Disk.DISKLESS and f.copy.link is Link.WAITING
 
 
