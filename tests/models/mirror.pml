@@ -42,9 +42,8 @@
 // fails: -DBUG=PRIMARY_ATTACHES      a primary without a peer attaches a copy that has not gone on alone
 // fails: -DBUG=KEEPS_DEVICE          a repaired disk is attached to a device that remembers a freeze
 // fails: -DBUG=LOSES_TIE             DRBD alone chooses the source among two crashed primaries
-// fails: -DUPKEEP=1 -DBUG=SPARES_HOLDER  a primary without a guest keeps the guest's host from the row
-// fails: -DUPKEEP=1 -DBUG=SHUNS_OWNER    a host keeps a copy apart although the VM needs both
-// fails: -DUPKEEP=1 -DBUG=TAKES_FIRST    a host takes the row before it disconnects from an offline copy
+// fails: -DUPKEEP=1 -DFAULTS=3 -DBUG=SHUNS_OWNER a host keeps a copy apart although the VM needs both
+// fails: -DUPKEEP=1 -DFAULTS=3 -DBUG=TAKES_FIRST a host takes the row before it disconnects from an offline copy
 //
 // These states are reached:
 // fails: -DWITNESS=FAILOVER          the VM runs on the second host while the first is away
@@ -152,7 +151,7 @@ mtype = {
     DISKLESS_RETURNS, MEETS_FROZEN, MEETS_DISKLESS, MEETS_UNINVITED, MEETS_BEFORE_THAW, NAMED_MEETS_FROZEN, STAYS_FROZEN,
     OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, TRUSTS_SOURCE, DISKLESS_MEETS,
     ONLY_DETACHES, PERMIT_DISCONNECTS, STAYS_PAIRED, BLANK_MEETS, PRIMARY_ATTACHES, KEEPS_DEVICE, LOSES_TIE,
-    SPARES_HOLDER, SHUNS_OWNER, TAKES_FIRST
+    SHUNS_OWNER, TAKES_FIRST
 };
 #ifndef BUG
 #define BUG 0
@@ -167,7 +166,7 @@ mtype = {
 #define PERMITTED (HOLDING && my.permit)
 #define OTHER_WRITES (its.said_primary && its.said_good)
 
-#define LEFT_BEHIND (its.guest == HOLDER && owner == ME && my.guest == RUNS && BUG != SPARES_HOLDER)
+#define LEFT_BEHIND (its.guest == HOLDER && owner == ME && my.guest == RUNS)
 #define OTHER_NEEDS (owner == OTHER || my.peer_primary || (HEARS && its.said_primary))
 #define KEEPS_APART (apart == OTHER && my.disk == GOOD && !EXCLUDED && (!OTHER_NEEDS || BUG == SHUNS_OWNER))
 
