@@ -71,6 +71,9 @@ OF_MIRRORS = {
     "mirror-repair": "mirror n{at} repair web",
     "mirror-discard": "mirror n{at} discard web of=n{home}",
     "mirror-discard-other": "mirror n{at} discard web of=n1",
+    "mirror-offline": "mirror n{at} offline web of=n1",
+    "mirror-verify": "mirror n{at} verify web",
+    "mirror-cancel-verify": "mirror n{at} cancel-verify web",
 }
 """Only the cluster `mirrored` gets these."""
 CALLS |= OF_MIRRORS
@@ -101,6 +104,7 @@ CHORES = (
 SEQUELS = {
     "forget": ("virsh-start-other",),
     "disarm": ("switch-work",),
+    "mirror-offline": ("2s", "mirror-repair"),
 }
 """What an operator does next, in trust of the answer."""
 
@@ -150,6 +154,8 @@ MIRROR_STATES = {
     "resyncing": ("link-cut", "6s", "link-mended", "1s"),
     "disk-failed": ("disk-fails", "1s"),
     "other-disk-failed": ("other-disk-fails", "1s"),
+    "offline": ("other-offline", "3s"),
+    "source-unreadable": ("link-cut", "6s", "source-spoiled", "3s"),
 }
 """The further states of a host with mirrors."""
 ALL_HOST_STATES = HOST_STATES | MIRROR_STATES

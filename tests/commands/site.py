@@ -343,6 +343,20 @@ class Site:
     def do_link_mended(self) -> None:
         self.vms.mirrors.cuts.clear()
 
+    def do_other_offline(self) -> None:
+        self.say("mirror n1 offline web of=n1")
+        self.repairs.append(self._repair_mirror_last)
+
+    def do_source_spoiled(self) -> None:
+        self.say(f"fault mirror-bad-sector n{self.home}")
+        self.say("mirror n1 discard web of=n1")
+        self.repairs.append(partial(self.vms.mirrors.set_bad_sectors, self.home, False))
+        self.repairs.append(self._repair_mirror_last)
+
+    def _repair_mirror_last(self) -> None:
+        """The command is refused until `arm` or `recover`."""
+        self.repairs.append(partial(self.say, "mirror n1 repair web"))
+
     def _fail_disk(self, host: int) -> None:
         self.room.begin(Event(what="disk-fails", host=host))
         self.repairs.append(partial(self.room.begin, Event(what="disk-repaired", host=host)))

@@ -105,3 +105,31 @@ def test_a_lost_host_is_one_mail_and_its_long_resync_is_another(tmp_path):
     assert cluster.run("kill n2", "advance 130s") == ["incident"]
     assert cluster.run("power n2", "advance 150s") == ["incident", "problem"]
     assert cluster.run("advance 120s") == ["incident", "problem", "problem-over"]
+
+
+@pytest.mark.parametrize(
+    ("story", "cause", "words"),
+    [
+        (["mirror n1 offline web of=n2"], "mirror-kept-apart", "`corolistener mirror repair web` puts it back"),
+        (["fault mirror-drops-frames n1", "advance 35s"], "mirror-kept-apart", "n2 (172.31.224.2, eth1, MTU 1500)"),
+        (
+            ["fault mirror-cut n1", "advance 15s", "fault mirror-bad-sector n1", "mirror n1 discard web of=n2"],
+            "mirror-unreadable",
+            "--zero-unreadable` on n1",
+        ),
+    ],
+)
+def test_hardware_that_fails_by_halves_is_one_problem(story, cause, words):
+    (group,) = folded(diagnosis_of(after(*story, "advance 15s").w.daemons[1])["problems"])
+    assert group.cause["code"] == cause
+    assert words in group.cause["remedy"]
+
+
+def test_a_slow_copy_is_taken_offline_only_beside_a_better_one():
+    def remedy(slow, other):
+        found = problems(answers(mirror({"write_ms": 3000} | slow, other)))
+        return next(each["remedy"] for each in found if each["code"] == "mirror-disk-slow")
+
+    assert "meanwhile, `corolistener mirror offline web --on beta`" in remedy({}, {})
+    assert "migrate its VM to gamma; then" in remedy({"primary": True}, {})
+    assert "offline" not in remedy({}, {"write_ms": 900}) + remedy({}, {"state": "behind"})

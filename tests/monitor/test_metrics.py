@@ -25,7 +25,8 @@ from .served import Recorded, site
 
 needs_promtool = pytest.mark.skipif(shutil.which("promtool") is None, reason="no promtool here")
 CLUSTER = ("nodes 3 disk database postgresql commits=1", "vms boots=never watchdog=off memory=16G mirrors", "boot")
-CLUSTER += ("advance 12s", "mirror n1 create web with=n2", "vm create a b on n3", "vm create c on n1", "advance 12s")
+CLUSTER += ("advance 12s", "mirror n1 create web with=n2", "vm create a b on n3", "vm create c on n1", "advance 6s")
+CLUSTER += ("mirror n1 verify web", "advance 6s")
 LOSS = ("kill n3", "advance 8s")
 STATISTICS: Any = {
     "loop_delay": {"bounds_ms": BOUNDS_MS, "counts": [7, 0, 2, *[0] * (len(BOUNDS_MS) - 3), 1], "sum_ms": 9010.0},

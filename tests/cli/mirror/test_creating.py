@@ -172,3 +172,12 @@ def test_a_host_that_is_not_primary_writes_nothing(pair, said, image, device):
     fail(pair(), 1, "promote", "DRBD refuses")
     assert "n1 cannot promote" in said(f"create web 4M --from {image}", 1)
     assert device.read_bytes() == OLD
+
+
+def test_one_copy_is_made_only_when_asked_for(pair, said):
+    scene = pair("kill n2", "advance 40s")
+    assert "--degraded begins with one copy" in said("create web 1G", 1)
+    assert said("create web 1G --degraded").endswith("1G, with ONE current copy; that on n2 follows by itself\n")
+    scene.play("power n2", "advance 30s")
+    assert "n1 current; n2 current" in said("list")
+    assert said("create db 1G --degraded").endswith("with copies on n1 and n2\n")

@@ -7,7 +7,7 @@ import pytest
 from corolistener.core.mirrors import rules
 from corolistener.core.mirrors.rules import Facts, MirrorClaim
 from corolistener.core.model.mirrors import CopyState, Disk, Link, Mirror, MirrorStage, Side
-from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, Stand
+from corolistener.core.protocol.mirrors import CopyReport, MirrorStep, SourceCheck, Stand
 
 ME = 1
 OTHER = 2
@@ -90,3 +90,34 @@ def test_a_copy_is_made_blank_only_beside_a_named_whole_one():
     assert not rules.may_blank(facts(missing))
     assert not rules.may_blank(facts(missing, DISKLESS, OTHER))
     assert not rules.may_blank(facts(replace(GOOD, serial=2), sole=OTHER))
+
+
+def test_a_copy_is_kept_apart_only_while_its_host_needs_nothing():
+    apart = replace(facts(PAIRED), other_owns=False, other_apart=True)
+    assert rules.must_stay_apart(apart)
+    assert not rules.may_connect(apart)
+    assert rules.stand(apart) is Stand.NONE
+    needed = (
+        replace(apart, other_owns=True),
+        replace(apart, other=CopyReport(PRIMARY)),
+        replace(apart, copy=replace(PAIRED, peer_primary=True)),
+        replace(apart, copy=SERVED),
+        replace(apart, row=replace(ROW, sole=OTHER)),
+        replace(apart, other=None),
+    )
+    assert not any(map(rules.must_stay_apart, needed))
+
+
+def test_a_blank_copy_waits_for_the_reading_of_its_source():
+    def allows(check):
+        return rules.has_readable_source(replace(EXCLUDED, sources_read=True, other=CopyReport(GOOD, source=check)))
+
+    read = SourceCheck(serial=1, retries=0, done=True)
+    assert allows(read)
+    assert not any(map(allows, (None, replace(read, done=False), replace(read, serial=2), replace(read, unreadable=((0, 1),)))))
+
+
+def test_only_the_zeros_of_a_new_mirror_are_forced():
+    new = replace(facts(replace(GOOD, disk=Disk.INCONSISTENT)), row=replace(ROW, sole=ME, accepted=True))
+    assert not rules.begins_alone(new)
+    assert rules.begins_alone(replace(new, row=replace(new.row, stage=MirrorStage.CREATING)))

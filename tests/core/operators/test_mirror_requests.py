@@ -118,3 +118,19 @@ def test_two_hosts_with_one_volume_group_get_no_new_mirror():
     assert pair.refusal("create") == "", "an existing mirror goes on"
     pair.offer(2, fingerprint="b")
     assert pair.refusal("create", name="db", id="e" * 16) == ""
+
+
+def test_a_degraded_mirror_chooses_the_host_that_is_down():
+    three = Cluster(*WEB, nodes="3")
+    assert "n3 is no member, or has no [vms] mirror_group" in three.refusal("create", name="db", peer=3, degraded=True)
+    assert "is no member" in three.refusal("create", name="db", peer=9, degraded=True)
+    three.offer(why="there is no volume group vg0")
+    assert "on n2, there is no volume group" in three.refusal("create", name="db", id="d" * 16)
+    assert three.refusal("create", name="db", id="d" * 16, degraded=True) == ""
+    three.play("kill n2", "advance 10s")
+    assert three.refusal("create", name="log", id="e" * 16, degraded=True) == ""
+    three.play("advance 5s")
+    rows = [row_of(three.teller.vm_world.newest(), name) for name in ("db", "log")]
+    assert [(row.route, row.sole, row.stage.value, row.accepted) for row in rows] == [
+        ("172.31.224.1 172.31.224.2", 1, "ready", False)
+    ] * 2

@@ -1,0 +1,87 @@
+"""`mirror verify` and `offline`, and the repair of a copy that is kept apart."""
+
+from dataclasses import replace
+
+from cli.mirror.conftest import WEB
+
+VM = (*WEB, "vm create a on n1 mirrors=web", "advance 3s")
+CURRENT = "both copies of web are current\n"
+
+
+def shows(scene, node, copy=None, **host):
+    """Change what a host's effect lists from now on."""
+    daemon = scene.teller.w.daemons[node]
+    take = daemon.take
+
+    def changed(event, *more):
+        if hasattr(event, "copies"):
+            copies = tuple(replace(each, **copy or {}) for each in event.copies)
+            event = replace(event, host=replace(event.host, **host), copies=copies)
+        take(event, *more)
+
+    daemon.take = changed
+    scene.call(scene.teller.vm_world.mirrors.shown.pop, daemon)
+    scene.play("advance 1s")
+
+
+def test_verify(pair, said):
+    pair("mirror n1 create web size=5G", "advance 4s")
+    assert said("list").splitlines()[1].endswith("never")
+    assert said("verify web --dry-run") == "the copies of web would be compared\n"
+    assert said("verify web --cancel") == "web is not being verified\n"
+    assert said("verify web").endswith("the copies of web are equal, and can be read\n")
+    assert said("list").splitlines()[1].endswith("2026-01-01: equal")
+    assert "will be verified" in said("verify web --no-wait")
+    assert said("verify web --cancel") == "the scrub of web is cancelled\n"
+
+
+def test_differences_are_reported_and_stay(pair, said, typed):
+    scene = pair(*VM)
+    shows(scene, 1, {"differing": 12 << 10})
+    assert "differ in 12 KiB; nothing was overwritten" in said("verify web")
+    assert said("list").splitlines()[1].endswith("12 KiB differed")
+    assert "[mirror-differs]" in typed("status").out
+
+
+def test_a_scrub_that_breaks_off_is_no_success(pair, said):
+    scene = pair(*VM)
+    said("verify web")
+    scene.play("fault mirror-bad-sector n2")
+    assert "has broken off" in said("verify web", 1)
+    assert said("list").splitlines()[1].endswith("equal; the last try broke off")
+    scene.play("advance 2s")
+    assert "only while both copies are current" in said("verify web", 1)
+
+
+def test_a_kernel_that_could_crash_needs_a_consent(pair, said):
+    shows(pair(*VM), 2, fragile=True)
+    assert "would crash the kernel of n2" in said("verify web", 1)
+    assert "are equal" in said("verify web --yes")
+
+
+def test_offline_and_back(pair, said):
+    scene = pair(*VM)
+    assert "is in use on n1; move a to n2 first" in said("offline web --on n1", 1)
+    assert "would be offline" in said("offline web --on n2 --dry-run")
+    for _ in range(2):
+        assert "the copy of web on n2 is offline; there is no failover until" in said("offline web --on n2")
+    scene.play("advance 60s")
+    assert "n1 current; n2 offline" in said("list")
+    assert "n2 has no current copy" in said("offline web --on n1", 1)
+    assert said("repair web").endswith(CURRENT)
+
+
+def test_a_repair_names_a_link_that_still_drops_frames(pair, said):
+    scene = pair(*VM, "fault mirror-drops-frames n2", "advance 50s")
+    assert "n1 current; n2 kept apart" in said("list")
+    assert "`ping -M do -s 1472 172.31.224.2` on n1 must get answers" in said("repair web", 1)
+    scene.play("fault-ends mirror-drops-frames n2")
+    assert said("repair web").endswith(CURRENT)
+
+
+def test_an_older_member_knows_no_upkeep(pair, said):
+    scene = pair(*VM, "install 8 n2", "advance 20s")
+    for words in ("verify web", "offline web --on n2", "create db 1G --degraded"):
+        assert "upgrade all nodes first" in said(words, 1)
+    scene.play("fault mirror-disk-fails n2", "advance 4s", "fault-ends mirror-disk-fails n2")
+    assert said("repair web").endswith(CURRENT)
