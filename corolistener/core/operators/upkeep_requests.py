@@ -4,7 +4,6 @@ from dataclasses import replace
 
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import knowledge, upkeeping
-from corolistener.core.model.levels import UPKEEP_SINCE
 from corolistener.core.model.mirrors import Mirror, MirrorStage
 from corolistener.core.model.rows import NO_NODE
 from corolistener.core.model.upkeep import ScrubStage, Upkeep
@@ -24,7 +23,7 @@ def changed(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Upkeep:
             return _wanted(s, row, found)
         case MirrorVerb.CANCEL_VERIFY if found.scrub is not ScrubStage.IDLE:
             return upkeeping.ended(s, row, found, "")
-        case MirrorVerb.REPAIR | MirrorVerb.DISCARD if s.group.level >= UPKEEP_SINCE and knowledge.is_held_up(s, row):
+        case MirrorVerb.REPAIR | MirrorVerb.DISCARD if knowledge.is_held_up(s, row):
             return replace(found, offline=NO_NODE, retries=found.retries + 1)
         case _:
             return found
