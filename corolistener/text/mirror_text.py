@@ -1,7 +1,7 @@
 """Describes the copies of mirrored disks, for `mirror list`, the diagnosis and the progress of commands."""
 
-import time
 from collections.abc import Sequence
+from datetime import UTC, datetime
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.text import render, vm_text
@@ -104,7 +104,7 @@ def scrub(mirror: MirroredDisk) -> str:
     last = "never"
     if found["verified_s"] is not None:
         result = f"{amount(found['differing'])} differed" if found["differing"] else "equal"
-        last = f"{time.strftime('%Y-%m-%d', time.gmtime(found['verified_s']))}: {result}"
+        last = f"{datetime.fromtimestamp(found['verified_s'], UTC).date()}: {result}"
     return f"{last}; the last try broke off" if found["broken"] else last
 
 
