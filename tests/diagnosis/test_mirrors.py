@@ -127,7 +127,7 @@ def test_hardware_that_fails_by_halves_is_one_problem(story, cause, words):
 
 def test_a_slow_copy_is_taken_offline_only_beside_a_better_one():
     def remedy(slow, other):
-        found = problems(answers(mirror({"write_ms": 3000} | slow, other)))
+        found = problems(answers() | mirror({"write_ms": 3000} | slow, other))
         return next(each["remedy"] for each in found if each["code"] == "mirror-disk-slow")
 
     assert "meanwhile, `corolistener mirror offline web --on beta`" in remedy({}, {})

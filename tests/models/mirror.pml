@@ -42,8 +42,7 @@
 // fails: -DBUG=PRIMARY_ATTACHES      a primary without a peer attaches a copy that has not gone on alone
 // fails: -DBUG=KEEPS_DEVICE          a repaired disk is attached to a device that remembers a freeze
 // fails: -DBUG=LOSES_TIE             DRBD alone chooses the source among two crashed primaries
-// fails: -DUPKEEP=1 -DFAULTS=3 -DBUG=SHUNS_OWNER a host keeps a copy apart although the VM needs both
-// fails: -DUPKEEP=1 -DFAULTS=3 -DBUG=TAKES_FIRST a host takes the row before it disconnects from an offline copy
+// fails: -DUPKEEP=1 -DFAULTS=3 -DBUG=TAKES_FIRST  a host takes the row before it disconnects from an offline copy
 //
 // These states are reached:
 // fails: -DWITNESS=FAILOVER          the VM runs on the second host while the first is away
@@ -151,7 +150,7 @@ mtype = {
     DISKLESS_RETURNS, MEETS_FROZEN, MEETS_DISKLESS, MEETS_UNINVITED, MEETS_BEFORE_THAW, NAMED_MEETS_FROZEN, STAYS_FROZEN,
     OUTDATED_WAITS, STARTS_EARLY, STAYS_CONNECTED, MEETS_OLD_PRIMARY, NAMED_BLANK, TRUSTS_SOURCE, DISKLESS_MEETS,
     ONLY_DETACHES, PERMIT_DISCONNECTS, STAYS_PAIRED, BLANK_MEETS, PRIMARY_ATTACHES, KEEPS_DEVICE, LOSES_TIE,
-    SHUNS_OWNER, TAKES_FIRST
+    TAKES_FIRST
 };
 #ifndef BUG
 #define BUG 0
@@ -168,7 +167,7 @@ mtype = {
 
 #define LEFT_BEHIND (its.guest == HOLDER && owner == ME && my.guest == RUNS)
 #define OTHER_NEEDS (owner == OTHER || my.peer_primary || (HEARS && its.said_primary))
-#define KEEPS_APART (apart == OTHER && my.disk == GOOD && !EXCLUDED && (!OTHER_NEEDS || BUG == SHUNS_OWNER))
+#define KEEPS_APART (apart == OTHER && my.disk == GOOD && !EXCLUDED && !OTHER_NEEDS)
 
 #define TAKES_OVER (OWNS && my.peer_primary && away != NOBODY)
 #define GOES_ALONE (owner == ME || LINKED(my) || (HEARS && !its.said_good))

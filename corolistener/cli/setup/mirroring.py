@@ -60,11 +60,7 @@ def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, 
     if DIRECTORY in found.vms.shared_storage and not found.vms.has_mirrors():
         mend = "rename that group, and take it out of vms.shared_storage"
         raise RequestRefused("unfit", f"mirrors need {DIRECTORY}, which this cluster uses as a volume group: {mend}")
-    settings: dict[tuple[str, str], Any] = {}
-    if not found.vms.mirrors:
-        settings[USED] = True
-    if not found.vms.has_mirrors() and found.vms.mirror_verify_days is None:
-        settings["vms", "mirror_verify_days"] = VERIFY_DAYS
+    settings = _of_first_mirrors(found)
     storages = given.get(("vms", "shared_storage"), found.vms.shared_storage)
     if found.vms.mirror_group is None and (why := mirror_host.not_own(args.mirror, storages)):
         raise RequestRefused("unfit", why)
@@ -72,6 +68,16 @@ def shared(args: argparse.Namespace, found: Settings, given: Mapping[tuple[str, 
         settings["vms", "shared_storage"] = [*storages, DIRECTORY]
     if args.mirror_network and found.vms.mirror_network is None:
         settings["vms", "mirror_network"] = args.mirror_network
+    return settings
+
+
+def _of_first_mirrors(found: Settings) -> dict[tuple[str, str], Any]:
+    """A cluster that has mirrors already gets no schedule of scrubs unasked."""
+    settings: dict[tuple[str, str], Any] = {}
+    if not found.vms.mirrors:
+        settings[USED] = True
+    if not found.vms.has_mirrors() and found.vms.mirror_verify_days is None:
+        settings["vms", "mirror_verify_days"] = VERIFY_DAYS
     return settings
 
 

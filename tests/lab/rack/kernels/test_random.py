@@ -7,10 +7,12 @@ import os
 
 import pytest
 
-from lab.rack.kernels.random_runs import Run
+from lab.rack.kernels.random_runs import UPKEEP_FROM, Run
 from lab.rack.kernels.teller import RealTeller
 
-SEEDS = range(*map(int, os.environ.get("KERNEL_SEEDS", "0 40").split()))
+SEEDS = [*range(40), *range(UPKEEP_FROM, UPKEEP_FROM + 10)]
+if "KERNEL_SEEDS" in os.environ:
+    SEEDS = range(*map(int, os.environ["KERNEL_SEEDS"].split()))
 
 
 @pytest.mark.parametrize("seed", SEEDS)
