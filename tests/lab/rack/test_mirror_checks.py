@@ -31,7 +31,8 @@ def remap(host, target):
 def spoil(host):
     """Like a real one, this sector works again when it has been written."""
     remap(host, "dust $disk $start 512")
-    host.sh(f"dmsetup message {DEVICE} 0 addbadblock {BAD}; dmsetup message {DEVICE} 0 enable")
+    start = int(host.sh(f"dmsetup table {DEVICE}").split()[4])
+    host.sh(f"dmsetup message {DEVICE} 0 addbadblock {start + BAD}; dmsetup message {DEVICE} 0 enable")
 
 
 def soil(host, block):

@@ -75,7 +75,7 @@ def test_a_bad_sector_in_the_only_current_copy(story):
     assert "--zero-unreadable" in problem(story, "mirror-unreadable")
     story.await_writes()
     assert "512 bytes are zeros now" in host.sh("corolistener mirror repair web --zero-unreadable --yes")
-    assert "not found" in host.sh(f"dmsetup message {DEVICE} 0 queryblock {BAD}")
+    assert "0 badblock" in host.sh(f"dmsetup message {DEVICE} 0 countbadblocks")
     story.end()
 
 
