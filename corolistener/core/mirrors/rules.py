@@ -109,7 +109,7 @@ def may_connect(f: Facts) -> bool:
     A meeting makes a Consistent or Outdated copy UpToDate, and lets a frozen primary send or acknowledge its waiting writes.
     DRBD finds the newer copy only if both hosts have their disks.
     """
-    if f.other is None or f.row.kept or not f.made or keeps_apart(f) or begins_alone(f):
+    if f.other is None or f.row.kept or _awaits_blank_copy(f) or keeps_apart(f) or begins_alone(f):
         return False
     theirs = f.other.state
     if theirs.disk in ATTACHED and not f.other_made:
@@ -122,6 +122,11 @@ def may_connect(f: Facts) -> bool:
     if not (theirs.good or compares):
         return False
     return _may_catch_up(f, f.other)
+
+
+def _awaits_blank_copy(f: Facts) -> bool:
+    """A primary without a disk goes on meeting its peer, because its guest works through that peer's disk."""
+    return not (f.made or (f.copy.primary and f.copy.disk is Disk.DISKLESS))
 
 
 def _may_catch_up(f: Facts, other: CopyReport) -> bool:

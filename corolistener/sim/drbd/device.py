@@ -46,6 +46,7 @@ class Device:
     - `pending`: the writes that are not acknowledged yet.
     - `timer`: when it gives a silent peer up, or meets a waiting one.
     - `sync_ms`: how much of the resync is left.
+    - `hashed`: a scrub has set `verify-alg` on its connection. DRBD refuses a peer that differs in that.
     - `unreadable`: what the last step READ has found.
     - `at_death`: the volume as it was when its disk died. DRBD notices that only at its next request.
     """
@@ -72,6 +73,7 @@ class Device:
     timer: int | None = None
     sync_ms: int = 0
     published: bool = False
+    hashed: bool = False
     unreadable: Sectors = ()
     at_death: Volume | None = None
 
@@ -176,6 +178,7 @@ class Device:
         if self.link is not Link.ALONE and self.primary and not self.attached:  # conn_try_outdate_peer gives up
             self.fenced = False
         self.link = link
+        self.hashed = self.hashed and link is not Link.ALONE
         self.peer = None
         self.timer = None
         self.sync = Sync.NONE

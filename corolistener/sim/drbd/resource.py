@@ -127,7 +127,7 @@ class Resource:
         answers = peer.link is Link.WAITING and peer.address == device.node and self.hardware.wired(device.node, peer.node)
         if not answers or self._hangs(device) or self._hangs(peer):
             device.timer = None
-        elif self._has_waited(device, MEETING_MS) and not self.meet(device, peer):
+        elif self._has_waited(device, MEETING_MS) and (device.hashed != peer.hashed or not self.meet(device, peer)):
             device.disconnect(Link.ALONE)
             peer.disconnect(Link.ALONE)
 

@@ -181,6 +181,9 @@ class Call:
     def _verify(self) -> None:
         """The copies of a whole mirror never differ here."""
         peer = self._peer()
+        if peer is not None:
+            self.device.hashed = True
+            peer.hashed = True
         if peer is None or not all(each.good and each.reads_all() for each in (self.device, peer)):
             raise Refused("a disk or the link has failed")
 
