@@ -1,5 +1,7 @@
 """The mirrored disks, for `status` and `vms`."""
 
+from dataclasses import replace
+
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorScrub, SectorRun
 from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
@@ -7,7 +9,7 @@ from corolistener.core.mirrors import checking, deciding, dependence, knowledge,
 from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorHost, MirrorStage, path_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.upkeep import DAY_S, ScrubStage
-from corolistener.core.protocol.mirrors import CopyReport
+from corolistener.core.protocol.mirrors import CopyReport, MirrorStep
 from corolistener.core.status.scope import StatusScope
 from corolistener.ids import NodeId
 
@@ -65,10 +67,13 @@ def _copy(s: StatusScope, row: Mirror, node: NodeId) -> MirrorCopy:
     source = state.resyncing and state.good
     host = knowledge.offers(s).get(node) or MirrorHost("", "")
     pause_s = _pause_s(s, row, node)
+    word = _word(s, row, node, report)
+    if word == "missing" and host.why and said.failed is None:  # the source is not read for it, so it does not try
+        said = replace(said, failed=MirrorStep.MAKE, why=host.why)
     return {
         "node": node,
         "address": row.side(node).address,
-        "state": _word(s, row, node, report),
+        "state": word,
         "disk": state.disk.value,
         "reported": report is not None,
         "awaited": dependence.is_awaited(s, row, node),
