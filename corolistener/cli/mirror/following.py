@@ -7,6 +7,7 @@ from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.cli.common import waiting
 from corolistener.cli.common.parser import nearest
 from corolistener.client import Client
+from corolistener.core.model.levels import UPKEEP_SINCE
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
 from corolistener.text import mirror_text, vm_text
@@ -47,6 +48,11 @@ class Follower:
     @property
     def has_waited(self) -> bool:
         return self._ends is not None
+
+    @property
+    def has_older_member(self) -> bool:
+        """Return whether the master may know no upkeep."""
+        return (self.status["level"] or UPKEEP_SINCE) < UPKEEP_SINCE
 
     def called(self, node: int) -> str:
         return vm_text.called(self.names, node)
@@ -174,7 +180,7 @@ class Follower:
         if not self.lasts(f"kept {host}", bool(copy["apart"]) and not copy["connected"]):
             return
         if copy["apart"] == "offline":
-            raise RequestRefused("failed", f"another command has taken the copy of {self.name} on {host} offline")
+            raise RequestRefused("failed", f"the copy of {self.name} on {host} stays offline; see `corolistener status`")
         raise RequestRefused("failed", f"the resyncs of {self.name} keep breaking; {mirror_text.link_test(mirror, self.names)}")
 
     def show_slowest(self, work: str, mirror: MirroredDisk) -> None:

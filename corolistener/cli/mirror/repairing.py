@@ -28,7 +28,9 @@ def repair(args: argparse.Namespace, follower: Follower) -> str:
         return _prospect(follower, failed, held_up)
     if failed or held_up:
         follower.ask("repair", before["id"])
-        follower.stored(lambda found: _are_renewed(found, failed) and not _is_held_up_as(found, before))
+        follower.stored(lambda found: _are_renewed(found, failed))
+    if held_up and not follower.has_older_member:
+        follower.stored(lambda found: not _is_held_up_as(found, before))
     return _await_current(args, follower, before)
 
 

@@ -45,13 +45,12 @@ def verifier(row: Mirror) -> NodeId:
 
 
 def steps(s: MirrorsScope, f: Facts, tending: Tending) -> Iterator[MirrorStep]:
-    """A scrub pauses while the mirror grows, because DRBD cannot do both."""
+    """Yield the checks that are due."""
     if s.group.level < UPKEEP_SINCE or not f.made:
         return
     if _will_feed_blank_copy(s, f) and (tending.source is None or not tending.source.done):
         yield MirrorStep.READ
-    grows = f.copy.good and f.copy.peer_good and f.copy.device_size < f.row.size
-    if tending.scrub is not None and not tending.scrub.report.done and not grows:
+    if tending.scrub is not None and not tending.scrub.report.done:
         yield MirrorStep.VERIFY
 
 

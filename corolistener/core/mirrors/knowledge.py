@@ -91,9 +91,13 @@ def counts(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 
 def is_whole(s: MirrorsScope, row: Mirror) -> bool:
-    """Return whether the mirror is finished, and both copies count and are connected."""
+    """Return whether the mirror is finished and does not grow, and both copies count and are connected."""
     both = all(counts(s, row, node) and state_of(s, row, node).peer_good for node in row.hosts)
-    return both and row.stage is MirrorStage.READY
+    return both and row.stage is MirrorStage.READY and not grows(s, row)
+
+
+def grows(s: MirrorsScope, row: Mirror) -> bool:
+    return any(0 < state_of(s, row, node).device_size < row.size for node in row.hosts)
 
 
 def is_held_up(s: MirrorsScope, row: Mirror) -> bool:

@@ -9,17 +9,13 @@ from corolistener.core.model import upkeep
 from corolistener.core.model.later import Extra
 from corolistener.core.model.levels import UPKEEP_SINCE
 from corolistener.core.model.mirrors import Mirror, MirrorStage
-from corolistener.core.model.rows import EMPTY, NO_NODE, Rows
+from corolistener.core.model.rows import NO_NODE, Rows
 from corolistener.core.model.upkeep import ScrubStage, Upkeep
 from corolistener.core.protocol.log_codes import NoteCode
-
-NOT_CURRENT = "one copy was not current"
 
 
 def next_rows(s: MirrorsScope) -> Rows:
     """Return the next changes. A scrub begins in a commit of its own, so only one runs."""
-    if s.group.level < UPKEEP_SINCE:
-        return EMPTY
     ids = {row.id for row in s.mirrors.rows.values()}
     changes = [Extra(upkeep.KIND, key) for key in s.mirrors.upkeep if key not in ids]
     for row in s.mirrors.rows.values():
@@ -61,12 +57,21 @@ def _ended(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
             done = ended(s, row, found, "")
             return replace(done, verified=scrub.number, verified_day=done.day, differing=scrub.differing)
         broken = scrub.broken
-    elif row.sole or not all(presence.here(s, node) for node in row.hosts):
-        broken = NOT_CURRENT
     else:
+        broken = _obstacle(s, row)
+    if not broken:
         return None
     s.out.note(NoteCode.MIRROR_NOT_VERIFIED, mirror=row.name, why=broken)
     return ended(s, row, found, broken)
+
+
+def _obstacle(s: MirrorsScope, row: Mirror) -> str:
+    """Return why a scrub cannot go on, or ''. It must not wait, because the other mirrors wait for it."""
+    if s.group.level < UPKEEP_SINCE:
+        return "a member had an older release"
+    if row.sole or not all(presence.here(s, node) for node in row.hosts):
+        return "one copy was not current"
+    return "the mirror was growing" if knowledge.grows(s, row) else ""
 
 
 def _scheduled(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
@@ -79,7 +84,7 @@ def _scheduled(s: MirrorsScope, row: Mirror, found: Upkeep) -> Upkeep | None:
 
 def _begun(s: MirrorsScope) -> Upkeep | None:
     """An operator's order comes first, and then the mirror that has waited longest."""
-    if any(each.scrub is ScrubStage.RUNNING for each in s.mirrors.upkeep.values()):
+    if s.group.level < UPKEEP_SINCE or any(each.scrub is ScrubStage.RUNNING for each in s.mirrors.upkeep.values()):
         return None
     due = [knowledge.upkeep_of(s, row) for row in s.mirrors.rows.values() if _is_due(s, row)]
     first = min(due, key=lambda each: (each.scrub is not ScrubStage.WANTED, each.day), default=None)

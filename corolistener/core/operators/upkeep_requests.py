@@ -40,10 +40,12 @@ def _offline(s: OperatorsScope, row: Mirror, found: Upkeep, node: NodeId) -> Upk
     other = presence.called(s, row.other(node))
     if found.offline or not knowledge.counts(s, row, row.other(node)):
         raise Refusal("refused", f"{other} has no current copy of {row.name} to go on with; see `corolistener status`")
-    if node in knowledge.owners(s, row) or knowledge.state_of(s, row, node).primary:
+    if node in knowledge.owners(s, row):
         user = knowledge.user_of(s, row)
         remedy = f"repeat its `corolistener mirror create` on {other}" if user is None else f"move {user.vm.name} to {other}"
         raise Refusal("refused", f"{row.name} is in use on {name}; {remedy} first")
+    if knowledge.state_of(s, row, node).primary:
+        raise Refusal("refused", f"{row.name} is still open on {name}; `corolistener status` names the program")
     return replace(found, offline=node)
 
 
@@ -51,5 +53,8 @@ def _wanted(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:
     if found.scrub is not ScrubStage.IDLE:
         return found
     if not knowledge.is_whole(s, row):
-        raise Refusal("refused", f"{row.name} can be verified only while both copies are current; see `corolistener status`")
+        raise Refusal(
+            "refused",
+            f"{row.name} can be verified only while both copies are current, and it does not grow; see `corolistener status`",
+        )
     return replace(found, scrub=ScrubStage.WANTED, scrubs=found.scrubs + 1)
