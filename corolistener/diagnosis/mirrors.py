@@ -255,6 +255,8 @@ def _turned(seen: Seen) -> Seen:
 
 def _is_kept_apart(seen: Seen) -> bool:
     """Without a current copy beside it, the daemons connect the copies in spite of an order."""
+    if seen.copy["apart"] == "breaking" and not seen.copy["reported"]:
+        return False  # its host is the cause now, and not the link
     return bool(seen.copy["apart"]) and seen.copy["state"] == "behind" and seen.other["state"] == "current"
 
 

@@ -12,7 +12,7 @@ BREAKS_LEAST = 2
 FIRST_PAUSE_MS = 30_000
 DOUBLINGS_MOST = 6
 STEADY_MS = 60_000
-"""A resync that has lasted this long has a working link."""
+"""A resync that has lasted this long, and has made progress, has a working link."""
 
 
 def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
@@ -24,7 +24,7 @@ def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     if breaks.until is not None and now >= breaks.until:
         breaks.until = None
     if f.copy.good and f.copy.connected and f.copy.peer_disk in ATTACHED and not f.copy.peer_good:
-        _note_feeding(breaks, now)
+        _note_feeding(breaks, bool(f.copy.percent), now)
         return
     if breaks.fed_since is not None and f.copy.link is Link.WAITING and not f.other_owns:
         breaks.count += 1
@@ -34,10 +34,10 @@ def note(s: MirrorsScope, f: Facts, tending: Tending, now: Instant) -> None:
     breaks.fed_since = None
 
 
-def _note_feeding(breaks: Breaks, now: Instant) -> None:
+def _note_feeding(breaks: Breaks, has_progressed: bool, now: Instant) -> None:
     if breaks.fed_since is None:
         breaks.fed_since = now
-    elif now >= breaks.fed_since + STEADY_MS:
+    elif has_progressed and now >= breaks.fed_since + STEADY_MS:
         breaks.count = 0
 
 
@@ -46,10 +46,3 @@ def pause_ms(count: int) -> int:
     if count < BREAKS_LEAST:
         return 0
     return FIRST_PAUSE_MS << min(count - BREAKS_LEAST, DOUBLINGS_MOST)
-
-
-def deadline(breaks: Breaks) -> Instant | None:
-    """Return when the pause ends, or the breaks are forgotten."""
-    if breaks.until is None and breaks.fed_since is not None and breaks.count:
-        return Instant(breaks.fed_since + STEADY_MS)
-    return breaks.until

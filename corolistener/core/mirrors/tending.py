@@ -310,7 +310,7 @@ def finished(s: MirrorsScope, ticket: Ticket, outcome: Outcome, now: Instant) ->
 def deadline(s: MirrorsScope) -> list[Instant | None]:
     """Return when steps may be repeated, and pauses end."""
     retries = [each.again_at for tending in s.mirrors.tending.values() for each in tending.attempts.values()]
-    return [*retries, *(pausing.deadline(tending.breaks) for tending in s.mirrors.tending.values())]
+    return [*retries, *(tending.breaks.until for tending in s.mirrors.tending.values())]
 
 
 # -- the report
@@ -319,7 +319,7 @@ def deadline(s: MirrorsScope) -> list[Instant | None]:
 def _report(s: MirrorsScope, f: Facts, tending: Tending, uses: Uses) -> CopyReport:
     """A new device is diskless until its attach has ended. That is no failure of the disk."""
     attaching = tending.is_doing(MirrorStep.ATTACH) and f.copy.disk is Disk.DISKLESS and not f.copy.primary
-    unknown = () if f.sources_read else checking.STEPS  # an older member could not decode the report
+    unknown = () if s.group.level >= UPKEEP_SINCE else checking.STEPS  # an older member could not decode the report
     failed = next((step for step, each in tending.attempts.items() if each.why and step not in unknown), None)
     return CopyReport(
         state=replace(f.copy, disk=Disk.UNKNOWN) if attaching else f.copy,
