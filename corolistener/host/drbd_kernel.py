@@ -17,8 +17,8 @@ FIXED_IN = {(6, 6): 130, (6, 12): 77, (6, 18): 17, (6, 19): 7}
 
 def read_error_risk() -> str:
     """Return why a bad sector can crash this kernel, with the remedy, or ''."""
-    if _is_nine():
-        return ""
+    if is_nine():
+        return ""  # it is not the kernel's own module, so the kernel's number says nothing about it
     return risk_of(os.uname().release)
 
 
@@ -40,8 +40,8 @@ def risk_of(release: str) -> str:
     return f"DRBD in Linux {release} can crash this host if it reads a bad sector (CVE-2026-23285): boot Linux {sound} or later"
 
 
-def _is_nine() -> bool:
-    """DRBD 9 is not the kernel's own module, so the kernel's number says nothing about it."""
+def is_nine() -> bool:
+    """Return whether the loaded module is newer than DRBD 8.4."""
     with contextlib.suppress(OSError):
         return not MODULE_VERSION.read_text().startswith("8.")
     return False

@@ -8,7 +8,7 @@ from pathlib import Path
 from threading import Event
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
-from corolistener.cli.mirror.changing import UNCHANGED, confirm
+from corolistener.cli.mirror.consent import UNCHANGED, confirm
 from corolistener.cli.mirror.following import REPEAT, Follower, copy_on
 from corolistener.core.model.mirrors import Sectors
 from corolistener.effects.mirror import names, surface

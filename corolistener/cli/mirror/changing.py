@@ -3,12 +3,10 @@
 import argparse
 
 from corolistener.answers.mirrors import MirroredDisk
-from corolistener.cli.common import session
 from corolistener.cli.mirror import sizes
+from corolistener.cli.mirror.consent import UNCHANGED, confirm
 from corolistener.cli.mirror.following import Follower
 from corolistener.errors import RequestRefused
-
-UNCHANGED = "nothing was changed"
 
 
 def grow(args: argparse.Namespace, follower: Follower) -> str:
@@ -32,14 +30,6 @@ def grow(args: argparse.Namespace, follower: Follower) -> str:
 
 def _has_size(mirror: MirroredDisk, size: int) -> bool:
     return mirror["size"] >= size and all(each["size"] >= size for each in mirror["copies"])
-
-
-def confirm(args: argparse.Namespace, question: str) -> None:
-    if args.yes:
-        return
-    if not session.terminal():
-        raise RequestRefused("unconfirmed", f"{UNCHANGED}: add --yes to destroy this data")
-    session.vouch(question)
 
 
 def remove(args: argparse.Namespace, follower: Follower) -> str:

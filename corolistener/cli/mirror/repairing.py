@@ -7,7 +7,7 @@ from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
 from corolistener.cli.common import session
 from corolistener.cli.common.printing import print_lines
 from corolistener.cli.mirror import bad_sectors, losses
-from corolistener.cli.mirror.changing import UNCHANGED, confirm
+from corolistener.cli.mirror.consent import UNCHANGED, confirm
 from corolistener.cli.mirror.following import REPEAT, Follower, copy_on
 from corolistener.errors import RequestRefused
 from corolistener.text import mirror_text

@@ -13,8 +13,9 @@ from typing import NamedTuple
 from corolistener.core.model.mirrors import ATTACHED, Disk, Link
 from corolistener.effects.mirror import names, resource_file
 from corolistener.effects.mirror.tools import Tools
-from corolistener.effects.mirror.watch import AGAIN_S, MODULE, Watch
+from corolistener.effects.mirror.watch import AGAIN_S, Watch
 from corolistener.errors import EffectError
+from corolistener.host.drbd_kernel import is_nine
 
 EVERY_S = 1.0
 LEAST_KIB = 250
@@ -110,7 +111,7 @@ class Pace:
         mark = names.RUN / "paced"
         if self._watch.no_listing or (limit is None and not mark.exists()):
             return
-        if not (MODULE / "version").read_text().startswith("8."):
+        if is_nine():
             return  # DRBD 9 has these options for each peer
         mark.touch()
         wishes = self._wishes(limit)

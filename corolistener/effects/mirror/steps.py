@@ -13,9 +13,10 @@ from corolistener.effects.mirror import helper, metadata, names, network, reside
 from corolistener.effects.mirror.listing import Resource
 from corolistener.effects.mirror.run_files import NOWHERE, Record
 from corolistener.effects.mirror.tools import Tools, failure
-from corolistener.effects.mirror.watch import MODULE, Watch
+from corolistener.effects.mirror.watch import Watch
 from corolistener.errors import EffectError
 from corolistener.host import device_holders
+from corolistener.host.drbd_kernel import is_nine
 from corolistener.host.threads import detached
 from corolistener.ids import NodeId
 
@@ -118,7 +119,7 @@ class Steps:
             await self._adm(row, "new-minor")
         if await detached(names.failed_source(row.name).exists):
             raise failure(trust.FAILED_SOURCE)
-        if not _is_nine():
+        if not is_nine():
             await self._install_handler()
             await self._prepare_metadata(row)
         try:
@@ -171,7 +172,7 @@ class Steps:
     async def adopt(self, record: Record) -> None:
         """Give a resource of an earlier daemon the present handlers and options, and finish an interrupted attach."""
         self._keep(record)
-        if self._watch.resource(record.name).disk in ATTACHED and not _is_nine():
+        if self._watch.resource(record.name).disk in ATTACHED and not is_nine():
             option = f"--on-io-error={resource_file.ON_IO_ERROR}"
             await self._tools.run("drbdsetup", "disk-options", str(names.minor(record.slot)), option)
             await self._release_requests(record)
@@ -192,7 +193,7 @@ class Steps:
         if state.disk in ATTACHED and state.size < row.size <= self._record(row).volume_size:
             await self._allow_size(row)  # a peer that has grown alone would refuse a smaller limit
         self._keep(replace(self._record(row), route=row.route))
-        if _is_nine():
+        if is_nine():
             if state.has_peer:
                 await self._adm(row, "del-peer")
             for verb in ("new-peer", "new-path", "peer-device-options"):
@@ -254,7 +255,7 @@ class Steps:
 
     async def verify(self, row: Mirror, offset: int) -> None:
         """The hash is set on the live connection, and the peer adopts it (design.md#drbd)."""
-        if _is_nine():
+        if is_nine():
             raise failure("only DRBD 8.4 is scrubbed")
         await self._await_verify(row)  # an earlier daemon may have begun a slice
         record = self._record(row)
@@ -293,7 +294,7 @@ class Steps:
     async def call_handler(self, record: Record) -> None:
         """Make a frozen primary call its handler again. DRBD does that whenever it gives a connection up."""
         if self._watch.resource(record.name).link is Link.ALONE:
-            if _is_nine():
+            if is_nine():
                 return  # it would connect to the peer that it knows
             record = replace(record, route=NOWHERE)
             self._keep(record)
@@ -351,7 +352,7 @@ class Steps:
         await self._tools.run("drbdsetup", "resize", str(names.minor(row.slot)), f"--size={row.size >> 10}K", *options)
 
     def _text(self, record: Record, secret: str = "") -> str:
-        return resource_file.text(record, self._site.group, self._site.handler, secret, _is_nine())
+        return resource_file.text(record, self._site.group, self._site.handler, secret, is_nine())
 
     async def _adm(self, row: Mirror, verb: str, *options: str) -> None:
         """Run drbdadm with the mirror's file. drbdadm remembers that file for the calls of the kernel."""
@@ -363,7 +364,3 @@ class Steps:
         await self._tools.run(
             "drbdadm", verb, "-c", "-", *options, names.resource(record.name), stdin=self._text(record, secret)
         )
-
-
-def _is_nine() -> bool:
-    return not (MODULE / "version").read_text().startswith("8.")

@@ -16,13 +16,12 @@ from corolistener.effects.mirror import (
     pace,
     resident,
     run_files,
-    steps,
     tools,
     udev,
     volumes,
     watch,
 )
-from corolistener.host import files
+from corolistener.host import drbd_kernel, files
 from effects.mirror.machine import DATA, Machine
 
 
@@ -37,7 +36,7 @@ def places(tmp_path, monkeypatch):
     monkeypatch.setattr(udev, "RULES", tmp_path)
     monkeypatch.setattr(udev, "CONTROL", tmp_path / "no-udev")
     monkeypatch.setattr(watch, "MODULE", tmp_path)
-    monkeypatch.setattr(steps, "MODULE", tmp_path)
+    monkeypatch.setattr(drbd_kernel, "MODULE_VERSION", tmp_path / "version")
     monkeypatch.setattr(pace, "MODULE", tmp_path)
     monkeypatch.setattr(helper, "PARAMETER", tmp_path / "parameter")
     return tmp_path

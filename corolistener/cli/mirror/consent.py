@@ -1,0 +1,16 @@
+"""Asks before a command destroys data."""
+
+import argparse
+
+from corolistener.cli.common import session
+from corolistener.errors import RequestRefused
+
+UNCHANGED = "nothing was changed"
+
+
+def confirm(args: argparse.Namespace, question: str) -> None:
+    if args.yes:
+        return
+    if not session.terminal():
+        raise RequestRefused("unconfirmed", f"{UNCHANGED}: add --yes to destroy this data")
+    session.vouch(question)
