@@ -9,11 +9,11 @@ from xml.etree import ElementTree
 
 import libvirt
 
-from corolistener.effects.vm.connections import Connection, plainly
+from corolistener.effects.vm.connections import Connection, Domain, plainly
 from corolistener.effects.vm.domain_xml import canonical
 from corolistener.effects.vm.drivers.latch import has_common_locks
 from corolistener.effects.vm.inspection import texts_of
-from corolistener.effects.vm.storages import POOL
+from corolistener.effects.vm.storages import POOL, Disk, mirror_of
 
 FILE_POOLS = ("dir", "fs", "netfs")
 BLOCK_POOLS = ("logical", "disk", "iscsi", "scsi", "mpath", "zfs")
@@ -68,7 +68,7 @@ def audited(uri: str, texts: Mapping[str, bytes], groups: Collection[str]) -> di
                 if here is not None and here.isActive():
                     live = ElementTree.fromstring(here.XMLDesc())
                     risks.update(_risks(connection, live))
-                    fragile = any(each.writes and is_fragile(each.path) for each in _uses(connection, live, "", QCOW2_DISKS))
+                    fragile = _has_fragile_image(connection, here, live)
                 found[name] = Audit(differs, tuple(_missing(connection, top, groups)), host_cpu, frozenset(risks), fragile)
             return found
 
@@ -88,6 +88,15 @@ def _risks(connection: Connection, top: ElementTree.Element) -> Iterator[Risk]:
             yield Risk.IO_URING
         if disk.find("driver[@cache='unsafe']") is not None:
             yield Risk.NO_FLUSH
+
+
+def _has_fragile_image(connection: Connection, domain: Domain, live: ElementTree.Element) -> bool:
+    """A mirror is not opened (safety rule 52), so libvirt's checkpoints stand for its bitmaps."""
+    images = {each.path for each in _uses(connection, live, "", QCOW2_DISKS) if each.writes}
+    mirrored = {each for each in images if mirror_of(Disk("", "block", each), {})}
+    if mirrored and domain.listAllCheckpoints():
+        return True
+    return any(map(is_fragile, images - mirrored))
 
 
 def is_fragile(path: str) -> bool:

@@ -1,8 +1,10 @@
 """What `check` finds about pools, disks and CPUs, against libvirt's test hypervisor."""
 
+import contextlib
 import subprocess
 import tempfile
 
+import libvirt
 import pytest
 
 from corolistener.effects.vm.audit import Risk, audited, is_fragile
@@ -43,3 +45,20 @@ def test_images_that_cannot_migrate_without_a_lock(lazy: str, bitmap: bool) -> N
             if bitmap:
                 subprocess.run(["qemu-img", "bitmap", "--add", image.name, "daily"], check=True)
             assert is_fragile(image.name) is ((lazy == "on" or bitmap) and not locks)
+
+
+def test_a_mirror_is_not_opened(monkeypatch) -> None:
+    opened = []
+    monkeypatch.setattr("corolistener.effects.vm.audit.is_fragile", opened.append)
+    disk = "<disk type='block'><driver name='qemu' type='qcow2'/><source dev='/dev/mirror/web'/><target dev='vda'/></disk>"
+    text = f"<domain type='test'><name>a</name><memory>1024</memory><os><type>hvm</type></os><devices>{disk}</devices></domain>"
+    with contextlib.closing(libvirt.open("test:///default")) as connection, contextlib.ExitStack() as stack:
+        domain = connection.defineXML(text)
+        stack.callback(domain.undefine)
+        domain.create()
+        stack.callback(domain.destroy)
+        texts = {"a": domain.XMLDesc().encode()}
+        assert not audited("test:///default", texts, [])["a"].fragile
+        stack.callback(domain.checkpointCreateXML("<domaincheckpoint/>").delete)
+        assert audited("test:///default", texts, [])["a"].fragile
+    assert opened == []
