@@ -67,6 +67,7 @@ class MirroredDisk(TypedDict):
     size: Annotated[int, "The size that it should have, in bytes."]
     stage: Annotated[str, "creating, filling, ready, closing or removing."]
     source: Annotated[str, "The image from which it was made, or an empty string."]
+    snapshots: Annotated[int, "The room for snapshots with which it was made, in bytes. 0 if it is raw, and no qcow2 image."]
     committed: Annotated[bool, "Whether the ledger has committed this state."]
     owner: Annotated[int, "Id of the host that should be primary."]
     sole: Annotated[int | None, "Id of the only host whose copy counts. Null if the ledger excludes no copy."]

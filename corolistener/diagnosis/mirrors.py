@@ -369,7 +369,9 @@ def _unfinished(answers: Answers, names: Names) -> Iterator[Fault]:
         text = f"the creation of {_listed(found)} is not finished"
         if progress := mirror_text.joint_progress([copy for each in found for copy in each.mirror["copies"]]):
             text += f": {progress}"
-        words = ["corolistener", "mirror", "create", mirror["name"], f"{mirror['size'] >> 20}M"]
+        words = ["corolistener", "mirror", "create", mirror["name"], f"{(mirror['size'] - mirror['snapshots']) >> 20}M"]
+        if mirror["snapshots"]:
+            words += ["--snapshots", f"{mirror['snapshots'] >> 20}M"]
         if mirror["source"]:
             words += ["--from", mirror["source"]]
         again = f"if its command has ended, `{shlex.join(words)}` on {names(node)} continues"

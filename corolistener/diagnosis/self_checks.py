@@ -14,6 +14,7 @@ KINDS = {
     findings.HOOK: (WARNING, "lacks a working hook"),
     findings.LOCKS: (WARNING, "cannot rely on the locks of a share"),
     findings.VOLUMES: (WARNING, "has a problem with volumes"),
+    findings.MIRROR_FULL: (WARNING, "is short of room on a mirror"),
     findings.AGENT: (WARNING, "cannot use a fence agent"),
 }
 """The level and the headline of each code."""

@@ -4,7 +4,7 @@ import contextlib
 import os
 from collections.abc import Iterator
 
-from corolistener.cli.checks import drbd, mirror_host
+from corolistener.cli.checks import drbd, mirror_host, mirror_images
 from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Finding, Found
 from corolistener.effects.vm.settings import has_libvirt
 from corolistener.host import drbd_kernel, lvm_filter
@@ -31,6 +31,8 @@ def checks(found: Found) -> list[Check]:
         Check(TOPIC, _tie),
         Check(TOPIC, _scrubs),
         Check(TOPIC, _vms, "libvirt"),
+        Check(TOPIC, mirror_images.space),
+        Check(TOPIC, mirror_images.formats, "libvirt"),
     ]
 
 

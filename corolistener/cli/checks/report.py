@@ -37,7 +37,7 @@ def _reported(finding: Finding) -> NodeFinding:
         subject = f"{subject} {finding.fenced}"
     text = f"{finding.path or finding.topic}: {finding.text}"
     harmless = finding.code == findings.HOOK and finding.level != ERROR  # QEMU's VMs fail over without the hook
-    blocks = bool(finding.code) and not harmless
+    blocks = bool(finding.code) and not harmless and finding.code != findings.MIRROR_FULL  # the other copy is as full
     return NodeFinding(
         finding.code or findings.OTHER, _short(subject), _short(text), blocks, finding.vm, NodeId(finding.fenced)
     )

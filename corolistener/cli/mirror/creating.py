@@ -14,10 +14,12 @@ from collections.abc import Iterator
 from functools import partial
 
 from corolistener.answers.mirrors import MirrorCopy, MirroredDisk
-from corolistener.cli.common import session
+from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import complain
-from corolistener.cli.mirror import changing, images, sizes, writers
+from corolistener.cli.mirror import changing, images, room, sizes, writers
 from corolistener.cli.mirror.following import REPEAT, STALL_S, Follower, HostFails, Late, copy_on
+from corolistener.core.model.mirror_filling import Filling
+from corolistener.core.model.mirrors import SIZE_MOST
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
 
@@ -25,26 +27,54 @@ from corolistener.errors import RequestRefused
 def create(args: argparse.Namespace, follower: Follower) -> str:
     """Return the last line. Raises RequestRefused."""
     own_id = secrets.token_hex(8)
-    wanted = {"size": args.size, "source": args.source or ""}
+    before = follower.find()
+    wanted = {"size": args.size + args.snapshots, "source": _source(args, before)}
     if args.peer is not None:
         wanted["peer"] = session.node_id(args.config, args.peer)
     if args.degraded:
         wanted["degraded"] = True
     follower.ask("create", own_id, dry_run=True, **wanted)
-    before = follower.find()
     finished = before is not None and before["stage"] == "ready"
     if args.source and not finished:
         _examine(args)
+    if args.snapshots and not finished:
+        images.require_qemu_img()
     if args.dry_run and finished:
         return f"{args.name} exists already, and nothing would be written"
     if args.dry_run:
-        return f"{args.name} would be made with {sizes.typed(args.size)}, from {args.source or 'zeros'}"
+        size = _size(args.size + args.snapshots, args.snapshots)
+        return f"{args.name} would be made with {size}, from {args.source or 'zeros'}"
     with _lock(session.run_directory(args.config), args.name) as lock:
         follower.ask("create", own_id, **wanted)
         mirror = follower.stored(lambda found: found["owner"] == follower.me)
         if not args.wait:
             return f"{mirror['path']} will be ready on {follower.called(follower.me)}"
         return _finish(args, follower, mirror, mirror["id"] == own_id, lock)
+
+
+def objection(args: argparse.Namespace) -> str:
+    """Return what is wrong with `--snapshots`, or ''."""
+    if not args.wait:
+        return "--snapshots cannot be combined with --no-wait, because this command writes the image"
+    if args.snapshots < room.least(args.size):
+        return f"--snapshots also has the image's tables; give at least {sizes.typed(room.least(args.size))}"
+    if args.size + args.snapshots > SIZE_MOST:
+        return f"the size and --snapshots can be at most {sizes.typed(SIZE_MOST)} together"
+    return ""
+
+
+def _source(args: argparse.Namespace, before: MirroredDisk | None) -> str:
+    """A repeat for a finished mirror can omit `--from`. For a raw disk, the master allows that itself."""
+    image = args.source or ""
+    if args.snapshots and not image and before is not None and before["stage"] == "ready":
+        image = before["source"]
+    return Filling(image, args.snapshots).source
+
+
+def _size(total: int, snapshots: int) -> str:
+    if not snapshots:
+        return sizes.typed(total)
+    return f"{sizes.typed(total - snapshots)} and {sizes.typed(snapshots)} for snapshots"
 
 
 def _examine(args: argparse.Namespace) -> None:
@@ -85,12 +115,22 @@ def _finish(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, 
         _await_device(follower, mirror["id"])
     ready = f"{mirror['path']} is ready on {follower.called(follower.me)}"
     if untouched:
-        return f"{ready}: it existed already, and nothing was written"
-    ready += f": {sizes.typed(mirror['size'])}"
-    if mirror["sole"] == follower.me:
-        (other,) = (each["node"] for each in mirror["copies"] if each["node"] != follower.me)
-        return f"{ready}, with ONE current copy; that on {follower.called(other)} follows by itself"
-    return f"{ready}, with copies on {follower.hosts(mirror)}"
+        line = f"{ready}: it existed already, and nothing was written"
+    else:
+        line = f"{ready}: {_size(mirror['size'], mirror['snapshots'])}, with {_copies(follower, mirror)}"
+    if not mirror["snapshots"]:
+        return line
+    follower.progress.tell(waiting.Seen(line, 0))
+    follower.progress.end()
+    install = f"virt-install --disk {mirror['path']},cache=none,driver.type=qcow2"
+    return f"name it as qcow2: `{install}`, or `virsh attach-disk --subdriver qcow2`"
+
+
+def _copies(follower: Follower, mirror: MirroredDisk) -> str:
+    if mirror["sole"] != follower.me:
+        return f"copies on {follower.hosts(mirror)}"
+    (other,) = (each["node"] for each in mirror["copies"] if each["node"] != follower.me)
+    return f"ONE current copy; that on {follower.called(other)} follows by itself"
 
 
 def _owned(follower: Follower, mirror_id: str) -> Iterator[MirroredDisk]:
@@ -143,15 +183,27 @@ def _fill(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk, ze
     """Write and flush the image. It is examined again, because the zeroing may have taken hours."""
     path = names.device(mirror["slot"])
     remedy = f"{follower.name} is unfinished: {REPEAT}, or run `corolistener mirror remove {follower.name}`"
+    size = mirror["size"] - mirror["snapshots"]
+    image = None
     try:
-        image = images.examined(mirror["source"], args.format, mirror["size"], partial(writers.refuse, args.config))
+        if mirror["source"]:
+            image = images.examined(mirror["source"], args.format, size, partial(writers.refuse, args.config))
         with open(path, "r+b", buffering=0) as device:
             states = _unfinished(follower, mirror["id"])
             next(each for each in states if each["committed"])
-            with images.writing(image, path, zeroed, (lock, device.fileno())) as writing:
-                _await_writing(follower, states, writing)
+            held = (lock, device.fileno())
+            target = "raw"
+            if mirror["snapshots"]:
+                with images.formatting(path, size, held) as writing:
+                    _await_writing(follower, states, writing)
+                target = "qcow2"
+                zeroed = True
+            if image is not None:
+                with images.writing(image, path, zeroed, held, target) as writing:
+                    _await_writing(follower, states, writing)
             os.fsync(device)  # qemu-img does not report a failure of its last flush
-        writers.refuse(args.config, [image.path])  # a VM may have started meanwhile
+        if image is not None:
+            writers.refuse(args.config, [image.path])  # a VM may have started meanwhile
     except OSError as error:
         raise RequestRefused("failed", f"{error.filename or path}: {error.strerror}; {remedy}") from None
     except images.Unusable as error:
@@ -174,6 +226,6 @@ def _await_writing(follower: Follower, states: Iterator[MirroredDisk], writing: 
         if copy_on(mirror, follower.me)["frozen"]:
             follower.show(f"writes to {follower.name} wait; `corolistener status` shows why")
         else:
-            follower.show(f"writing {mirror['source']}", int(writing.percent) or None, left_s)
+            follower.show(f"writing {mirror['source'] or 'an empty image'}", int(writing.percent) or None, left_s)
         if writing.is_done():
             return

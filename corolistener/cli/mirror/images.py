@@ -7,6 +7,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import stat
 import struct
 import subprocess
@@ -210,7 +211,7 @@ def _complaint(stderr: bytes, status: int) -> str:
 
 
 class Writing:
-    """A run of `qemu-img convert`. `percent` is its progress at the last call of `is_done`."""
+    """A run of qemu-img. `percent` is its progress at the last call of `is_done`."""
 
     def __init__(self, process: "subprocess.Popen[bytes]", errors: IO[bytes]) -> None:
         self._process = process
@@ -230,15 +231,32 @@ class Writing:
         return status == 0
 
 
+def writing(
+    image: Image, device: str, zeroed: bool, held: tuple[int, ...], target: str = "raw"
+) -> contextlib.AbstractContextManager[Writing]:
+    """Write past the page cache. `target`: the format of the disk on the device. `zeroed`: True if it has only zeros."""
+    zeros = ["--target-is-zero"] if zeroed else ["-S", "0"]
+    convert = ["convert", "-n", "-p", "-W", "-t", "none", *zeros, "-f", image.format, "-O", target]
+    return _running([*convert, image.path, device], held)
+
+
+def formatting(device: str, size: int, held: tuple[int, ...]) -> contextlib.AbstractContextManager[Writing]:
+    """Make a qcow2 image whose disk has `size` zeros, whatever the device held. Lazy refcounts would prevent migrations."""
+    return _running(["create", "-q", "-f", "qcow2", "-o", "compat=1.1,lazy_refcounts=off", device, str(size)], held)
+
+
+def require_qemu_img() -> None:
+    if shutil.which("qemu-img") is None:
+        raise RequestRefused("failed", "there is no qemu-img; --snapshots needs the package qemu-utils")
+
+
 @contextlib.contextmanager
-def writing(image: Image, device: str, zeroed: bool, held: tuple[int, ...]) -> Iterator[Writing]:
-    """Write past the page cache, until the block is left or this process dies. Raises OSError.
+def _running(words: list[str], held: tuple[int, ...]) -> Iterator[Writing]:
+    """Run qemu-img until the block is left or this process dies. Raises OSError.
 
     qemu-img inherits the descriptors `held`, because it can outlive its SIGKILL on a frozen device.
     """
-    zeros = ["--target-is-zero"] if zeroed else ["-S", "0"]
-    convert = ["qemu-img", "convert", "-n", "-p", "-W", "-t", "none", *zeros, "-f", image.format, "-O", "raw"]
-    command = ["setpriv", "--pdeathsig", "KILL", *convert, image.path, device]
+    command = ["setpriv", "--pdeathsig", "KILL", "qemu-img", *words]
     with tempfile.TemporaryFile() as errors:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors, pass_fds=held)
         try:

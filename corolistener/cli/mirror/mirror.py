@@ -9,7 +9,7 @@ from corolistener.answers.mirrors import MirroredDisk
 from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import EX_USAGE, Parser, complain
 from corolistener.cli.common.printing import print_lines
-from corolistener.cli.mirror import changing, creating, images, repairing, sizes, upkeep
+from corolistener.cli.mirror import changing, creating, images, repairing, room, sizes, upkeep
 from corolistener.cli.mirror.following import REPEAT, Follower, Late
 from corolistener.client import ClientError
 from corolistener.core.model.mirrors import DIRECTORY, NAME
@@ -43,6 +43,7 @@ def arguments(parser: Parser) -> None:
     create.add_argument("size", metavar="SIZE", type=sizes.parsed, help="such as 512M, 20G or 1.5T")
     create.add_argument("--from", dest="source", metavar="FILE", type=os.path.abspath, help="write this image to the disk")
     create.add_argument("--format", choices=images.FORMATS, help="the image's format (default: detect it, if that is safe)")
+    create.add_argument("--snapshots", metavar="ROOM", type=sizes.parsed, help="hold a qcow2 image, with this much more room")
     create.add_argument("--with", dest="peer", metavar="NODE", help="the other host (default: the only one that can)")
     create.add_argument("--degraded", action="store_true", help="begin with one copy if the other host is down")
     grow = _change(verbs, "grow", "enlarge a mirror, also while its VM runs")
@@ -65,7 +66,7 @@ def _change(verbs: Any, action: str, text: str) -> argparse.ArgumentParser:
     parser.add_argument("name", metavar="MIRROR", type=_name, help="the name of the mirror")
     dry = parser.add_argument("--dry-run", action="store_true", help="only show what would be done")
     waiting.arguments(parser, dry, default_s=LIMIT_S)
-    parser.set_defaults(source=None, format=None)
+    parser.set_defaults(source=None, format=None, snapshots=0)
     return parser
 
 
@@ -86,6 +87,9 @@ def run(args: argparse.Namespace) -> int:
     if args.source and not args.wait:
         complain("--from cannot be combined with --no-wait, because this command writes the image")
         return EX_USAGE
+    if args.snapshots and (why := creating.objection(args)):
+        complain(why)
+        return EX_USAGE
     with session.admin(args.config) as daemon:
         follower = Follower(daemon, args.name, args.timeout)
         session.tell_panic(follower.status)
@@ -93,7 +97,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _follow(args: argparse.Namespace, follower: Follower) -> int:
-    rest = f"{REPEAT} to write the image" if args.source else f"the work continues: {REPEAT} to follow it"
+    rest = f"{REPEAT} to write the image" if args.source or args.snapshots else f"the work continues: {REPEAT} to follow it"
     try:
         try:
             follower.progress.tell(waiting.Seen(CHANGES[args.action](args, follower), 0))
@@ -125,7 +129,9 @@ def _list(args: argparse.Namespace) -> int:
         print("there are no mirrors; `corolistener mirror create NAME 20G` makes one")
     else:
         rows = [_row(follower, each) for each in mirrors]
-        print_lines([*render.table([HEADINGS, *rows]), *_failures(follower, mirrors)])
+        print_lines(
+            [*render.table([HEADINGS, *rows]), *_failures(follower, mirrors), *room.lines(args.config, mirrors, follower.me)]
+        )
     return 0
 
 

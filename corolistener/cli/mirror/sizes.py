@@ -33,3 +33,9 @@ def typed(size: int) -> str:
     whole = math.ceil(size / SIZE_UNIT) * SIZE_UNIT
     unit = next(each for each in "TGM" if whole % UNITS[each] == 0)
     return f"{whole // UNITS[unit]}{unit}"
+
+
+def rounded(size: int) -> str:
+    """Return a size for reading, with at most one decimal."""
+    unit = next((each for each in "TG" if size >= UNITS[each]), "M")
+    return f"{round(size / UNITS[unit], 1):g}{unit}"

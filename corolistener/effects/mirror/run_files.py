@@ -10,6 +10,7 @@ import os
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
+from corolistener.core.model.mirror_filling import filling_of
 from corolistener.core.model.mirrors import DIRECTORY, MIRRORS_MOST, Mirror, path_of
 from corolistener.effects.mirror import names
 
@@ -138,9 +139,12 @@ def publish(row: Mirror) -> None:
         unpublish(row.name)
         if os.path.lexists(link):
             raise OSError(errno.EEXIST, "it is no mirror; rename the volume group mirror with vgrename", str(link))
+        if filling_of(row.source).snapshots:
+            write(path(row.name, "qcow2"), str(link))  # for libvirt's hook
         link.symlink_to(names.device(row.slot))
 
 
 def unpublish(name: str) -> None:
     if is_published(name):
         os.unlink(path_of(name))
+    path(name, "qcow2").unlink(missing_ok=True)

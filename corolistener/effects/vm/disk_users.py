@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 import libvirt
 
 from corolistener.effects.vm.connections import Connection, Domain
+from corolistener.effects.vm.inspection import texts_of
 from corolistener.errors import EffectError
 
 
@@ -22,8 +23,21 @@ def users(uri: str, paths: set[str]) -> list[str]:
     return sorted(found)
 
 
+def raw_users(uri: str, paths: set[str]) -> list[tuple[str, str]]:
+    """Return each VM with each of the paths that its instance or definition names, but not as qcow2."""
+    found = set()
+    with _domains(uri, 0, "cannot list its VMs") as domains:
+        for domain in domains:
+            for text in texts_of(domain):
+                disks = ElementTree.fromstring(text).iterfind("devices/disk")
+                raw = (disk for disk in disks if disk.find("driver[@type='qcow2']") is None)
+                for source in (each for disk in raw for each in disk.iterfind("source")):
+                    found |= {(domain.name(), path) for path in paths if _names(domain, source, {path})}
+    return sorted(found)
+
+
 def grown(uri: str, paths: set[str], size: int) -> None:
-    """Tell running guests the new size of a raw disk."""
+    """Tell running guests the new size of a raw disk. The disk in a qcow2 image keeps its size, or it would take the room."""
     with _domains(uri, libvirt.VIR_CONNECT_LIST_DOMAINS_ACTIVE, "has not told the guest; run `virsh blockresize`") as domains:
         for domain in domains:
             for disk in ElementTree.fromstring(domain.XMLDesc()).iterfind("devices/disk/driver[@type='raw']/.."):

@@ -5,7 +5,8 @@ that guest's writes. libvirt does it between the hook's calls `stopped` and `rel
 shared image of a managed VM is mounted read-only over itself for that moment. A local file must not be: libvirt counts its
 users in an extended attribute, and with SELinux, a count that it could not lower refuses the next start.
 
-Arguments: the hook's operation, the list of managed VMs, the record of this VM's mounts, and the directory of qemu.conf.
+Arguments: the hook's operation, the list of managed VMs, the record of this VM's mounts, the directory of qemu.conf, and
+that of the mirrors' marks. An installed hook of an earlier release omits the last.
 """
 
 import contextlib
@@ -19,15 +20,17 @@ from xml.etree import ElementTree
 from xml.etree.ElementTree import Element
 
 from corolistener.host.hypervisor import libvirt_conf
-from corolistener.integrations.libvirt_hook import sharing
+from corolistener.integrations.libvirt_hook import formats, sharing
 from corolistener.integrations.libvirt_hook.sources import ids_of, label_of, paths_of
 
 
-def main(operation: str, managed: str, record: str, libvirt: str) -> None:
+def main(operation: str, managed: str, record: str, libvirt: str, marks: str = "") -> None:
     if operation == "release":
         unprotect(record)
         return
     domain = ElementTree.parse(sys.stdin.buffer).getroot()
+    if operation == "start" and marks:
+        formats.refuse_raw(domain, libvirt, marks)
     dynamic = libvirt_conf.changes_owners(f"{libvirt}/qemu.conf")
     if operation == "start" and not dynamic:
         give_devices(domain, libvirt)

@@ -5,7 +5,7 @@ import contextlib
 import libvirt
 import pytest
 
-from corolistener.effects.vm.disk_users import users, written, written_by
+from corolistener.effects.vm.disk_users import grown, raw_users, users, written, written_by
 from corolistener.errors import EffectError
 
 URI = "test:///default"
@@ -44,3 +44,29 @@ def test_a_vm_writes_to_its_disks_and_to_the_target_of_a_copy():
     text = """<domain><devices><disk><source file='/iso'/><readonly/></disk><disk><source file='/top'/>
     <backingStore><source file='/base'/></backingStore><mirror><source dev='/copy'/></mirror></disk></devices></domain>"""
     assert list(written_by(text, {})) == ["/top", "/copy"]
+
+
+def test_only_a_raw_disk_counts_as_raw_and_grows_with_its_mirror(monkeypatch):
+    resized = []
+    monkeypatch.setattr(
+        libvirt.virDomain, "blockResize", lambda _, *words: resized.append(words[:2])
+    )  # the test driver lacks it
+    paths = {"/dev/mirror/web"}
+
+    def text(kind):
+        return DOMAIN.format("/dev/mirror/web").replace("<source", f"<driver name='qemu' type='{kind}'/><source")
+
+    with contextlib.closing(libvirt.open(URI)) as connection, contextlib.ExitStack() as stack:
+        domain = connection.defineXML(text("qcow2"))
+        stack.callback(domain.undefine)
+        domain.create()
+        stack.callback(domain.destroy)
+        assert raw_users(URI, paths) == []
+        connection.defineXML(text("raw"))
+        assert raw_users(URI, paths) == [("user", "/dev/mirror/web")]
+        grown(URI, paths, 8 << 20)
+        assert resized == []
+        domain.destroy()
+        domain.create()
+        grown(URI, paths, 8 << 20)
+        assert resized == [("vda", 8 << 20)]

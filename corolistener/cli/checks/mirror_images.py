@@ -1,0 +1,53 @@
+"""Checks of the mirrors that hold a qcow2 image: their room, and the VMs that name them. No check opens a mirror."""
+
+import contextlib
+import os
+from collections.abc import Iterator
+
+from corolistener.answers.mirrors import MirroredDisk
+from corolistener.cli.checks.findings import ERROR, OK, WARNING, Finding, Found
+from corolistener.cli.mirror import room
+from corolistener.core.model import findings as codes
+from corolistener.effects.vm.settings import has_libvirt
+from corolistener.errors import EffectError
+
+TOPIC = "mirrors"
+
+
+def _images(found: Found) -> list[MirroredDisk]:
+    if found.status is None or os.geteuid() != 0:
+        return []
+    return [each for each in found.status.get("mirrors", ()) if each["snapshots"]]
+
+
+def space(found: Found) -> Iterator[Finding]:
+    """Both hosts see a shortage, but only the owner reports it to the views."""
+    if found.status is None:
+        return
+    me = found.status["node"]["id"]
+    images = _images(found)
+    uses = room.uses(images, me, found.settings.vms.mirror_group)
+    for mirror in images:
+        use = uses.get(mirror["name"])
+        if use is None:
+            continue
+        if why := room.shortage(mirror, use):
+            code = codes.MIRROR_FULL if mirror["owner"] == me else ""
+            yield Finding(WARNING, TOPIC, why, mirror["path"], code=code)
+        else:
+            yield Finding(OK, TOPIC, room.described(mirror, use))
+
+
+def formats(found: Found) -> Iterator[Finding]:
+    """libvirt's hook refuses the start of such a VM. But no hook sees an edit, or a disk that is plugged in."""
+    uri = found.settings.vms.uri
+    paths = {each["path"] for each in _images(found)}
+    if not paths or uri is None or not has_libvirt():
+        return
+    from corolistener.effects.vm import disk_users
+
+    with contextlib.suppress(EffectError):  # another check reports that libvirt does not answer
+        for vm, path in disk_users.raw_users(uri, paths):
+            text = f"{vm} calls this qcow2 image raw, so it would destroy it, and does not start"
+            mend = f"stop {vm}, and set the driver's type='qcow2' in `virsh edit`"
+            yield Finding(ERROR, TOPIC, f"{text}: {mend}", path, code=codes.DISK_UNUSABLE, vm=vm)
