@@ -1,0 +1,157 @@
+"""Plays what docs/backups.md says about a mirror with a qcow2 image, and the live import of docs/mirrors.md.
+
+The guest of `web` counts in sector 1. QEMU's monitor writes the other data.
+"""
+
+import time
+
+from lab import manual
+from lab.rack import firmware_scribe
+from lab.rack.mirror_recipe import FIRST_PORT, MirrorRecipe
+from lab.rack.scribe import BOOTED, FAILED, WROTE, Scribe
+from lab.rack.test_backups import script
+from lab.typist import Typist
+
+WORDS = {"20G": "16M", "10G": "4M", "30G": "20M", "40G": "24M", "50G": "36M", "35G": "28M", "--memory 1024": "--memory 8"}
+SNAPSHOTS = "Snapshots on a mirror"
+FULL = "A mirror is full"
+CHANGES = "Back up only the changes"
+MONDAY, TUESDAY, WEDNESDAY = "2030-01-07", "2030-01-08", "2030-01-09"
+
+
+def step(heading, beginning):
+    return next(each for each in manual.steps("backups", heading) if each.command.startswith(beginning))
+
+
+def write(node, *orders):
+    calls = (f'qemu-monitor-command web --hmp \\"qemu-io -d virtio-disk0/virtio-backend \\\\\\"write {each}\\\\\\"\\"' for each in orders)
+    assert "rror" not in node.sh(f'virsh "{";".join(calls)}"')
+
+
+def count(rack):
+    return rack.scribes["web"].reports(WROTE)[-1].count
+
+
+def count_in(node, path):
+    node.sh(f"qemu-img dd -f qcow2 if={path} of=/tmp/head count=2")
+    return int(node.sh("od -An -tu4 -j524 -N4 /tmp/head"))
+
+
+def prepare(rack):
+    rack.scribes["web"] = Scribe(rack.lab, FIRST_PORT + 12)
+    (rack.lab.directory / "firmware.img").write_bytes(firmware_scribe.image())
+    rack.nodes[0].sh("qemu-img convert -O qcow2 /mnt/firmware.img /root/web.qcow2")
+    for node in rack.nodes:
+        node.write("/usr/local/sbin/backup-changes", script(CHANGES))
+        node.write("/usr/local/sbin/backup-mirrored", script("Back up a mirror"))
+        node.sh("chmod +x /usr/local/sbin/backup-*; mkdir -p /srv/backup; mount --bind /srv/backup /srv/backup")
+
+
+def create(rack, typist):
+    """Return the guest's counts before and after its snapshot."""
+    typist.type(step(SNAPSHOTS, "corolistener mirror create"))
+    option = f"{rack.scribes['web'].option} {firmware_scribe.VIRTIO}"
+    assert "web holds a qcow2 image" in typist.type(f"{rack.command('virt-install')} {option}", code=1)
+    typist.type(f"{step(SNAPSHOTS, 'virt-install').command} {option}")
+    rack.settle()
+    before = count(rack)
+    typist.type(step(SNAPSHOTS, "virsh snapshot-create-as"))
+    after = count(rack)
+    typist.repeat(step(SNAPSHOTS, "corolistener mirror list"))
+    return before, after
+
+
+def fill_and_grow(rack, typist):
+    """A snapshot shares the guest's sector, and other data takes the last cluster. So the next write finds no room."""
+    n1 = rack.nodes[0]
+    scribe = rack.scribes["web"]
+    since = time.time()
+    write(n1, "1M 14M")
+    n1.sh("virsh suspend web; virsh snapshot-create-as web old")
+    write(n1, *(f"{offset}k 64k" for offset in range(1024, 6 * 1024, 64)))
+    n1.sh("virsh resume web")
+    rack.wait_for(lambda: "its storage is full" in str(rack.ask("vms")), "the guest pauses")
+    stuck = count(rack)
+    rack.wait_for(lambda: any(each["code"] == "mirror-full" for each in rack.ask("status")["health"]["findings"]), "a warning")
+    typist.repeat(step(FULL, "corolistener status"))
+    assert count(rack) == stuck
+    typist.type(step(FULL, "corolistener mirror grow"))
+    rack.writes()
+    assert scribe.lost(since) == 0
+    assert scribe.reports(BOOTED, since) + scribe.reports(FAILED, since) == []
+    assert f" {16 << 20}" in n1.sh("virsh domblkinfo web hda | grep Capacity")
+    for each in manual.steps("backups", FULL)[2:]:
+        typist.type(each)
+    assert f" {28 << 20}" in n1.sh("virsh domblkinfo web hda | grep Capacity")
+
+
+def back_up_and_restore(rack, typist):
+    n1 = rack.nodes[0]
+    typist.type(f"backup-changes web {MONDAY}")
+    write(n1, "-P 7 2M 64k", "-z 3M 64k")
+    rack.writes()
+    before = count(rack)
+    typist.type(f"backup-changes web {TUESDAY}")
+    assert int(n1.sh(f"stat -c %s /srv/backup/web/{TUESDAY}/hda.qcow2")) < 1 << 20
+    restore = step(CHANGES, "corolistener mirror create").command
+    typist.type(restore.replace("$(date +%F)", TUESDAY))
+    assert count_in(n1, f"/srv/backup/web/{MONDAY}/hda.qcow2") < before <= count_in(n1, "/dev/mirror/web2")
+    n1.sh("qemu-io -r -f qcow2 /dev/mirror/web2 -c 'read -P 7 2M 64k' -c 'read -P 0 3M 64k' -c 'read -P 0xcd 4M 1M'")
+    assert "persistent bitmaps" in typist.type("corolistener vm migrate web --to n2", code=1)
+
+
+def fail_over(rack, typist):
+    """The backups are on each host's own disk here."""
+    n1, n2 = rack.nodes
+    n2.sh(f"mkdir -p /srv/backup/web/{TUESDAY}")
+    since = time.time()
+    n1.power_off()
+    rack.wait_for(lambda: rack.scribes["web"].reports(BOOTED, since), "the VM fails over")
+    rack.writes()
+    assert rack.scribes["web"].lost() == 0
+    assert n2.sh("virsh checkpoint-list web --name") == TUESDAY
+    typist.type(f"backup-changes web {WEDNESDAY}", on=n2)
+    assert "backing" not in n2.sh(f"qemu-img info /srv/backup/web/{WEDNESDAY}/hda.qcow2")
+    typist.type(step(CHANGES, "for each in"), on=n2)
+
+
+def revert(rack, typist, before, after):
+    since = time.time()
+    typist.type(step(SNAPSHOTS, "virsh snapshot-revert"), on=rack.nodes[1])
+    rack.writes()
+    assert before <= min(each.count for each in rack.scribes["web"].reports(WROTE, since)) <= after + 2
+    rack.repair()
+    typist.type("corolistener vm migrate web --to n1")
+    rack.writes()
+    assert "before-upgrade" in rack.nodes[0].sh("virsh snapshot-list web")
+
+
+def import_live_and_back_up(rack, typist):
+    n1 = rack.nodes[0]
+    scribe = rack.scribes["db"] = Scribe(rack.lab, FIRST_PORT + 11)
+    image = "/var/lib/libvirt/images/db.qcow2"
+    install = rack.command("virt-install").replace("/dev/mirror/web", image).replace("web", "db")
+    n1.sh(f"cp /root/web.qcow2 {image}; qemu-img resize {image} 16M; {install} {scribe.option}")
+    rack.writes(vms=("db",))
+    with Typist(rack.nodes, WORDS | {"21474836480": str(16 << 20)}) as importer:
+        importer.play("mirrors", "Move a running VM to a mirror")
+    rack.wait_for(lambda: "db" in rack.hosts(), "the VM is managed")
+    rack.writes(vms=("db",))
+    assert scribe.lost() == 0
+    acknowledged = scribe.reports(WROTE)[-1].count
+    assert rack.stored(rack.nodes[1], "db") >= acknowledged
+    typist.type("backup-mirrored db")
+    assert int(n1.sh("stat -c %s /srv/backup/db/*/hda.qcow2")) < 1 << 20
+    assert count_in(n1, "$(echo /srv/backup/db/*/hda.qcow2)") >= acknowledged
+
+
+def test_the_pages(package):
+    with MirrorRecipe(package) as rack, Typist(rack.nodes, WORDS) as typist:
+        rack.form()
+        prepare(rack)
+        counts = create(rack, typist)
+        fill_and_grow(rack, typist)
+        back_up_and_restore(rack, typist)
+        fail_over(rack, typist)
+        revert(rack, typist, *counts)
+        import_live_and_back_up(rack, typist)
