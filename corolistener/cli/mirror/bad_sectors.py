@@ -40,9 +40,7 @@ def zero(args: argparse.Namespace, follower: Follower, mirror: MirroredDisk) -> 
         raise RequestRefused("failed", f"{volume}: {why}; copy the rest to a new disk, such as with ddrescue") from None
     print(f"{size} bytes are zeros now; check the guest's file systems", flush=True)
     if not copy["unreadable"]:
-        print(
-            f"the other copy keeps its data there: after the resync, run `corolistener mirror verify {args.name}`", flush=True
-        )
+        print(f"the other copy keeps its data there: afterwards, run `corolistener mirror verify {args.name}`", flush=True)
 
 
 def _needed_copy(follower: Follower, mirror: MirroredDisk) -> MirrorCopy:

@@ -53,8 +53,6 @@ def _wanted(s: OperatorsScope, row: Mirror, found: Upkeep) -> Upkeep:
     if found.scrub is not ScrubStage.IDLE:
         return found
     if not knowledge.is_whole(s, row):
-        raise Refusal(
-            "refused",
-            f"{row.name} can be verified only while both copies are current, and it does not grow; see `corolistener status`",
-        )
+        why = f"{row.name} can be verified only while both copies are current, and it does not grow"
+        raise Refusal("refused", f"{why}; see `corolistener status`")
     return replace(found, scrub=ScrubStage.WANTED, scrubs=found.scrubs + 1)

@@ -13,7 +13,6 @@ from corolistener.effects.mirror import (
     helper,
     names,
     network,
-    pace,
     resident,
     run_files,
     tools,
@@ -37,7 +36,6 @@ def places(tmp_path, monkeypatch):
     monkeypatch.setattr(udev, "CONTROL", tmp_path / "no-udev")
     monkeypatch.setattr(watch, "MODULE", tmp_path)
     monkeypatch.setattr(drbd_kernel, "MODULE_VERSION", tmp_path / "version")
-    monkeypatch.setattr(pace, "MODULE", tmp_path)
     monkeypatch.setattr(helper, "PARAMETER", tmp_path / "parameter")
     return tmp_path
 
