@@ -48,7 +48,7 @@ NAMES: dict[type, str] = {
     mirrors.SourceCheck: "serial retries done unreadable",
     mirrors.ScrubReport: "number percent left_s done broken differing",
     mirrors.MirrorReport: "host copies",
-    mirrors.MirrorRequest: "verb name id size node peer source degraded?",
+    mirrors.MirrorRequest: "verb name id size node peer source degraded? snapshots?",
     reports.Inventory: (
         "instances|copies ended troubles complete at dormant undefined blocked saved migrated edited unmanaged_kib number? "
         "belongings? unprotected? unresumed? requested? tpm_kept? forced?"

@@ -18,7 +18,6 @@ from corolistener.cli.common import session, waiting
 from corolistener.cli.common.parser import complain
 from corolistener.cli.mirror import changing, images, room, sizes, writers
 from corolistener.cli.mirror.following import REPEAT, STALL_S, Follower, HostFails, Late, copy_on
-from corolistener.core.model.mirror_filling import Filling
 from corolistener.core.model.mirrors import SIZE_MOST
 from corolistener.effects.mirror import names
 from corolistener.errors import RequestRefused
@@ -28,12 +27,16 @@ def create(args: argparse.Namespace, follower: Follower) -> str:
     """Return the last line. Raises RequestRefused."""
     own_id = secrets.token_hex(8)
     before = follower.find()
-    wanted = {"size": args.size + args.snapshots, "source": _source(args, before)}
+    wanted = {"size": args.size + args.snapshots, "source": args.source or ""}
     if args.peer is not None:
         wanted["peer"] = session.node_id(args.config, args.peer)
+    if args.snapshots:
+        wanted["snapshots"] = args.snapshots
     if args.degraded:
         wanted["degraded"] = True
     follower.ask("create", own_id, dry_run=True, **wanted)
+    if args.snapshots and follower.has_older_member:  # an older daemon ignores the argument
+        raise RequestRefused("refused", "--snapshots needs this release on all nodes: upgrade them, and restart their daemons")
     finished = before is not None and before["stage"] == "ready"
     if args.source and not finished:
         _examine(args)
@@ -61,14 +64,6 @@ def objection(args: argparse.Namespace) -> str:
     if args.size + args.snapshots > SIZE_MOST:
         return f"the size and --snapshots can be at most {sizes.typed(SIZE_MOST)} together"
     return ""
-
-
-def _source(args: argparse.Namespace, before: MirroredDisk | None) -> str:
-    """A repeat for a finished mirror can omit `--from`. For a raw disk, the master allows that itself."""
-    image = args.source or ""
-    if args.snapshots and not image and before is not None and before["stage"] == "ready":
-        image = before["source"]
-    return Filling(image, args.snapshots).source
 
 
 def _size(total: int, snapshots: int) -> str:

@@ -139,7 +139,8 @@ def _may_receive_guest(s: MirrorsScope, row: Mirror, node: NodeId) -> bool:
 
 def _next_stage(s: MirrorsScope, row: Mirror) -> Mirror | None:
     if row.stage is MirrorStage.CREATING and _has_first_data(s, row):
-        return replace(row, stage=MirrorStage.FILLING if row.source else MirrorStage.READY, accepted=False)
+        awaits_image = row.source or knowledge.upkeep_of(s, row).snapshots
+        return replace(row, stage=MirrorStage.FILLING if awaits_image else MirrorStage.READY, accepted=False)
     if row.stage is not MirrorStage.CLOSING:
         return None
     if why := against_removal(s, row) or _not_closed(s, row):

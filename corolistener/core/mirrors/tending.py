@@ -270,6 +270,8 @@ def _action(s: MirrorsScope, row: Mirror, tending: Tending, step: MirrorStep) ->
     ticket = s.out.ticket(Owner.MIRRORS)
     if step in checking.STEPS:
         return checking.begun(s, ChangeMirror(ticket, step, row), tending)
+    if step is MirrorStep.PROMOTE:
+        return ChangeMirror(ticket, step, row, qcow2=bool(knowledge.upkeep_of(s, row).snapshots))
     if step is not MirrorStep.ATTACH:
         return ChangeMirror(ticket, step, row)
     if tending.spent == row.number:

@@ -1,4 +1,4 @@
-"""The upkeep of a mirror in the ledger: its scrubs, and a copy that an operator has taken offline.
+"""The upkeep of a mirror in the ledger: its scrubs, its room for snapshots, and a copy that is offline.
 
 It is a row of its own. An older master would drop these keys from the mirror's row, and a permit would wait for their commit.
 """
@@ -31,6 +31,7 @@ class Upkeep:
     """The names of the fields are the keys in the ledger. A day is counted from 1970, in UTC; 0 stands for none.
 
     - `id`: that of the mirror.
+    - `snapshots`: the bytes of `mirror create --snapshots`. With any, the mirror holds a qcow2 image.
     - `offline`: the host whose copy stays disconnected until `mirror repair`.
     - `retries`: rises with each `mirror repair`. That ends a pause, and has unreadable sectors read again.
     - `scrubs`: the number of the last scrub that was ordered.
@@ -40,6 +41,7 @@ class Upkeep:
     """
 
     id: str
+    snapshots: int = 0
     offline: NodeId = NO_NODE
     retries: int = 0
     scrub: ScrubStage = ScrubStage.IDLE

@@ -38,7 +38,10 @@ def decided(s: OperatorsScope, request: MirrorRequest) -> Rows:
     """Return the change for a request. Raises Refusal."""
     row = s.mirrors.rows.get(request.name)
     if row is None and request.verb is MirrorVerb.CREATE:
-        return Rows(extras=(mirrors.stored(_created(s, request)),))
+        made = [mirrors.stored(_created(s, request))]
+        if request.snapshots:
+            made.append(upkeep.stored(upkeep.Upkeep(request.id, snapshots=request.snapshots)))
+        return Rows(extras=tuple(made))
     if row is None or (row.id != request.id and request.verb is not MirrorVerb.CREATE):
         raise Refusal("refused", f"there is no mirror {request.name}; `corolistener mirror list` shows all")
     if row.stage in (MirrorStage.CLOSING, MirrorStage.REMOVING):
@@ -148,8 +151,11 @@ def _with_room(s: OperatorsScope, node: NodeId, size: int) -> MirrorHost:
 
 def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     """The same command brings a disk without a VM to its host. It never writes to a finished mirror."""
-    same_source = request.source == row.source or (row.stage is MirrorStage.READY and not request.source)
-    if request.size != row.size or not same_source or not {request.node, request.peer} <= {NO_NODE, *row.hosts}:
+    if (
+        request.size != row.size
+        or not _has_same_content(s, row, request)
+        or not {request.node, request.peer} <= {NO_NODE, *row.hosts}
+    ):
         raise Refusal("refused", f"{row.name} exists with another size, image or hosts; choose another name, or remove it")
     if users := s.mirrors.users.get(row.name):
         raise Refusal("refused", f"{row.name} exists, and is a disk of the VM {users[0].vm.name}; nothing was written")
@@ -158,6 +164,14 @@ def _repeated(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> Mirror:
     if request.node != row.home and not free:
         raise Refusal("refused", f"{row.name} exists, and may be in use on {presence.called(s, row.home)}")
     return replace(row, home=request.node)
+
+
+def _has_same_content(s: OperatorsScope, row: Mirror, request: MirrorRequest) -> bool:
+    """For a finished mirror, the command may omit its image and its room for snapshots."""
+    is_finished = row.stage is MirrorStage.READY
+    same_source = request.source == row.source or (is_finished and not request.source)
+    same_room = request.snapshots == knowledge.upkeep_of(s, row).snapshots or (is_finished and not request.snapshots)
+    return same_source and same_room
 
 
 def _is_off(s: OperatorsScope, node: NodeId) -> bool:

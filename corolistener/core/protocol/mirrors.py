@@ -77,7 +77,7 @@ class ChangeMirror:
     """Do one step. Before DONE, the effect posts a listing that it has begun after the step, unless nothing has changed.
 
     `repairs`: True for an ATTACH that an operator has ordered. It accepts a disk that has failed while it fed a resync.
-    `offset`: the first byte for VERIFY.
+    `offset`: the first byte for VERIFY. `qcow2`: True for the PROMOTE of a mirror that holds such an image.
     """
 
     ticket: Ticket
@@ -85,6 +85,7 @@ class ChangeMirror:
     mirror: Mirror
     repairs: bool = False
     offset: int = 0
+    qcow2: bool = False
 
 
 class Stand(Enum):
@@ -177,6 +178,7 @@ class MirrorRequest:
     - `peer`: for CREATE, the second host; 0 if there is only one candidate.
     - `source`: for CREATE, the image that the command will write before it sends FILLED.
     - `degraded`: for CREATE, True if one copy is enough while the second host cannot make its own.
+    - `snapshots`: for CREATE, how much of `size` is room for snapshots. The command then writes a qcow2 image.
     """
 
     verb: MirrorVerb
@@ -187,8 +189,10 @@ class MirrorRequest:
     peer: NodeId = NodeId(0)
     source: str = ""
     degraded: bool = False
+    snapshots: int = 0
 
     @property
     def is_upkeep(self) -> bool:
         """True if it needs the protocol level UPKEEP_SINCE."""
-        return self.degraded or self.verb in (MirrorVerb.OFFLINE, MirrorVerb.VERIFY, MirrorVerb.CANCEL_VERIFY)
+        is_new_verb = self.verb in (MirrorVerb.OFFLINE, MirrorVerb.VERIFY, MirrorVerb.CANCEL_VERIFY)
+        return is_new_verb or self.degraded or bool(self.snapshots)

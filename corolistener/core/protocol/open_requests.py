@@ -56,7 +56,7 @@ def level_needed(request: OperatorRequest) -> tuple[int, str]:
         case DrillRequest():
             return DRILL_SINCE, "store a drill"
         case MirrorRequest(is_upkeep=True):
-            return UPKEEP_SINCE, "scrub a mirror, or leave one of its copies out"
+            return UPKEEP_SINCE, "scrub a mirror, give it snapshots, or leave a copy out"
         case MirrorRequest():
             return MIRRORS_SINCE, "mirror disks"
         case BalanceRequest():

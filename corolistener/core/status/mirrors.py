@@ -6,7 +6,6 @@ from corolistener.answers.mirrors import MirrorCopy, MirroredDisk, MirrorScrub, 
 from corolistener.answers.vms import Mirrored
 from corolistener.core.membership import presence
 from corolistener.core.mirrors import checking, deciding, dependence, knowledge, tending
-from corolistener.core.model.mirror_filling import filling_of
 from corolistener.core.model.mirrors import FIRST_PORT, CopyState, Disk, Mirror, MirrorHost, MirrorStage, path_of
 from corolistener.core.model.rows import Placed
 from corolistener.core.model.upkeep import DAY_S, ScrubStage
@@ -29,8 +28,8 @@ def _mirror(s: StatusScope, row: Mirror) -> MirroredDisk:
         "port": FIRST_PORT + row.slot,
         "size": row.size,
         "stage": row.stage.value,
-        "source": filling_of(row.source).image,
-        "snapshots": filling_of(row.source).snapshots,
+        "source": row.source,
+        "snapshots": knowledge.upkeep_of(s, row).snapshots,
         "committed": knowledge.is_sure(s, row),
         "owner": knowledge.owners(s, row)[0],
         "sole": row.sole or None,

@@ -21,6 +21,7 @@ class MirrorRequests:
         is create, filled, grow, remove, repair, discard, offline, verify or cancel-verify. create and grow take `size`, in
         bytes: whole MiB, from 4 MiB to 64 TiB. create takes a new random `id`, and optionally the node `peer`, `degraded`:
         true, and `source`: the absolute path (at most 500 bytes) of an image that the caller writes before it sends filled.
+        With `snapshots`, the bytes of `size` that are room for them, the caller writes a qcow2 image, even without `source`.
         discard takes the `node` whose copy is destroyed, and offline the `node` whose copy is disconnected.
         With `dry_run`: true, only a refusal is reported. The answer precedes the commit, so follow `mirrors` in `status`."""
         node = self._operators.node

@@ -5,9 +5,8 @@ import contextlib
 import traceback
 from collections import defaultdict
 from collections.abc import Awaitable, Callable
-from functools import partial
 
-from corolistener.core.model.mirrors import Disk, Link, Mirror
+from corolistener.core.model.mirrors import Disk, Link
 from corolistener.core.protocol.events import Outcome, Result
 from corolistener.core.protocol.mirrors import ChangeMirror, MirrorsSeen, MirrorStep
 from corolistener.effects.mirror import names, run_files
@@ -63,9 +62,6 @@ class MirrorEffect:
         return await self._perform(action, action.step.lane)
 
     async def _perform(self, action: ChangeMirror, lane: str) -> Outcome:
-        step: Callable[[Mirror], Awaitable[None]] = getattr(self._steps, action.step.value)
-        if action.step is MirrorStep.VERIFY:
-            step = partial(self._steps.verify, offset=action.offset)
         async with self._lanes[lane, action.mirror.name]:
             outcome = Outcome(Result.DONE)
             try:
@@ -75,13 +71,22 @@ class MirrorEffect:
                     await self._adopt(action.mirror.name)
                 if action.repairs:
                     await self._steps.forget_failure(action.mirror)
-                await step(action.mirror)
+                await self._step(action)
             except EffectError as error:
                 outcome = Outcome(Result.FAILED, error.why)
             except OSError as error:
                 outcome = Outcome(Result.FAILED, files.words(error, names.RUN))
             await self._watch.listed()
             return outcome
+
+    async def _step(self, action: ChangeMirror) -> None:
+        match action.step:
+            case MirrorStep.VERIFY:
+                await self._steps.verify(action.mirror, action.offset)
+            case MirrorStep.PROMOTE:
+                await self._steps.promote(action.mirror, action.qcow2)
+            case _:
+                await getattr(self._steps, action.step.value)(action.mirror)
 
     async def _lasting(self, job: Callable[[], Awaitable[None]]) -> None:
         while True:

@@ -10,7 +10,6 @@ import os
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
-from corolistener.core.model.mirror_filling import filling_of
 from corolistener.core.model.mirrors import DIRECTORY, MIRRORS_MOST, Mirror, path_of
 from corolistener.effects.mirror import names
 
@@ -132,14 +131,14 @@ def is_published(name: str) -> bool:
     return os.path.islink(path_of(name)) and os.readlink(path_of(name)) in DEVICES
 
 
-def publish(row: Mirror) -> None:
+def publish(row: Mirror, qcow2: bool) -> None:
     link = Path(path_of(row.name))
     if not link.is_symlink() or str(link.readlink()) != names.device(row.slot):
         prepare()
         unpublish(row.name)
         if os.path.lexists(link):
             raise OSError(errno.EEXIST, "it is no mirror; rename the volume group mirror with vgrename", str(link))
-        if filling_of(row.source).snapshots:
+        if qcow2:
             write(path(row.name, "qcow2"), str(link))  # for libvirt's hook
         link.symlink_to(names.device(row.slot))
 

@@ -212,14 +212,14 @@ class Steps:
             raise failure("the two blank copies are not connected")
         await self._adm(row, "new-current-uuid", "--clear-bitmap")
 
-    async def promote(self, row: Mirror) -> None:
+    async def promote(self, row: Mirror, qcow2: bool) -> None:
         state = self._state(row)
         if not state.primary:
             if state.disk is not Disk.UP_TO_DATE:  # with a permit, DRBD would accept a Consistent copy
                 raise failure(f"the copy is {state.disk.value}, not up to date")
             await self._adm(row, "primary")
         if row.stage is MirrorStage.READY:
-            run_files.publish(row)
+            run_files.publish(row, qcow2)
 
     async def force(self, row: Mirror) -> None:
         state = self._state(row)

@@ -26,7 +26,9 @@ def request_in(args: Frame, me: NodeId) -> MirrorRequest:
         case MirrorVerb.CREATE:
             size = _size(args)
             peer = node_in(args, "peer", optional=True)
-            return MirrorRequest(verb, name, mirror_id, size, me, peer, _source(args), yes_in(args, "degraded", False))
+            degraded = yes_in(args, "degraded", False)
+            snapshots = number_in(args, "snapshots", 0, size - SIZE_LEAST) if "snapshots" in args else 0
+            return MirrorRequest(verb, name, mirror_id, size, me, peer, _source(args), degraded, snapshots)
         case MirrorVerb.FILLED:
             return MirrorRequest(verb, name, mirror_id, node=me)
         case MirrorVerb.GROW:

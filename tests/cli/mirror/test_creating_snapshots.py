@@ -7,7 +7,6 @@ import subprocess
 import pytest
 
 from cli.mirror.test_creating import interrupt
-from corolistener.core.model.mirror_filling import Filling, filling_of
 
 pytestmark = pytest.mark.skipif(not shutil.which("qemu-img"), reason="needs qemu-img")
 MIB = 1 << 20
@@ -81,6 +80,23 @@ def test_bad_words_need_no_daemon(said, words):
     said(f"create web {words}", 2)
 
 
-@pytest.mark.parametrize("filling", [Filling(), Filling("/snapshots=5/a"), Filling("", 5), Filling("/5 a", 5)])
-def test_the_row_keeps_the_filling(filling):
-    assert filling_of(filling.source) == filling
+def test_each_host_that_publishes_an_image_knows_it(pair, said, image):
+    scene = pair()
+    world = scene.teller.vm_world.mirrors
+    carry_out = world._carry_out
+    promotions = set()
+
+    def recorded(node, action):
+        if action.step.value == "promote":
+            promotions.add((node, action.qcow2))
+        return carry_out(node, action)
+
+    world._carry_out = recorded
+    said(CREATE)
+    scene.play("vm create a on n1 mirrors=web", "advance 3s", "order n1 move a n2", "advance 15s")
+    assert promotions == {(1, True), (2, True)}
+
+
+def test_an_older_member_knows_no_images(pair, said):
+    pair("install 8 n2", "advance 20s")
+    assert "upgrade all nodes first" in said(CREATE, 1)
