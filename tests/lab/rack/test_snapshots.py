@@ -24,10 +24,8 @@ def step(heading, beginning):
 
 
 def write(node, *orders):
-    calls = (
-        f'qemu-monitor-command web --hmp \\"qemu-io -d virtio-disk0/virtio-backend \\\\\\"write {each}\\\\\\"\\"'
-        for each in orders
-    )
+    disk = "virtio-disk0/virtio-backend"
+    calls = (f'qemu-monitor-command web --hmp \\"qemu-io -d {disk} \\\\\\"write {each}\\\\\\"\\"' for each in orders)
     assert "rror" not in node.sh(f'virsh "{";".join(calls)}"')
 
 
