@@ -205,13 +205,20 @@ class Folded(NamedTuple):
             return f"{consequence['text']}; {consequence['remedy']}"
         return consequence["text"].partition(": ")[0]
 
+    def distinct(self) -> list[Problem]:
+        """Return the consequences that the views show. Of those that would read the same, the first stands for all."""
+        firsts = dict[tuple[str, str], Problem]()
+        for each in self.consequences:
+            firsts.setdefault((each["code"], self.brief(each)), each)
+        return list(firsts.values())
+
     def lines(self) -> Iterator[str]:
         """Yield the cause, its remedy and the consequences, for `status` and the notifications."""
         yield f"{self.cause['text']} [{self.cause['code']}]"
         yield self.cause["remedy"]
         if self.consequences:
             yield "consequences:"
-        yield from (f"- {self.brief(each)} [{each['code']}]" for each in self.consequences)
+        yield from (f"- {self.brief(each)} [{each['code']}]" for each in self.distinct())
 
 
 def folded(problems: list[Problem]) -> list[Folded]:

@@ -48,6 +48,18 @@ def test_one_fault_is_one_problem_with_its_consequences(fault, cause, consequenc
     assert consequences <= {each["code"] for each in group.consequences}
 
 
+def test_a_dead_host_beside_a_third_node_has_each_consequence_once():
+    """The next loss would lack both a quorum and a copy."""
+    teller = Teller()
+    teller.play(["nodes 3", "vms mirrors isolation=10s boots=never"])
+    teller.w.vm_world.blind.add(3)
+    teller.play(["boot", "advance 5s", "mirror n1 create web", "advance 3s", "vm create a on n1 mirrors=web", "advance 5s"])
+    teller.play(["kill n2", "advance 30s"])
+    (group,) = folded(diagnosis_of(teller.w.daemons[1])["problems"])
+    assert [each["code"] for each in group.consequences].count("failover-blocked") == 2
+    assert list(group.lines()).count("- a failover is not certain [failover-blocked]") == 1
+
+
 def test_a_disk_that_fails_in_a_freeze_needs_a_reset():
     failure = ("fault power-off n2", "advance 4s", "fault mirror-disk-fails n1", "advance 1s")
     reboot = ("fault-ends power-off n2", "advance 10s")

@@ -130,7 +130,7 @@ def _problems(status: Diagnosed) -> Iterator[Row]:
     for group in folded(status["problems"]):
         yield Row([group.cause["code"]], sentence(group.cause), group.level)
         ordinary = []
-        for each in group.consequences:
+        for each in group.distinct():
             if each["code"] == "reset-coming":
                 yield Row([f"  {each['code']}"], group.brief(each), each["level"])
             else:
