@@ -172,6 +172,7 @@ GAPS = {
     "mirror-behind": "VMs would have no disk, because a mirror has no current copy apart from that on NODES",
 }
 """What each obstacle to a failover would cost (core/status/failover). NODES stands for the nodes' names."""
+THIRD_NODE = "corolistener join ADDRESS --vms none"
 GAP_REMEDIES = {
     "disarmed": "run `corolistener arm`",
     "no-quorum": "start or add more nodes, or give an even number of nodes a quorum device "
@@ -183,8 +184,8 @@ GAP_REMEDIES = {
     "old-release": "upgrade corolistener on NODES",
     "not-in-sync": "wait until the master has recorded them as in sync",
     "link-dead": "repair that link",
-    "no-agent": "add a fence agent for NODES (`corolistener fence agent add NODE PROGRAM`), or add a quorum device "
-    "(`corolistener config qdevice HOST`)",
+    "no-agent": "add a fence agent for NODES (`corolistener fence agent add NODE PROGRAM`), "
+    f"a third node (`{THIRD_NODE}`), or a quorum device (`corolistener config qdevice HOST`)",
     "no-proof": "add a hardware watchdog, or a fence agent (`corolistener fence agent add NODE PROGRAM`), for NODES",
     "no-replica": "run `corolistener database setup` on another node",
     "no-standby": "add a replica, or replicate asynchronously",

@@ -9,6 +9,7 @@ from corolistener.cli.checks.findings import ERROR, NOTE, OK, WARNING, Check, Fi
 from corolistener.effects.vm.settings import has_libvirt
 from corolistener.host import drbd_kernel, lvm_filter
 from corolistener.settings.schema import Settings
+from corolistener.text.render import THIRD_NODE
 
 TOPIC = "mirrors"
 QDEVICE = "corolistener config qdevice HOST --no-tls"
@@ -79,7 +80,8 @@ def _bad_sectors(found: Found) -> Iterator[Finding]:
 def _tie(found: Found) -> Iterator[Finding]:
     facts = found.facts
     if facts is not None and len(facts.nodes) == 2 and lacks_tie_breaker(found.settings, 2, facts.qdevice):
-        yield Finding(WARNING, TOPIC, f"without a tie-breaker, {UNTIED}: add fence agents, or run `{QDEVICE}`")
+        mend = f"run `{THIRD_NODE}` on a third machine, add fence agents, or run `{QDEVICE}`"
+        yield Finding(WARNING, TOPIC, f"without a tie-breaker, {UNTIED}: {mend}")
 
 
 def _scrubs(found: Found) -> Iterator[Finding]:

@@ -12,6 +12,7 @@ from corolistener.diagnosis.rule import Names
 from corolistener.diagnosis.vms import obstacles
 from corolistener.settings.schema import Settings
 from corolistener.text.failover_time import restarted
+from corolistener.text.render import THIRD_NODE
 
 YES, NO = "Failover: yes", "Failover: no"
 PASSING = ("not-in-sync", "no-arbiter", "no-device", "not-known-yet")
@@ -91,10 +92,12 @@ def _forecast(found: Settings, status: Diagnosed, weak: str, device: bool) -> It
 def _nodes_needed(found: Settings, device: bool) -> Iterator[str]:
     if device or found.agents or found.disk.device is not None:
         yield f"{YES}, as soon as a second node{'' if found.agents else ' with a watchdog'} has joined."
+    elif found.vms.has_mirrors():
+        yield f"{YES}, as soon as a second host with a watchdog and a third node have joined."
+        yield f"The third node needs no VMs: `{THIRD_NODE}`. In its place, a pair can use `{mirrors.QDEVICE}`."
     else:
         yield f"{YES} with three nodes that have a watchdog, but not with two."
-        command = mirrors.QDEVICE if found.vms.has_mirrors() else "corolistener disk format DEVICE"
-        yield f"{_missing(command)} (only for two nodes)"
+        yield f"{_missing('corolistener disk format DEVICE')} (only for two nodes)"
 
 
 def _missing(command: str) -> str:

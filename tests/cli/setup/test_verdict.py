@@ -37,6 +37,13 @@ def test_the_first_node(changes, watchdog_ms, weak, answer, missing):
     assert [line.startswith(f"Missing: `corolistener {missing}") for line in rest] == ([True] if missing else [])
 
 
+def test_the_first_node_with_mirrors_names_both_tie_breakers():
+    vms = Vms(uri="qemu:///system", shared_storage=("/dev/mirror",), mirror_group="vg0")
+    first, second, _ = verdict.lines(Settings(vms=vms), {"nodes": [{"watchdog_ms": 10_000}]}, "")
+    assert first.startswith("Failover: yes, as soon as a second host with a watchdog and a third node")
+    assert second.index("--vms none") < second.index("config qdevice")
+
+
 def status_after(root, *story):
     begin = "nodes 3", "vms memory=16G", "boot", "settle"
     with simulated(str(root / "run"), *begin, *story, "advance 5s"), connect(str(root / "run")) as daemon:
